@@ -24,7 +24,8 @@ enum NodeDaemon {
     static func run(isForeground: Bool) -> Int32 {
         let paths = MeshPaths.current()
         do {
-            guard case .claimed(let directory) = try RuntimeDirectory.createAndLock(paths) else { return 0 }
+            guard case .claimed(let directory) = try RuntimeDirectory.createDirectoriesAndTakeLock(paths)
+            else { return 0 }
             try serve(directory, isForeground: isForeground)
             return 0
         } catch {
@@ -90,7 +91,9 @@ enum NodeDaemon {
             case .signal: eventLoop.execute { server.value.stop("signal") }
             case .ended(let token) where token == issuer.token:
                 let status: Int32 = issuer.reap()
-                if IssuerProcess.exitedBecauseIdle(waitStatus: status), issuer.watchListenerForClient(watch) {
+                if IssuerProcess.exitedBecauseIdle(waitStatus: status),
+                    issuer.watchForNextClient(using: watch)
+                {
                     return
                 }
                 logger.error("issuer exited with status \(status); restarting it")

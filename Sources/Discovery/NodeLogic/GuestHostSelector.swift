@@ -57,9 +57,9 @@ struct GuestHostSelector: Sendable {
         // container networks, so the guest could reach a host on an earlier release, which would list the guest as a host.
         let doubtful: Set<Endpoint> = Set(hosts.filter { !$0.acceptsGuests }.flatMap(\.endpoints))
         let ranked: [(rank: UInt64, addresses: [String])] = hosts.filter(\.acceptsGuests).map { host in
-            (rank(of: host.name), host.endpoints.filter { !doubtful.contains($0) }.map { "\($0)" })
+            (preferenceRank(of: host.name), host.endpoints.filter { !doubtful.contains($0) }.map { "\($0)" })
         }.filter { !$0.1.isEmpty }.sorted { $0.0 < $1.0 }
-        guard let host = linked.keys.min(by: { rank(of: $0) < rank(of: $1) }),
+        guard let host = linked.keys.min(by: { preferenceRank(of: $0) < preferenceRank(of: $1) }),
             let address = linked[host]?.min()
         else {
             recordDisconnection(at: now)
@@ -73,11 +73,11 @@ struct GuestHostSelector: Sendable {
             return [address]
         }
         let connected: [String] = linked.values.compactMap { $0.min() }.sorted()
-        guard let first = ranked.first, first.rank < rank(of: host) else { return connected }
+        guard let first = ranked.first, first.rank < preferenceRank(of: host) else { return connected }
         return connected + first.addresses
     }
 
-    private func rank(of host: String) -> UInt64 {
+    private func preferenceRank(of host: String) -> UInt64 {
         SHA256.hash(Array("\(name)/\(host)".utf8)).prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
     }
 }

@@ -8,7 +8,7 @@ import Primitives
 import SidecarProtocol
 
 package struct GuestTokenExchange {
-    package typealias Neighbour = TopicTable.Neighbour
+    package typealias Neighbour = TopicTable.NeighbourConnectionID
 
     package enum ExchangeOutcome: Equatable {
         case reply([GuestTokenMessage])

@@ -24,12 +24,12 @@ package struct LANAnnouncement: Hashable, Sendable {
     /// Returns the encrypted datagram.
     ///
     /// - Parameter salt: 16 fresh random bytes.
-    package func sealed(under key: DiscoveryKey, salt: [UInt8]) -> [UInt8] {
+    package func encryptedDatagram(key: DiscoveryKey, salt: [UInt8]) -> [UInt8] {
         let items: [CBOR] = [.unsigned(1), .bytes(announcement), .bytes(leaf), .bytes(issuer)]
-        return LANAnnouncement.sealed(plain: CBOR.array(items).encoded(), under: key, salt: salt)
+        return LANAnnouncement.encryptDatagram(plaintext: CBOR.array(items).encoded(), key: key, salt: salt)
     }
 
-    static func sealed(plain: [UInt8], under key: DiscoveryKey, salt: [UInt8]) -> [UInt8] {
+    static func encryptDatagram(plaintext plain: [UInt8], key: DiscoveryKey, salt: [UInt8]) -> [UInt8] {
         salt + deriveCipher(key, salt).seal(nonce: 0, associatedData: [], plaintext: plain)
     }
 

@@ -1,6 +1,6 @@
 // Chooses the few hosts of a large domain that this host connects to, and through which it receives all other hosts' updates.
 //
-// With up to about 20 hosts online, every host connects to every other. Above that, `PeerLinkSelector` chooses the neighbours. Hosts of
+// With up to about 20 hosts online, every host connects to every other. Above that, `OverlayPeerSelector` chooses the neighbours. Hosts of
 // earlier releases still connect to all hosts, and their connections stay open.
 
 import Identity
@@ -11,7 +11,7 @@ import SidecarProtocol
 struct NeighbourSelection: Sendable {
     private let chance: UInt64
     /// The peer selection state of a large domain; nil while the domain is small.
-    private var views: PeerLinkSelector?
+    private var views: OverlayPeerSelector?
     /// The time at which each host was last known to be online.
     private var present: [String: MonotonicTime] = [:]
     /// The hosts that must not be chosen as neighbours, for example after a protocol violation, and when each ban ends.
@@ -25,7 +25,7 @@ struct NeighbourSelection: Sendable {
     ///
     /// - Parameter linked: the connected hosts, by name. The value is true if this host dialled that host at an address other
     ///   than a seed address.
-    mutating func chooseNeighbours(
+    mutating func chooseHostsToConnectTo(
         from hosts: [KnownHost], connected linked: [String: Bool], ownName own: String, at now: MonotonicTime
     ) -> Set<String>? {
         for host in hosts where host.isHere || linked[host.name] != nil { present[host.name] = now }
@@ -38,18 +38,18 @@ struct NeighbourSelection: Sendable {
         let isFirst = views == nil
         var views =
             self.views
-            ?? PeerLinkSelector(
+            ?? OverlayPeerSelector(
                 chance: chance ^ NeighbourSelection.peerID(of: own), capacity: Limits.registeredHostsMaximum)
         for name in present.keys.sorted() { views.addCandidate(NeighbourSelection.peerID(of: name)) }
         let there = Set(linked.keys.map { NeighbourSelection.peerID(of: $0) })
         for peer in views.linked where !there.contains(peer) {
-            views.recordLinkClosed(peer, shouldRetry: true)
+            views.recordConnectionClosed(to: peer, shouldRetry: true)
         }
         for (name, isOwn) in linked.sorted(by: { $0.key < $1.key }) {
-            views.recordLinkEstablished(NeighbourSelection.peerID(of: name))
-            if isFirst, isOwn { views.markDesired(NeighbourSelection.peerID(of: name)) }
+            views.recordConnectionEstablished(to: NeighbourSelection.peerID(of: name))
+            if isFirst, isOwn { views.markConnectionDesired(to: NeighbourSelection.peerID(of: name)) }
         }
-        _ = views.rebalanceLinks(at: now)
+        _ = views.choosePeersToDialAndDisconnect(at: now)
         self.views = views
         let desired = Set(views.desired)
         return Set(hosts.map(\.name).filter { desired.contains(NeighbourSelection.peerID(of: $0)) })
@@ -73,7 +73,7 @@ struct NeighbourSelection: Sendable {
 
     /// Returns the FNV-1a hash of a host's name. A weak hash suffices, because host names are certified and so can't be chosen
     /// for their hash.
-    private static func peerID(of name: String) -> PeerLinkSelector.Peer {
+    private static func peerID(of name: String) -> OverlayPeerSelector.Peer {
         name.utf8.reduce(0xCBF2_9CE4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01B3 }
     }
 }

@@ -17,7 +17,7 @@ import Primitives
 import SidecarProtocol
 
 extension TopicTable {
-    struct FailureDetection: Sendable {
+    struct FailureDetectorState: Sendable {
         /// The disconnected neighbours, and the time at which each will be probed.
         var sought: [String: MonotonicTime] = [:]
         /// Maps each host that this host can't reach to the id of the unreachable host's latest announcement.
@@ -43,7 +43,7 @@ extension TopicTable {
         absences.sought[host] = now + Limits.hostReturnDuration
     }
 
-    mutating func probeAbsentHosts(at now: MonotonicTime, effects: inout [Effect]) {
+    mutating func probeDisconnectedHostsIfDue(at now: MonotonicTime, effects: inout [Effect]) {
         for (host, due) in absences.sought.sorted(by: { $0.key < $1.key }) where due <= now {
             absences.sought[host] = nil
             guard linkedHosts[host] == nil, let word = latestAnnouncement(of: host), now < word.expires else {
@@ -57,7 +57,7 @@ extension TopicTable {
     }
 
     /// Reports a host as missing after none of its ports has answered a probe.
-    mutating func reportHostMissing(_ host: String, at now: Now, effects: inout [Effect]) {
+    mutating func reportUnresponsiveHostAsMissing(_ host: String, at now: Now, effects: inout [Effect]) {
         guard linkedHosts[host] == nil, absences.sought[host] == nil, let word = latestAnnouncement(of: host),
             let own = ownHost?.subject, case .host(let ownName) = own
         else { return }
@@ -66,23 +66,23 @@ extension TopicTable {
         }
         guard absences.missed.count < Limits.missedHostsMaximum else { return }
         absences.missed[host] = word.id
-        recordAbsenceReport(from: ownName, about: word)
+        recordMissingHostReport(from: ownName, about: word)
         effects.append(.miss(GossipControlMessage.packBigEndian(absences.missed.values.sorted())))
     }
 
     /// Handles a host's new announcement: stops treating the host as missing, and processes its reports of missing hosts.
-    mutating func processAbsenceReports(
-        _ host: String, _ announcement: Announcement, at now: Now, effects: inout [Effect]
+    mutating func processMissingHostReports(
+        from host: String, in announcement: Announcement, at now: Now, effects: inout [Effect]
     ) {
         absences.missed[host] = nil
         // Postpone a pending probe, because this may be the host's final announcement, which arrived after its connections closed.
         if absences.sought[host] != nil { scheduleHostProbe(host, at: now.monotonic) }
         guard announcement.identity != ownHost else { return }
-        let ids = KnownHost.missingAnnouncementIDs(reportedBy: announcement)
+        let ids = KnownHost.announcementIDsOfMissingHosts(reportedIn: announcement)
         guard !ids.isEmpty else { return }
         for word in store?.hostAnnouncements ?? [] where ids.contains(word.id) {
             if word.announcement.identity != ownHost {
-                recordAbsenceReport(from: host, about: word)
+                recordMissingHostReport(from: host, about: word)
             } else if let said = listening.said, absences.nextAnswer <= now.monotonic {
                 absences.nextAnswer = now.monotonic + Limits.hostAnswerTimeout
                 effects.append(.listen(said))
@@ -90,7 +90,7 @@ extension TopicTable {
         }
     }
 
-    private mutating func recordAbsenceReport(from witness: String, about word: AnnouncementStore.Entry) {
+    private mutating func recordMissingHostReport(from witness: String, about word: AnnouncementStore.Entry) {
         guard case .host(let name) = word.announcement.identity.subject, linkedHosts[name] == nil,
             self.latestAnnouncement(of: name)?.id == word.id
         else { return }
@@ -108,7 +108,7 @@ extension KnownHost {
     /// missing host's latest announcement.
     package static let missedKey = "missed"
 
-    static func missingAnnouncementIDs(reportedBy host: Announcement) -> Set<UpdateID> {
+    static func announcementIDsOfMissingHosts(reportedIn host: Announcement) -> Set<UpdateID> {
         let ids = try? GossipControlMessage.unpackBigEndian(host.extensions[missedKey] ?? [])
         return Set(ids?.prefix(Limits.missedHostsMaximum) ?? [])
     }

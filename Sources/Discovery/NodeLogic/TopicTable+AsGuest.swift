@@ -12,20 +12,20 @@ extension TopicTable {
         guard let announcement = try? Announcement(canonical: bytes) else { return }
         isGuest = true
         ownHost = announcement.identity
-        let topics = HostTopicFilter(of: announcement)
+        let topics = TopicBloomFilter(of: announcement)
         if topics != listening.said {
             listening.said = topics
             effects += sortedNeighbours.map { .tell($0, topicsMessage) }
         }
-        updateAnnouncedTopics(at: now.monotonic, effects: &effects)
+        updateAnnouncedSubscriptions(at: now.monotonic, effects: &effects)
     }
 
     private var topicsMessage: NodeMessage {
-        .guest(.listens(topics: (listening.said ?? HostTopicFilter()).bytes, version: MeshRelease.version))
+        .guest(.listens(topics: (listening.said ?? TopicBloomFilter()).bytes, version: MeshRelease.version))
     }
 
     mutating func handleHostMessage(
-        _ message: NodeMessage, _ link: Neighbour, at now: Now, effects: inout [Effect]
+        _ message: NodeMessage, _ link: NeighbourConnectionID, at now: Now, effects: inout [Effect]
     ) {
         switch message {
         case .guest(.accepted(false)):
@@ -35,10 +35,10 @@ extension TopicTable {
         case .guest(.accepted(true)), .trust:
             neighbours[link]?.hasAccepted = true
             sentChains[link] = []
-            sendInstanceListToHost(effects: &effects)
+            sendGuestInstanceListToHost(effects: &effects)
             effects.append(.tell(link, topicsMessage))
             sendInitialPolicyMessages(link, effects: &effects)
-            requestReregistration(registeredClients, effects: &effects)
+            askSidecarsToReannounce(registeredClients, effects: &effects)
         case .refused(let reason): effects += registeredClients.map { .send($0, .refused(reason)) }
         case .certificate, .announcement, .tombstone, .policy, .reach(.request), .reach(.relays),
             .reach(.waits):
@@ -48,7 +48,7 @@ extension TopicTable {
     }
 
     /// Sends this guest's list of running instances to its host, because workloads that only make calls have no announcements.
-    func sendInstanceListToHost(effects: inout [Effect]) {
+    func sendGuestInstanceListToHost(effects: inout [Effect]) {
         guard isGuest else { return }
         let instances: [KnownGuest.Instance] = KnownGuest.Instance.sortedPrefixFittingInNodeMessage(
             registrations.values.compactMap { KnownGuest.Instance(of: $0.chain) })
@@ -58,23 +58,23 @@ extension TopicTable {
     }
 
     /// Handles the loss of the connection to a host that had accepted this guest.
-    func handleHostDisconnect(effects: inout [Effect]) {
+    func handleLostConnectionToHost(effects: inout [Effect]) {
         if neighbours.values.contains(where: \.hasAccepted) {
-            return requestReregistration(registeredClients, effects: &effects)
+            return askSidecarsToReannounce(registeredClients, effects: &effects)
         }
         effects += registeredClients.map { .send($0, .guest(.disconnected)) }
     }
 
     /// Tells the sidecars that the guest is connected to a host, so that they announce themselves again. They must, because the
     /// previous host is about to publish the tombstones (withdrawals of announcements) that the guest deposited there.
-    func requestReregistration(_ clients: [Client], effects: inout [Effect]) {
+    func askSidecarsToReannounce(_ clients: [ClientConnectionID], effects: inout [Effect]) {
         guard isGuest,
             let host = sortedNeighbours.compactMap({ neighbours[$0] }).last(where: \.hasAccepted)?.host
         else { return }
         effects += clients.map { .send($0, .guest(.connected(host: host))) }
     }
 
-    mutating func sendAnnouncementToHost(
+    mutating func sendGuestAnnouncementToHost(
         _ entry: AnnouncementStore.Entry, at now: Now, effects: inout [Effect]
     ) {
         guard let registration = registrations[entry.announcement.instance],

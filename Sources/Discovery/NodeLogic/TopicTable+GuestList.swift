@@ -7,7 +7,7 @@ import Primitives
 import SidecarProtocol
 
 extension TopicTable {
-    mutating func updateGuestListing(_ link: Neighbour, effects: inout [Effect]) {
+    mutating func publishGuestIfChanged(_ link: NeighbourConnectionID, effects: inout [Effect]) {
         guard var guest = guests.links[link]?.guest else { return }
         guest.since = guests.listed[guest.issuerKeyID]?.since ?? guest.since
         guard guests.listed.updateValue(guest, forKey: guest.issuerKeyID) != guest else { return }
@@ -16,18 +16,19 @@ extension TopicTable {
 
     /// Updates the list of a guest's instances, omitting workloads that the guest may not run. Neighbouring nodes are notified
     /// only after the guest has reported its `version`.
-    mutating func updateGuestListing(
-        _ instances: [KnownGuest.Instance], of link: Neighbour, effects: inout [Effect]
+    mutating func updateGuestInstances(
+        _ instances: [KnownGuest.Instance], of link: NeighbourConnectionID, effects: inout [Effect]
     ) {
         guard let guest = guests.links[link]?.guest else { return }
         guests.links[link]?.guest.instances = KnownGuest.Instance.sortedPrefixFittingInNodeMessage(
             instances.filter { instance in guest.names.contains { $0.matches(instance.workload) } })
-        if !guest.version.isEmpty { updateGuestListing(link, effects: &effects) }
+        if !guest.version.isEmpty { publishGuestIfChanged(link, effects: &effects) }
     }
 
     /// Derives a guest's instances from the tombstones (exit notices signed in advance) that the guest has left with this host.
     /// This is for guests built from commit `fbf1f80b`, which send no instance list.
-    mutating func deriveGuestInstanceList(of link: Neighbour, effects: inout [Effect]) {
+    mutating func deriveGuestInstancesFromTombstones(of link: NeighbourConnectionID, effects: inout [Effect])
+    {
         guard let state = guests.links[link], !state.guest.renewsAnywhere else { return }
         let instances: [KnownGuest.Instance] = state.deposits.values.compactMap { bytes in
             (try? Tombstone(canonical: bytes)).flatMap {
@@ -35,10 +36,10 @@ extension TopicTable {
             }
             .flatMap(KnownGuest.Instance.init)
         }
-        updateGuestListing(instances, of: link, effects: &effects)
+        updateGuestInstances(instances, of: link, effects: &effects)
     }
 
-    mutating func removeGuestListing(_ keyID: [UInt8], effects: inout [Effect]) {
+    mutating func unlistGuestIfDisconnected(keyID: [UInt8], effects: inout [Effect]) {
         guard !guests.links.values.contains(where: { $0.guest.issuerKeyID == keyID }),
             guests.listed.removeValue(forKey: keyID) != nil
         else { return }
@@ -46,11 +47,11 @@ extension TopicTable {
         effects += sortedNeighbours.map { .tell($0, .guest(.left(issuerKeyID: keyID))) }
     }
 
-    func sendGuestList(to neighbour: Neighbour, effects: inout [Effect]) {
+    func sendOwnGuests(to neighbour: NeighbourConnectionID, effects: inout [Effect]) {
         effects += guests.listed.values.map { .tell(neighbour, .guest(.arrived($0))) }
     }
 
-    mutating func updateGuestList(_ message: GuestMessage, from neighbour: Neighbour) {
+    mutating func handleNeighbourGuestChange(_ message: GuestMessage, from neighbour: NeighbourConnectionID) {
         switch message {
         // Accept up to twice the guest limit from a neighbour, because a host that is at the limit also lists guests that have
         // just left.
@@ -86,7 +87,7 @@ extension TopicTable {
             room -= NodeMessage.guest(.arrived($0)).encoded().count
             return room >= 0
         }
-        let unlisted: [KnownHost] = hosts(at: now).filter {
+        let unlisted: [KnownHost] = knownHostsWithPresence(at: now).filter {
             $0.acceptsGuests && !$0.isOwn && (isGuest || linkedHosts[$0.name] == nil)
         }
         return .page(page, unlistedHosts: unlisted.map(\.name))

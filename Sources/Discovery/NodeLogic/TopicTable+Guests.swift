@@ -19,12 +19,12 @@ extension TopicTable {
     struct GuestState: Sendable {
         struct GuestConnection: Sendable {
             var guest: KnownGuest
-            var topics = HostTopicFilter()
+            var topics = TopicBloomFilter()
             /// The tombstone that the guest has left for each of its announced instances, to be published if the guest disappears.
             var deposits: [InstanceID: [UInt8]] = [:]
         }
 
-        var links: [Neighbour: GuestConnection] = [:]
+        var links: [NeighbourConnectionID: GuestConnection] = [:]
         /// The closed guest connections, ordered by the time at which their deposited tombstones are to be published.
         var ended: [(link: GuestConnection, due: MonotonicTime)] = []
         /// This host's guests as last reported to its neighbours, by issuer key ID.
@@ -37,11 +37,11 @@ extension TopicTable {
 
         /// Delays publishing guests' tombstones (exit notices) after this host has lost an IP address. Guests that were connected
         /// to that address are still running, but notice the loss and reconnect only after a timeout.
-        mutating func delayTombstonesAfterAddressLoss(at now: MonotonicTime) {
+        mutating func delayTombstonesAfterLosingIPAddress(at now: MonotonicTime) {
             depositsHeldUntil = now + Limits.guestMoveDuration
         }
 
-        mutating func markGuestsOfLostHost(_ guests: some Sequence<KnownGuest>, at now: MonotonicTime) {
+        mutating func retainGuestsOfLostHost(_ guests: some Sequence<KnownGuest>, at now: MonotonicTime) {
             stranded = stranded.filter { now < $0.value.until }
             for var guest in guests {
                 guest.isStranded = true
@@ -49,16 +49,16 @@ extension TopicTable {
             }
         }
 
-        var topics: HostTopicFilter { links.values.reduce(HostTopicFilter()) { $0.union($1.topics) } }
+        var topics: TopicBloomFilter { links.values.reduce(TopicBloomFilter()) { $0.union($1.topics) } }
 
         /// Returns the matching guest connections in a fixed order, so that the effects are deterministic.
-        func connections(where isWanted: (GuestConnection) -> Bool) -> [Neighbour] {
+        func connections(where isWanted: (GuestConnection) -> Bool) -> [NeighbourConnectionID] {
             links.compactMap { isWanted($0.value) ? $0.key : nil }.sorted { $0.number < $1.number }
         }
     }
 
     mutating func handleGuestConnect(
-        _ link: Neighbour, _ issuer: Certificate, at now: Now, effects: inout [Effect]
+        _ link: NeighbourConnectionID, _ issuer: Certificate, at now: Now, effects: inout [Effect]
     ) {
         guard !isGuest, case .host(let own)? = ownHost?.subject,
             var guest = KnownGuest(issuer, host: own, since: now.wall)
@@ -77,24 +77,24 @@ extension TopicTable {
     }
 
     mutating func handleGuestMessage(
-        _ message: NodeMessage, _ link: Neighbour, at now: Now, effects: inout [Effect]
+        _ message: NodeMessage, _ link: NeighbourConnectionID, at now: Now, effects: inout [Effect]
     ) {
         guard let state = guests.links[link] else { return }
         switch message {
         case .guest(.listens(let filter, let version)):
             guests.links[link]?.guest.version = version
-            updateGuestListing(link, effects: &effects)
-            updateGuestTopics(
-                for: link, to: HostTopicFilter(filter) ?? .everything, at: now, effects: &effects)
+            publishGuestIfChanged(link, effects: &effects)
+            updateGuestSubscriptions(
+                for: link, to: TopicBloomFilter(filter) ?? .everything, at: now, effects: &effects)
         case .guest(.runs(let instances)):
             guests.links[link]?.guest.renewsAnywhere = true
-            updateGuestListing(instances, of: link, effects: &effects)
+            updateGuestInstances(instances, of: link, effects: &effects)
         case .certificate(let leaf, _):
             guard (try? Certificate(canonical: leaf))?.issuerKeyID == state.guest.issuerKeyID else { return }
             processNodeMessage(message, from: link, at: now, effects: &effects)
         case .guest(.deposit(let bytes)):
             guard let tombstone = try? Tombstone(canonical: bytes),
-                isGuestCertificate(tombstone.certificateHash, of: state.guest)
+                isCertificateValidForGuest(hash: tombstone.certificateHash, guest: state.guest)
             else { return }
             guard
                 state.deposits[tombstone.instance] != nil
@@ -106,31 +106,31 @@ extension TopicTable {
                 return
             }
             guests.links[link]?.deposits[tombstone.instance] = bytes
-            deriveGuestInstanceList(of: link, effects: &effects)
+            deriveGuestInstancesFromTombstones(of: link, effects: &effects)
         case .announcement(let bytes, _):
             guard let announcement = try? Announcement(canonical: bytes),
                 state.deposits[announcement.instance] != nil,
-                isGuestCertificate(announcement.certificateHash, of: state.guest)
+                isCertificateValidForGuest(hash: announcement.certificateHash, guest: state.guest)
             else { return }
             // Record here that the instance is reached through this connection, because the announcement may already be stored
             // from the guest's previous connection.
-            recordRoute(of: announcement, from: link)
+            recordNextHop(toInstanceIn: announcement, via: link)
             processNodeMessage(message, from: link, at: now, effects: &effects)
         case .tombstone(let bytes):
             guard let tombstone = try? Tombstone(canonical: bytes),
-                isGuestCertificate(tombstone.certificateHash, of: state.guest)
+                isCertificateValidForGuest(hash: tombstone.certificateHash, guest: state.guest)
             else { return }
             guests.links[link]?.deposits[tombstone.instance] = nil
-            deriveGuestInstanceList(of: link, effects: &effects)
+            deriveGuestInstancesFromTombstones(of: link, effects: &effects)
             processNodeMessage(message, from: link, at: now, effects: &effects)
         case .trust:
             // The guest has a new trust bundle. Send all announcements again, because the guest may have rejected some under root
             // certificates that it didn't know yet.
             sentChains[link] = []
-            guests.links[link]?.topics = HostTopicFilter()
+            guests.links[link]?.topics = TopicBloomFilter()
             sendHostAnnouncements(to: link, at: now, effects: &effects)
             sendInitialPolicyMessages(link, effects: &effects)
-            updateGuestTopics(for: link, to: state.topics, at: now, effects: &effects)
+            updateGuestSubscriptions(for: link, to: state.topics, at: now, effects: &effects)
         case .policy, .reach(.relayMe): processNodeMessage(message, from: link, at: now, effects: &effects)
         default: break
         }
@@ -138,7 +138,7 @@ extension TopicTable {
 
     /// Returns whether the guest's issuer signed the certificate, and the certificate's instance ID isn't announced under any
     /// other issuer.
-    private func isGuestCertificate(_ certificateHash: [UInt8], of guest: KnownGuest) -> Bool {
+    private func isCertificateValidForGuest(hash certificateHash: [UInt8], guest: KnownGuest) -> Bool {
         guard let chain = store?.certificateChain(leafHash: certificateHash),
             chain.leaf.issuerKeyID == guest.issuerKeyID
         else {
@@ -148,69 +148,71 @@ extension TopicTable {
             == true
     }
 
-    private mutating func updateGuestTopics(
-        for link: Neighbour, to topics: HostTopicFilter, at now: Now, effects: inout [Effect]
+    private mutating func updateGuestSubscriptions(
+        for link: NeighbourConnectionID, to topics: TopicBloomFilter, at now: Now, effects: inout [Effect]
     ) {
         guard let known = guests.links[link]?.topics, known != topics else { return }
         guests.links[link]?.topics = topics
         func isNew(_ topic: TopicID) -> Bool { topics.contains(topic) && !known.contains(topic) }
         for burial in store?.storedTombstones ?? [] where burial.topics.contains(where: isNew) {
-            sendToNeighbour(link, burial, effects: &effects)
+            sendTombstone(to: link, burial, effects: &effects)
         }
         for topic in store?.topics ?? [] where isNew(topic) && topic != store?.hostsTopic {
             for entry in store?.announcements(on: topic) ?? [] where now.monotonic < entry.expires {
                 sendToNeighbour(link, entry, at: now, effects: &effects)
             }
         }
-        updateAnnouncedTopics(at: now.monotonic, effects: &effects)
+        updateAnnouncedSubscriptions(at: now.monotonic, effects: &effects)
     }
 
     // MARK: Forwarding updates to guests
 
     /// Sends a workload's announcement to the guests that listen to it, and a host's announcement to all guests.
     mutating func notifyGuests(
-        of announcement: Announcement, except sender: Neighbour?, at now: Now, effects: inout [Effect]
+        of announcement: Announcement, except sender: NeighbourConnectionID?, at now: Now,
+        effects: inout [Effect]
     ) {
         let topic: TopicID = announcement.topic
         guard !guests.links.isEmpty, let entry = store?.entry(announcement.instance, on: topic) else {
             return
         }
-        let needed: HostTopicFilter =
-            topic == store?.hostsTopic ? HostTopicFilter() : HostTopicFilter([topic])
+        let needed: TopicBloomFilter =
+            topic == store?.hostsTopic ? TopicBloomFilter() : TopicBloomFilter([topic])
         for link in guests.connections(where: { $0.topics.isSuperset(of: needed) }) where link != sender {
             sendToNeighbour(link, entry, at: now, effects: &effects)
         }
     }
 
     mutating func notifyGuests(
-        of burial: AnnouncementStore.StoredTombstone, except sender: Neighbour?, effects: inout [Effect]
+        of burial: AnnouncementStore.StoredTombstone, except sender: NeighbourConnectionID?,
+        effects: inout [Effect]
     ) {
         for link in guests.connections(where: { burial.topics.contains(where: $0.topics.contains) })
         where link != sender {
-            sendToNeighbour(link, burial, effects: &effects)
+            sendTombstone(to: link, burial, effects: &effects)
         }
     }
 
     // MARK: Guest disconnection
 
-    mutating func handleGuestDisconnect(_ link: Neighbour, at now: MonotonicTime) {
+    mutating func handleGuestDisconnect(_ link: NeighbourConnectionID, at now: MonotonicTime) {
         guard let state = guests.links.removeValue(forKey: link) else { return }
         guests.ended.append((state, max(now + Limits.guestReturnDelay, guests.depositsHeldUntil)))
     }
 
-    mutating func publishDueGuestTombstones(at now: Now, effects: inout [Effect]) {
+    mutating func publishTombstonesOfDepartedGuests(at now: Now, effects: inout [Effect]) {
         while let (link, due) = guests.ended.first, due <= now.monotonic {
             guests.ended.removeFirst()
             for bytes in link.deposits.values.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
                 guard let tombstone = try? Tombstone(canonical: bytes),
-                    isGuestCertificate(tombstone.certificateHash, of: link.guest),
+                    isCertificateValidForGuest(hash: tombstone.certificateHash, guest: link.guest),
                     store?.entries(of: tombstone.instance).contains(where: {
                         tombstone.cancels($0.announcement)
                     }) == true
                 else { continue }
                 acceptTombstone(bytes, from: nil, at: now, effects: &effects)
             }
-            removeGuestListing(link.guest.issuerKeyID, effects: &effects)
+            unlistGuestIfDisconnected(keyID: link.guest.issuerKeyID, effects: &effects)
         }
     }
 }

@@ -22,11 +22,11 @@ extension TopicTable {
             return
         }
         ownHost = announcement.identity
-        let topics = HostTopicFilter(of: announcement)
+        let topics = TopicBloomFilter(of: announcement)
         listening.said = topics
         updates.listened = updates.listened.union(topics)
         recordAnnouncedHost(announcement, at: now, effects: &effects)
-        updateAnnouncedTopics(at: now.monotonic, effects: &effects)
+        updateAnnouncedSubscriptions(at: now.monotonic, effects: &effects)
         notifyNeighbours(of: announcement, except: nil, at: now, effects: &effects)
     }
 
@@ -52,8 +52,8 @@ extension TopicTable {
             let chain = store?.certificateChain(leafHash: announcement.certificateHash)
         else { return }
         lostHosts.remove(name)
-        processAbsenceReports(name, announcement, at: now, effects: &effects)
-        updateGossipMode(at: now.monotonic)
+        processMissingHostReports(from: name, in: announcement, at: now, effects: &effects)
+        adaptGossipModeToHostCount(at: now.monotonic)
         let version = String(decoding: announcement.extensions[KnownHost.versionKey] ?? [], as: UTF8.self)
         var host = KnownHost(
             name: name, issuerKeyID: chain.issuer.signingKey.keyID,
@@ -66,17 +66,19 @@ extension TopicTable {
         host.enforcesRequestRules = announcement.capabilities & Announcement.enforcesRequestRules != 0
         host.readsWideSyntax = announcement.capabilities & Announcement.readsWideSyntax != 0
         host.sharesGuestTokens = announcement.capabilities & Announcement.sharesGuestTokens != 0
-        if !isHostCertificateSuperseded(chain), addOrUpdateKnownHost(host, effects: &effects) {
+        if !hostHasAnnouncedNewerCertificate(than: chain), addOrUpdateKnownHost(host, effects: &effects) {
             notifyGuests(of: announcement, except: nil, at: now, effects: &effects)
         }
         guard announcement.identity != ownHost, !isGuest else { return }
-        handleDeclaredTopics(name, announcement, at: now, effects: &effects)
-        updateAnnouncedTopics(at: now.monotonic, effects: &effects)
+        handleHostSubscriptions(ofHost: name, in: announcement, at: now, effects: &effects)
+        updateAnnouncedSubscriptions(at: now.monotonic, effects: &effects)
     }
 
     /// Returns whether the host of `chain` has also announced itself with a later certificate. Other hosts may still relay an
     /// announcement from before that host's node restarted, with an outdated release and addresses.
-    private func isHostCertificateSuperseded(_ chain: AnnouncementStore.VerifiedCertificateChain) -> Bool {
+    private func hostHasAnnouncedNewerCertificate(than chain: AnnouncementStore.VerifiedCertificateChain)
+        -> Bool
+    {
         (store?.hostAnnouncements ?? []).contains { entry in
             guard entry.announcement.identity.subject == chain.leaf.contents.subject,
                 let other = store?.certificateChain(leafHash: entry.announcement.certificateHash)
@@ -87,8 +89,8 @@ extension TopicTable {
     }
 
     /// Records that a connection to a host's node has opened or closed.
-    mutating func updateHostConnection(
-        _ name: String, issuerKeyID: [UInt8], _ isLinked: Bool, at now: Now, effects: inout [Effect]
+    mutating func recordHostConnectionChange(
+        _ name: String, issuerKeyID: [UInt8], isConnected isLinked: Bool, at now: Now, effects: inout [Effect]
     ) {
         linkedHosts[name, default: 0] += isLinked ? 1 : -1
         if linkedHosts[name] ?? 0 <= 0 { linkedHosts[name] = nil }
@@ -130,7 +132,7 @@ extension TopicTable {
     }
 
     /// The known hosts, for `mesh hosts` and for dialling those that aren't connected.
-    package func hosts(at now: Now) -> [KnownHost] {
+    package func knownHostsWithPresence(at now: Now) -> [KnownHost] {
         var announced: Set<String> = []
         for entry in store?.hostAnnouncements ?? [] where now.monotonic < entry.expires {
             if case .host(let name) = entry.announcement.identity.subject { announced.insert(name) }
@@ -166,7 +168,7 @@ extension TopicTable {
     ) {
         guard endpoints != reachableEndpoints else { return }
         if !reachableEndpoints.allSatisfy(endpoints.contains) {
-            guests.delayTombstonesAfterAddressLoss(at: now)
+            guests.delayTombstonesAfterLosingIPAddress(at: now)
         }
         reachableEndpoints = endpoints
         sendReachableEndpoints(effects: &effects)
@@ -181,14 +183,14 @@ extension TopicTable {
     // MARK: This host's zone
 
     /// The sources of this host's zone. The config file takes precedence over the host's labels.
-    struct ZoneSources: Sendable {
+    struct HostZoneSettings: Sendable {
         var configured: Zone?
         var labelled: Zone?
 
         var current: Zone? { configured ?? labelled }
     }
 
-    mutating func updateZones(_ zones: ZoneSources, effects: inout [Effect]) {
+    mutating func applyZoneSettings(_ zones: HostZoneSettings, effects: inout [Effect]) {
         let former = self.zones
         self.zones = zones
         if zones.labelled != former.labelled { effects.append(.persistZone(zones.labelled)) }

@@ -22,15 +22,15 @@ import SidecarProtocol
 struct TopicSubscriptions: Sendable {
     /// The subscriptions that another host has declared. `instance` identifies that host's node process, and `topics` are the
     /// topics whose announcements were already sent to that host.
-    struct DeclaredTopics: Sendable {
+    struct HostSubscriptions: Sendable {
         /// The instance ID in the host's latest announcement; nil before its first announcement.
         var instance: InstanceID?
-        var topics: HostTopicFilter
+        var topics: TopicBloomFilter
     }
 
-    var heard: [String: DeclaredTopics] = [:]
+    var heard: [String: HostSubscriptions] = [:]
     /// The subscribed topics that this host has announced; nil before this host's first announcement.
-    var said: HostTopicFilter?
+    var said: TopicBloomFilter?
     /// The time at which to check whether unused topics can be removed from this host's announcement.
     var narrows: MonotonicTime?
     /// The deadline for new neighbours to declare their topics. After it, they are treated as hosts that never declare any.
@@ -40,28 +40,28 @@ struct TopicSubscriptions: Sendable {
 }
 
 /// A snapshot of which hosts listen to which topics.
-struct TopicListeners {
-    var neighbours: [String: HostTopicFilter] = [:]
+struct TopicSubscriberSnapshot {
+    var neighbours: [String: TopicBloomFilter] = [:]
     /// The topics of all hosts that aren't neighbours.
-    var others = HostTopicFilter()
+    var others = TopicBloomFilter()
 
     /// Returns whether announcements on `topic` should be sent to the neighbour `host`.
     ///
     /// - Parameter host: the neighbour's name; nil if unknown.
-    func shouldSend(_ topic: TopicID, toHost host: String?) -> Bool {
+    func shouldForwardAnnouncements(on topic: TopicID, toHost host: String?) -> Bool {
         guard let topics = host.flatMap({ neighbours[$0] }) else { return true }
         return others.contains(topic) || topics.contains(topic)
     }
 }
 
 extension TopicTable {
-    func topicListeners(at now: MonotonicTime) -> TopicListeners {
+    func topicSubscriberSnapshot(at now: MonotonicTime) -> TopicSubscriberSnapshot {
         let linked = Set(neighbours.values.compactMap(\.host))
-        var listeners = TopicListeners()
+        var listeners = TopicSubscriberSnapshot()
         for entry in store?.hostAnnouncements ?? [] where now < entry.expires {
             let identity = entry.announcement.identity
             guard case .host(let name) = identity.subject, identity != ownHost else { continue }
-            let topics = HostTopicFilter(of: entry.announcement)
+            let topics = TopicBloomFilter(of: entry.announcement)
             if linked.contains(name) {
                 // Merge the topics of all announcements of this host. After its node restarts, the old node's announcement may
                 // still be stored.
@@ -74,38 +74,39 @@ extension TopicTable {
     }
 
     /// Returns the union of all hosts' topics. In a large domain, every host stores the announcements on these topics.
-    func topicsOfAllHosts(at now: MonotonicTime) -> HostTopicFilter {
-        (store?.hostAnnouncements ?? []).reduce(listening.said ?? HostTopicFilter()) { topics, entry in
-            now < entry.expires ? topics.union(HostTopicFilter(of: entry.announcement)) : topics
+    func topicsSubscribedByAnyHost(at now: MonotonicTime) -> TopicBloomFilter {
+        (store?.hostAnnouncements ?? []).reduce(listening.said ?? TopicBloomFilter()) { topics, entry in
+            now < entry.expires ? topics.union(TopicBloomFilter(of: entry.announcement)) : topics
         }
     }
 
     // MARK: Other hosts' topics
 
     /// If a new neighbour hasn't declared its topics, records it as listening to all topics, and sets a deadline for the declaration.
-    mutating func recordUndeclaredTopics(of host: String?, _ listeners: TopicListeners, at now: MonotonicTime)
-    {
+    mutating func assumeAllTopicsIfUndeclared(
+        by host: String?, _ listeners: TopicSubscriberSnapshot, at now: MonotonicTime
+    ) {
         guard let host, listeners.neighbours[host] == nil else { return }
-        listening.heard[host] = TopicSubscriptions.DeclaredTopics(instance: nil, topics: .everything)
+        listening.heard[host] = TopicSubscriptions.HostSubscriptions(instance: nil, topics: .everything)
         listening.silenceEnds = listening.silenceEnds ?? now + Limits.hostSilenceTimeout
     }
 
     /// Records the topics that a host has declared, and sends it the announcements on its newly added topics.
-    mutating func handleDeclaredTopics(
-        _ name: String, _ host: Announcement, at now: Now, effects: inout [Effect]
+    mutating func handleHostSubscriptions(
+        ofHost name: String, in host: Announcement, at now: Now, effects: inout [Effect]
     ) {
-        let topics = HostTopicFilter(of: host)
-        spreadNewlyWantedTopics(topics, at: now, effects: &effects)
+        let topics = TopicBloomFilter(of: host)
+        gossipNewlySubscribedTopics(topics, at: now, effects: &effects)
         let last = listening.heard[name]
         let known = last?.instance == nil || last?.instance == host.instance ? last?.topics : nil
         if listening.heard.count >= Limits.registeredHostsMaximum { listening.heard = [:] }
-        listening.heard[name] = TopicSubscriptions.DeclaredTopics(instance: host.instance, topics: topics)
+        listening.heard[name] = TopicSubscriptions.HostSubscriptions(instance: host.instance, topics: topics)
         guard known?.isSuperset(of: topics) != true else { return }
         let own = neighbours.filter { $0.value.host == name }.keys
         // Skip neighbours that gossip with digests (update ids). Such a neighbour already stores the announcements on all topics
         // that any host subscribes to.
         let ways = (own.isEmpty ? Array(neighbours.keys) : Array(own)).filter {
-            !updates.usesDigests || needsFullUpdates($0)
+            !updates.usesDigests || lacksUpdateIDSupport($0)
         }.sorted { $0.number < $1.number }
         for entry in store?.allEntries ?? [] where now.monotonic < entry.expires {
             let topic = entry.announcement.topic
@@ -118,20 +119,20 @@ extension TopicTable {
 
     // MARK: This host's topics
 
-    private func neededTopics(at now: MonotonicTime) -> HostTopicFilter {
-        guard !isGuest else { return HostTopicFilter(subscribers.keys) }
-        let known = topicListeners(at: now).neighbours
+    private func topicsThisHostMustReceive(at now: MonotonicTime) -> TopicBloomFilter {
+        guard !isGuest else { return TopicBloomFilter(subscribers.keys) }
+        let known = topicSubscriberSnapshot(at: now).neighbours
         let speaksForOthers = neighbours.values.contains { neighbour in
             neighbour.came + Limits.hostSilenceTimeout <= now && neighbour.host.flatMap { known[$0] } == nil
         }
-        return speaksForOthers ? .everything : HostTopicFilter(subscribers.keys).union(guests.topics)
+        return speaksForOthers ? .everything : TopicBloomFilter(subscribers.keys).union(guests.topics)
     }
 
     /// Updates this host's topics after subscribers or neighbours have changed. New topics are announced immediately, and unused
     /// ones are withdrawn later.
-    mutating func updateAnnouncedTopics(at now: MonotonicTime, effects: inout [Effect]) {
+    mutating func updateAnnouncedSubscriptions(at now: MonotonicTime, effects: inout [Effect]) {
         guard let said = listening.said else { return }
-        let wanted = neededTopics(at: now)
+        let wanted = topicsThisHostMustReceive(at: now)
         if !said.isSuperset(of: wanted) { effects.append(.listen(said.union(wanted))) }
         if said != wanted, listening.narrows == nil { listening.narrows = now + Limits.hostTopicsKept }
     }
@@ -141,11 +142,11 @@ extension TopicTable {
             // Schedule the next deadline, for neighbours that connected later and still have time to declare their topics.
             let next = neighbours.values.map { $0.came + Limits.hostSilenceTimeout }.filter { now < $0 }.min()
             listening.silenceEnds = next
-            updateAnnouncedTopics(at: now, effects: &effects)
+            updateAnnouncedSubscriptions(at: now, effects: &effects)
         }
         if let due = listening.narrows, due <= now {
             listening.narrows = nil
-            let wanted = neededTopics(at: now)
+            let wanted = topicsThisHostMustReceive(at: now)
             if let said = listening.said, said != wanted { effects.append(.listen(wanted)) }
         }
     }

@@ -18,16 +18,17 @@ import SidecarProtocol
 
 extension TopicTable {
     mutating func handleNeighbourConnect(
-        _ neighbour: Neighbour, _ host: String?, at now: Now, effects: inout [Effect]
+        _ neighbour: NeighbourConnectionID, _ host: String?, at now: Now, effects: inout [Effect]
     ) {
         neighbours[neighbour] = NeighbourState(host: host, came: now.monotonic)
         sentChains[neighbour] = []
         // A guest sends nothing until its host has accepted it.
         guard !isGuest else { return }
-        let isToldAll = beginUpdateExchange(neighbour, host, at: now, effects: &effects)
+        let isToldAll = sendChecksumsOrRequireFullSync(
+            to: neighbour, hostName: host, at: now, effects: &effects)
         sendInitialPolicyMessages(neighbour, effects: &effects)
-        sendGuestList(to: neighbour, effects: &effects)
-        recordUndeclaredTopics(of: host, topicListeners(at: now.monotonic), at: now.monotonic)
+        sendOwnGuests(to: neighbour, effects: &effects)
+        assumeAllTopicsIfUndeclared(by: host, topicSubscriberSnapshot(at: now.monotonic), at: now.monotonic)
         if isToldAll { return sendFullState(to: neighbour, at: now, effects: &effects) }
         // Send this host's announcement, from which the neighbour learns this host's topics.
         for entry in store?.hostAnnouncements ?? [] where entry.announcement.identity == ownHost {
@@ -35,45 +36,50 @@ extension TopicTable {
         }
     }
 
-    mutating func sendFullState(to neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
+    mutating func sendFullState(to neighbour: NeighbourConnectionID, at now: Now, effects: inout [Effect]) {
         let host = neighbours[neighbour]?.host
-        let listeners = topicListeners(at: now.monotonic)
+        let listeners = topicSubscriberSnapshot(at: now.monotonic)
         // Send host announcements first, because the neighbour learns this host's topics from them.
         sendHostAnnouncements(to: neighbour, at: now, effects: &effects)
-        for burial in store?.storedTombstones ?? [] { sendToNeighbour(neighbour, burial, effects: &effects) }
+        for burial in store?.storedTombstones ?? [] {
+            sendTombstone(to: neighbour, burial, effects: &effects)
+        }
         for entry in store?.allEntries ?? [] where now.monotonic < entry.expires {
             let topic = entry.announcement.topic
-            guard topic != store?.hostsTopic, listeners.shouldSend(topic, toHost: host) else { continue }
+            guard topic != store?.hostsTopic, listeners.shouldForwardAnnouncements(on: topic, toHost: host)
+            else { continue }
             sendToNeighbour(neighbour, entry, at: now, effects: &effects)
         }
     }
 
-    mutating func sendHostAnnouncements(to neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
+    mutating func sendHostAnnouncements(
+        to neighbour: NeighbourConnectionID, at now: Now, effects: inout [Effect]
+    ) {
         for entry in store?.hostAnnouncements ?? [] where now.monotonic < entry.expires {
             sendToNeighbour(neighbour, entry, at: now, effects: &effects)
         }
     }
 
     mutating func handleNeighbourMessage(
-        _ message: NodeMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
+        _ message: NodeMessage, _ neighbour: NeighbourConnectionID, at now: Now, effects: inout [Effect]
     ) {
         guard store != nil else { return }
         guard neighbours[neighbour] != nil else {
             return handleGuestMessage(message, neighbour, at: now, effects: &effects)
         }
         guard !isGuest else { return handleHostMessage(message, neighbour, at: now, effects: &effects) }
-        sendFullStateIfLegacyPeer(message, neighbour, at: now, effects: &effects)
+        sendAllUpdatesIfNoIDSupport(firstMessage: message, from: neighbour, at: now, effects: &effects)
         processNodeMessage(message, from: neighbour, at: now, effects: &effects)
     }
 
     mutating func processNodeMessage(
-        _ message: NodeMessage, from neighbour: Neighbour, at now: Now, effects: inout [Effect]
+        _ message: NodeMessage, from neighbour: NeighbourConnectionID, at now: Now, effects: inout [Effect]
     ) {
         switch message {
         case .certificate(let leaf, let issuer):
             do {
                 let chain = try store!.addCertificateChain(leaf: leaf, issuer: issuer, at: now)
-                markChainKnown(neighbour, chain.leaf.hash)
+                markCertificateChainKnown(to: neighbour, hash: chain.leaf.hash)
                 for (bytes, age) in store!.takeAnnouncementsAwaitingCertificate(
                     withHash: chain.leaf.hash, at: now.monotonic)
                 {
@@ -92,16 +98,19 @@ extension TopicTable {
         case .reach(let message): handleReachabilityMessage(message, neighbour, effects: &effects)
         case .renewal(let request): effects.append(.renewIssuer(neighbour, request: request))
         case .renewed(let certificate): effects.append(.takeIssuer(certificate))
-        case .overlay(let message): handleOverlayMessage(message, neighbour, at: now, effects: &effects)
+        case .overlay(let message):
+            handleGossipControlMessage(message, from: neighbour, at: now, effects: &effects)
         case .trust: resendFullState(neighbour, at: now, effects: &effects)
-        case .guest(let message): updateGuestList(message, from: neighbour)
+        case .guest(let message): handleNeighbourGuestChange(message, from: neighbour)
         case .refused, .status, .hosts, .reachable, .manager, .clock, .unknown: break
         }
     }
 
     /// Updates a neighbour whose trusted roots have changed. Sends the policy versions (heads) again, and then all stored updates
     /// if the rate limit allows.
-    private mutating func resendFullState(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
+    private mutating func resendFullState(
+        _ neighbour: NeighbourConnectionID, at now: Now, effects: inout [Effect]
+    ) {
         sendInitialPolicyMessages(neighbour, effects: &effects)
         guard neighbours[neighbour]?.compared.tryTakeToken(at: now.monotonic) == true else { return }
         sentChains[neighbour] = []
@@ -109,25 +118,25 @@ extension TopicTable {
     }
 
     private mutating func acceptAnnouncement(
-        _ bytes: [UInt8], age: MonotonicTime.Duration, from neighbour: Neighbour, at now: Now,
+        _ bytes: [UInt8], age: MonotonicTime.Duration, from neighbour: NeighbourConnectionID, at now: Now,
         effects: inout [Effect]
     ) {
-        if handleIfDuplicate(bytes, from: neighbour, at: now, effects: &effects) { return }
+        if consumeIfDuplicateUpdate(bytes, from: neighbour, at: now, effects: &effects) { return }
         switch store?.verifyAndStoreAnnouncement(bytes, age: age, at: now) {
         case .stored(let announcement)?:
-            recordRoute(of: announcement, from: neighbour)
+            recordNextHop(toInstanceIn: announcement, via: neighbour)
             recordAnnouncedHost(announcement, at: now, effects: &effects)
             sendAnnouncementToSubscribers(announcement, bytes, except: nil, effects: &effects)
             notifyNeighbours(of: announcement, except: neighbour, at: now, effects: &effects)
         case .refused(.buried)?, .refused(.replaced)?, .stale?:
-            reportDuplicate(
+            reportDuplicateToGossip(
                 AnnouncementStore.gossipUpdateID(of: bytes), from: neighbour, at: now, effects: &effects)
             guard let instance = (try? Announcement(canonical: bytes))?.instance else { return }
             sendTombstone(of: instance, to: neighbour, effects: &effects)
         case nil: break
         case .refused(let refusal)?:
             effects.append(.log(.warning, "rejected another node's announcement: \(refusal)"))
-            if refusal.isForgery { reportForgery(neighbour, at: now, effects: &effects) }
+            if refusal.isForgery { penalizeForgedUpdate(from: neighbour, at: now, effects: &effects) }
         case .waits(let hash)?:
             effects.append(.log(.debug, "an announcement is waiting for certificate \(hash.prefix(8).hex)"))
         }
@@ -138,7 +147,7 @@ extension TopicTable {
     ///
     /// - Parameter neighbour: the sender; nil for a tombstone that a guest container left with this node.
     mutating func acceptTombstone(
-        _ bytes: [UInt8], from neighbour: Neighbour?, at now: Now, effects: inout [Effect]
+        _ bytes: [UInt8], from neighbour: NeighbourConnectionID?, at now: Now, effects: inout [Effect]
     ) {
         do throws(AnnouncementStoreError) {
             let tombstone: Tombstone
@@ -148,74 +157,80 @@ extension TopicTable {
             guard let chain = store?.certificateChain(leafHash: tombstone.certificateHash) else { return }
             guard let burial = try store?.applyTombstone(bytes, chain: chain, at: now.monotonic) else {
                 guard let neighbour else { return }
-                return reportDuplicate(
+                return reportDuplicateToGossip(
                     AnnouncementStore.gossipUpdateID(of: bytes), from: neighbour, at: now, effects: &effects)
             }
             sendTombstoneToSubscribers(burial, effects: &effects)
             notifyNeighbours(of: burial, except: neighbour, at: now, effects: &effects)
         } catch {
             effects.append(.log(.warning, "rejected another node's tombstone: \(error)"))
-            if error.isForgery, let neighbour { reportForgery(neighbour, at: now, effects: &effects) }
+            if error.isForgery, let neighbour {
+                penalizeForgedUpdate(from: neighbour, at: now, effects: &effects)
+            }
         }
     }
 
     // MARK: Sending to neighbours
 
     mutating func notifyNeighbours(
-        of announcement: Announcement, except sender: Neighbour?, at now: Now,
+        of announcement: Announcement, except sender: NeighbourConnectionID?, at now: Now,
         effects: inout [Effect]
     ) {
         let topic = announcement.topic
         guard let entry = store?.entry(announcement.instance, on: topic) else { return }
-        guard !isGuest else { return sendAnnouncementToHost(entry, at: now, effects: &effects) }
+        guard !isGuest else { return sendGuestAnnouncementToHost(entry, at: now, effects: &effects) }
         // Don't send host announcements to guests here. `recordAnnouncedHost` sends those, and only when the announced host has
         // changed.
         if topic != store?.hostsTopic {
             notifyGuests(of: announcement, except: sender, at: now, effects: &effects)
         }
-        let listeners = topic == store?.hostsTopic ? nil : topicListeners(at: now.monotonic)
+        let listeners = topic == store?.hostsTopic ? nil : topicSubscriberSnapshot(at: now.monotonic)
         let hosts = neighbours.mapValues(\.host)
         let isHeldByAll = listeners == nil || updates.listened.contains(topic)
         let isSparing = updates.usesDigests
-        let isWanted = { (neighbour: Neighbour) -> Bool in
-            isSparing ? isHeldByAll : listeners?.shouldSend(topic, toHost: hosts[neighbour] ?? nil) != false
+        let isWanted = { (neighbour: NeighbourConnectionID) -> Bool in
+            isSparing
+                ? isHeldByAll
+                : listeners?.shouldForwardAnnouncements(on: topic, toHost: hosts[neighbour] ?? nil) != false
         }
-        gossipUpdate(
+        spreadUpdateViaGossip(
             entry.id, .announcement(announcement.instance, topic), from: sender, at: now,
             isRenewal: entry.isRenewal, effects: &effects, isWanted: isWanted)
-        for neighbour in hosts.keys where neighbour != sender && needsFullUpdates(neighbour) {
-            guard listeners?.shouldSend(topic, toHost: hosts[neighbour] ?? nil) != false else { continue }
+        for neighbour in hosts.keys where neighbour != sender && lacksUpdateIDSupport(neighbour) {
+            guard listeners?.shouldForwardAnnouncements(on: topic, toHost: hosts[neighbour] ?? nil) != false
+            else { continue }
             sendToNeighbour(neighbour, entry, at: now, effects: &effects)
         }
     }
 
     /// Returns whether the neighbour is sent every update in full, because it doesn't support update IDs. Returns false while
     /// this node still waits for the first message, which shows whether the neighbour supports them.
-    func needsFullUpdates(_ neighbour: Neighbour) -> Bool {
+    func lacksUpdateIDSupport(_ neighbour: NeighbourConnectionID) -> Bool {
         !updates.supportsUpdateIDs(neighbour) && updates.silent[neighbour] == nil
     }
 
     mutating func notifyNeighbours(
-        of burial: AnnouncementStore.StoredTombstone, except sender: Neighbour?, at now: Now,
+        of burial: AnnouncementStore.StoredTombstone, except sender: NeighbourConnectionID?, at now: Now,
         effects: inout [Effect]
     ) {
         guard !isGuest else {
             for link in sortedNeighbours where sender == nil {
-                sendToNeighbour(link, burial, effects: &effects)
+                sendTombstone(to: link, burial, effects: &effects)
             }
             return
         }
         notifyGuests(of: burial, except: sender, effects: &effects)
-        gossipUpdate(
+        spreadUpdateViaGossip(
             burial.id, .end(burial.tombstone.instance), from: sender, at: now, effects: &effects,
             isWanted: { _ in true })
-        for neighbour in neighbours.keys where neighbour != sender && needsFullUpdates(neighbour) {
-            sendToNeighbour(neighbour, burial, effects: &effects)
+        for neighbour in neighbours.keys where neighbour != sender && lacksUpdateIDSupport(neighbour) {
+            sendTombstone(to: neighbour, burial, effects: &effects)
         }
     }
 
     mutating func sendToNeighbour(
-        _ neighbour: Neighbour, _ entry: AnnouncementStore.Entry, at now: Now, effects: inout [Effect]
+        _ neighbour: NeighbourConnectionID, _ entry: AnnouncementStore.Entry, at now: Now,
+        effects: inout [Effect]
     ) {
         let hash = entry.announcement.certificateHash
         guard let chain = store?.certificateChain(leafHash: hash) else { return }
@@ -223,8 +238,9 @@ extension TopicTable {
         effects.append(.tell(neighbour, .announcement(entry.bytes, age: entry.age(at: now.monotonic))))
     }
 
-    mutating func sendToNeighbour(
-        _ neighbour: Neighbour, _ burial: AnnouncementStore.StoredTombstone, effects: inout [Effect]
+    mutating func sendTombstone(
+        to neighbour: NeighbourConnectionID, _ burial: AnnouncementStore.StoredTombstone,
+        effects: inout [Effect]
     ) {
         sendCertificateChainIfNeeded(
             neighbour, .certificate(leaf: burial.leaf, issuer: burial.issuer),
@@ -235,14 +251,14 @@ extension TopicTable {
     /// Sends a certificate chain unless the neighbour is known to have it. The record of sent chains is cleared when it is full,
     /// so a chain may be sent twice.
     mutating func sendCertificateChainIfNeeded(
-        _ neighbour: Neighbour, _ chain: NodeMessage, _ hash: [UInt8], effects: inout [Effect]
+        _ neighbour: NeighbourConnectionID, _ chain: NodeMessage, _ hash: [UInt8], effects: inout [Effect]
     ) {
         guard sentChains[neighbour]?.contains(hash) == false else { return }
-        markChainKnown(neighbour, hash)
+        markCertificateChainKnown(to: neighbour, hash: hash)
         effects.append(.tell(neighbour, chain))
     }
 
-    private mutating func markChainKnown(_ neighbour: Neighbour, _ hash: [UInt8]) {
+    private mutating func markCertificateChainKnown(to neighbour: NeighbourConnectionID, hash: [UInt8]) {
         guard sentChains[neighbour]?.contains(hash) == false else { return }
         if sentChains[neighbour]?.count == Limits.nodeCertificatesMaximum { sentChains[neighbour] = [] }
         sentChains[neighbour]?.insert(hash)

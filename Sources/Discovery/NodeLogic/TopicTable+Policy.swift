@@ -9,9 +9,9 @@ import Primitives
 import SidecarProtocol
 
 extension TopicTable {
-    enum PolicyPeer: Hashable, Sendable {
-        case client(Client)
-        case neighbour(Neighbour)
+    enum PolicyExchangePeer: Hashable, Sendable {
+        case client(ClientConnectionID)
+        case neighbour(NeighbourConnectionID)
     }
 
     /// The newest valid signed policy that this node holds.
@@ -26,11 +26,11 @@ extension TopicTable {
     /// The superseded policies, which apply again if their successor's signing key is revoked.
     package var replacedPolicies: [SignedPolicy] { policy?.store.replaced ?? [] }
 
-    package mutating func restoreReplacedPolicy(_ bytes: [UInt8]) {
+    package mutating func loadSavedSupersededPolicy(_ bytes: [UInt8]) {
         if let bundle { policy?.decodeAndRestoreReplacedPolicy(bytes, bundle: bundle) }
     }
 
-    mutating func updatePolicyTrust(_ bundle: TrustBundle) {
+    mutating func setTrustBundleForPolicies(_ bundle: TrustBundle) {
         self.bundle = bundle
         if policy == nil || policy?.store.domain != bundle.id {
             policy = PolicyExchange(domain: bundle.id, keepsReplaced: true)
@@ -46,20 +46,20 @@ extension TopicTable {
     }
 
     mutating func handlePolicyMessage(
-        _ message: PolicyMessage, from client: Client, at now: Now, effects: inout [Effect]
+        _ message: PolicyMessage, from client: ClientConnectionID, at now: Now, effects: inout [Effect]
     ) {
         clients[client]?.hearsPolicy = true
         handlePolicyMessage(message, from: .client(client), at: now, effects: &effects)
     }
 
     mutating func handlePolicyMessage(
-        _ message: PolicyMessage, from neighbour: Neighbour, at now: Now, effects: inout [Effect]
+        _ message: PolicyMessage, from neighbour: NeighbourConnectionID, at now: Now, effects: inout [Effect]
     ) {
         handlePolicyMessage(message, from: .neighbour(neighbour), at: now, effects: &effects)
     }
 
     private mutating func handlePolicyMessage(
-        _ message: PolicyMessage, from peer: PolicyPeer, at now: Now, effects: inout [Effect]
+        _ message: PolicyMessage, from peer: PolicyExchangePeer, at now: Now, effects: inout [Effect]
     ) {
         guard let bundle else {
             return sendPolicyRefusal("this node has no trust domain yet", to: peer, effects: &effects)
@@ -72,7 +72,8 @@ extension TopicTable {
         handlePolicyEvents(events, effects: &effects)
     }
 
-    mutating func removePolicyPeer(_ peer: PolicyPeer, at now: MonotonicTime, effects: inout [Effect]) {
+    mutating func removePolicyPeer(_ peer: PolicyExchangePeer, at now: MonotonicTime, effects: inout [Effect])
+    {
         handlePolicyEvents(policy?.removePeer(peer, at: now) ?? [], effects: &effects)
     }
 
@@ -82,19 +83,19 @@ extension TopicTable {
 
     /// Sends a new client the opening messages of the policy exchange: the epoch and hash of each current policy, and the
     /// freshness beacon if there is one.
-    mutating func sendInitialPolicyMessages(_ client: Client, effects: inout [Effect]) {
+    mutating func sendInitialPolicyMessages(_ client: ClientConnectionID, effects: inout [Effect]) {
         clients[client]?.hearsPolicy = true
         for message in policy?.openingMessages ?? [] { effects.append(.send(client, .policy(message))) }
     }
 
-    func sendInitialPolicyMessages(_ neighbour: Neighbour, effects: inout [Effect]) {
+    func sendInitialPolicyMessages(_ neighbour: NeighbourConnectionID, effects: inout [Effect]) {
         for message in policy?.openingMessages ?? [] { effects.append(.tell(neighbour, .policy(message))) }
     }
 
     /// Returns the messages to send to a host that the policy has removed. Such a host may fetch that policy and nothing else.
     ///
     /// - Parameter message: the host's last message; nil if it has just connected.
-    package func removalNoticeMessages(after message: NodeMessage?) -> [NodeMessage] {
+    package func policyMessagesForRemovedHost(after message: NodeMessage?) -> [NodeMessage] {
         guard let policy else { return [] }
         switch message {
         case nil: return policy.store.heads.map { .policy(.head($0)) }
@@ -110,7 +111,7 @@ extension TopicTable {
     // MARK: Handling policy exchange events
 
     private mutating func handlePolicyEvents(
-        _ events: [PolicyExchange<PolicyPeer>.Event], effects: inout [Effect]
+        _ events: [PolicyExchange<PolicyExchangePeer>.Event], effects: inout [Effect]
     ) {
         for event in events {
             switch event {
@@ -150,7 +151,7 @@ extension TopicTable {
     }
 
     private func broadcastPolicyMessages(
-        _ messages: [PolicyMessage], except sender: PolicyPeer?, effects: inout [Effect]
+        _ messages: [PolicyMessage], except sender: PolicyExchangePeer?, effects: inout [Effect]
     ) {
         let hearing = clients.filter { $0.value.hearsPolicy && sender != .client($0.key) }.keys
         for message in messages {
@@ -165,7 +166,7 @@ extension TopicTable {
     }
 
     /// Sends the reason for a rejection to a client. Other nodes aren't notified, because they would only log it.
-    private func sendPolicyRefusal(_ reason: String, to peer: PolicyPeer, effects: inout [Effect]) {
+    private func sendPolicyRefusal(_ reason: String, to peer: PolicyExchangePeer, effects: inout [Effect]) {
         guard case .client(let client) = peer else { return }
         effects.append(.send(client, .refused("policy refused: \(reason)")))
     }

@@ -13,8 +13,8 @@ import SidecarProtocol
 
 extension TopicTable {
     /// Forwards a local sidecar's request to be called back by its callee.
-    mutating func requestCallback(
-        _ route: ForwardedCallbackRequest, from client: Client, effects: inout [Effect]
+    mutating func handleLocalCallbackRequest(
+        _ route: ForwardedCallbackRequest, from client: ClientConnectionID, effects: inout [Effect]
     ) {
         guard passedCalls.insertIfNew(route.number) else { return }
         effects.append(.awaits(client, route.number))
@@ -22,7 +22,7 @@ extension TopicTable {
     }
 
     mutating func handleReachabilityMessage(
-        _ message: ReachabilityMessage, _ neighbour: Neighbour, effects: inout [Effect]
+        _ message: ReachabilityMessage, _ neighbour: NeighbourConnectionID, effects: inout [Effect]
     ) {
         switch message {
         case .request(let route):
@@ -35,7 +35,7 @@ extension TopicTable {
         case .waits(let number, let callee):
             if let client = registrations[callee]?.owner {
                 effects.append(.fetch(client, number, from: neighbour))
-            } else if isOnConnectedPeer(callee) {
+            } else if isInstanceOnConnectedHostOrGuest(callee) {
                 effects.append(.passOn(number, to: callee, from: neighbour))
             }
         // Ignore these messages, because a node sends them only to its own sidecars.
@@ -44,7 +44,7 @@ extension TopicTable {
     }
 
     private func forwardCallbackRequest(
-        _ route: ForwardedCallbackRequest, except sender: Neighbour?, effects: inout [Effect]
+        _ route: ForwardedCallbackRequest, except sender: NeighbourConnectionID?, effects: inout [Effect]
     ) {
         if let client = registrations[route.callee]?.owner {
             let host = knownHosts?.hosts.values.first { $0.issuerKeyID == route.issuerKeyID }
@@ -65,7 +65,7 @@ extension TopicTable {
     }
 
     /// Returns whether an instance runs on a host or guest that is directly connected to this host.
-    private func isOnConnectedPeer(_ instance: InstanceID) -> Bool {
+    private func isInstanceOnConnectedHostOrGuest(_ instance: InstanceID) -> Bool {
         if let way = ways[instance], guests.links[way] != nil { return true }
         let entry = store?.allEntries.first { $0.announcement.instance == instance }
         return entry.flatMap { hostName(of: $0.announcement) }.map { linkedHosts[$0] != nil } ?? false
@@ -92,7 +92,8 @@ extension TopicTable {
     }
 
     /// Records the neighbour from which an instance's announcement came, as the route to that instance.
-    mutating func recordRoute(of announcement: Announcement, from neighbour: Neighbour) {
+    mutating func recordNextHop(toInstanceIn announcement: Announcement, via neighbour: NeighbourConnectionID)
+    {
         // When the route table is full, remove the routes to instances that the announcement store no longer knows.
         if ways.count >= capacity.instances { ways = ways.filter { store?.memories[$0.key] != nil } }
         if ways.count < capacity.instances { ways[announcement.instance] = neighbour }
@@ -100,7 +101,9 @@ extension TopicTable {
 
     /// Stores `relays`, through which peers that can't connect directly reach this host's sidecars, and `detours`, the indirect
     /// routes for outgoing calls. Notifies the sidecars if either has changed.
-    mutating func setRelays(_ relays: [Endpoint], _ detours: IndirectRoutes, effects: inout [Effect]) {
+    mutating func updateRelays(
+        _ relays: [Endpoint], indirectRoutes detours: IndirectRoutes, effects: inout [Effect]
+    ) {
         if detours != self.detours {
             self.detours = detours
             for client in registeredClients { effects.append(.send(client, detours.message)) }
@@ -119,7 +122,7 @@ extension TopicTable {
     }
 
     /// The client connections of the sidecars that are registered with this node.
-    var registeredClients: [Client] {
+    var registeredClients: [ClientConnectionID] {
         Set(registrations.values.map(\.owner)).sorted { $0.number < $1.number }
     }
 }

@@ -27,7 +27,7 @@ enum RegistrationRefusal: Error, CustomStringConvertible {
 extension TopicTable {
     /// Registers an instance. The whole registration is validated before any of its announcements is stored.
     mutating func register(
-        _ request: NodeRegistration, from client: Client, at now: Now, effects: inout [Effect]
+        _ request: NodeRegistration, from client: ClientConnectionID, at now: Now, effects: inout [Effect]
     ) throws(RegistrationRefusal) {
         guard store != nil else { throw .noTrust }
         let own = registrations.first { $0.value.owner == client }
@@ -47,11 +47,11 @@ extension TopicTable {
         {
             publishTombstone(former, chain: known.chain, at: now, effects: &effects)
         }
-        registrations[instance] = Registration(
+        registrations[instance] = InstanceRegistration(
             owner: client, incarnation: tombstone.incarnation, chain: chain, tombstone: request.tombstone,
             topics: topics, directory: request.instanceDirectory)
         departures[instance] = nil
-        if known == nil { sendInstanceListToHost(effects: &effects) }
+        if known == nil { sendGuestInstanceListToHost(effects: &effects) }
         if known == nil || known?.owner != client {
             effects.append(
                 .instanceCame(
@@ -63,7 +63,7 @@ extension TopicTable {
         if known?.owner != client, !detours.endpoints.isEmpty {
             effects.append(.send(client, detours.message))
         }
-        if known?.owner != client { requestReregistration([client], effects: &effects) }
+        if known?.owner != client { askSidecarsToReannounce([client], effects: &effects) }
         for (announcement, bytes) in stored {
             effects.append(.answers(client, announcement.topic, announcement.staticKey, of: instance))
             sendAnnouncementToSubscribers(announcement, bytes, except: client, effects: &effects)
@@ -155,7 +155,7 @@ extension TopicTable {
 
     /// Publishes the tombstone that an instance sends when it shuts down. The instance stays registered until its process exits.
     mutating func withdrawInstance(
-        _ tombstone: [UInt8], from client: Client, at now: Now, effects: inout [Effect]
+        _ tombstone: [UInt8], from client: ClientConnectionID, at now: Now, effects: inout [Effect]
     ) {
         guard let (instance, registration) = registrations.first(where: { $0.value.owner == client }) else {
             effects.append(.send(client, .refused("nothing is registered on this connection")))
@@ -169,12 +169,12 @@ extension TopicTable {
         registrations[instance]?.topics = []
     }
 
-    mutating func handleProcessExit(_ client: Client, at now: Now, effects: inout [Effect]) {
+    mutating func handleProcessExit(_ client: ClientConnectionID, at now: Now, effects: inout [Effect]) {
         guard let (instance, registration) = registrations.first(where: { $0.value.owner == client }) else {
             return
         }
         registrations[instance] = nil
-        sendInstanceListToHost(effects: &effects)
+        sendGuestInstanceListToHost(effects: &effects)
         departures[instance] = ExitedInstance(
             directory: registration.directory, due: now.monotonic + Limits.instanceReturnDelay)
         guard let tombstone = registration.tombstone else { return }
@@ -183,7 +183,7 @@ extension TopicTable {
             .log(.info, "\(registration.chain.verified.identity) \(instance.bytes.prefix(8).hex) has exited"))
     }
 
-    mutating func removeClient(_ client: Client) {
+    mutating func removeClient(_ client: ClientConnectionID) {
         guard let state = clients.removeValue(forKey: client) else { return }
         for topic in state.topics { removeSubscriber(client, from: topic) }
     }

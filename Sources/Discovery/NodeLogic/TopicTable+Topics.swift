@@ -6,7 +6,7 @@ import SidecarProtocol
 extension TopicTable {
     /// Subscribes a client to a topic, and immediately sends it the topic's stored tombstones and announcements. Later changes
     /// are sent as they arrive.
-    mutating func subscribe(_ client: Client, to topic: TopicID, effects: inout [Effect]) {
+    mutating func subscribe(_ client: ClientConnectionID, to topic: TopicID, effects: inout [Effect]) {
         guard let state = clients[client] else { return }
         guard state.topics.contains(topic) || state.topics.count < capacity.subscriptions else {
             effects.append(
@@ -26,19 +26,19 @@ extension TopicTable {
         }
     }
 
-    mutating func unsubscribe(_ client: Client, from topic: TopicID) {
+    mutating func unsubscribe(_ client: ClientConnectionID, from topic: TopicID) {
         guard clients[client]?.topics.remove(topic) != nil else { return }
         removeSubscriber(client, from: topic)
     }
 
-    mutating func removeSubscriber(_ client: Client, from topic: TopicID) {
+    mutating func removeSubscriber(_ client: ClientConnectionID, from topic: TopicID) {
         subscribers[topic]?.remove(client)
         if subscribers[topic]?.isEmpty == true { subscribers[topic] = nil }
     }
 
     /// Sends an announcement's original bytes, preceded by its certificate chain if the client hasn't been sent that yet.
     private mutating func send(
-        _ announcement: Announcement, _ bytes: [UInt8], to client: Client, effects: inout [Effect]
+        _ announcement: Announcement, _ bytes: [UInt8], to client: ClientConnectionID, effects: inout [Effect]
     ) {
         let hash = announcement.certificateHash
         if let chain = store?.certificateChain(leafHash: hash),
@@ -55,7 +55,7 @@ extension TopicTable {
     }
 
     mutating func sendAnnouncementToSubscribers(
-        _ announcement: Announcement, _ bytes: [UInt8], except sender: Client?,
+        _ announcement: Announcement, _ bytes: [UInt8], except sender: ClientConnectionID?,
         effects: inout [Effect]
     ) {
         for client in subscribers[announcement.topic] ?? [] where client != sender {
@@ -65,7 +65,7 @@ extension TopicTable {
 
     /// Sends a tombstone to every client that subscribes to one of the instance's topics.
     func sendTombstoneToSubscribers(_ burial: AnnouncementStore.StoredTombstone, effects: inout [Effect]) {
-        var told: Set<Client> = []
+        var told: Set<ClientConnectionID> = []
         for topic in burial.topics { told.formUnion(subscribers[topic] ?? []) }
         for client in told { effects.append(.send(client, .tombstone(burial.bytes))) }
     }

@@ -24,21 +24,22 @@ extension TopicTable {
 
     /// Sends the checksums of this node's stored updates to a new neighbour, if the neighbour's host name is known. Returns
     /// whether the neighbour must be sent all stored updates immediately.
-    mutating func beginUpdateExchange(
-        _ neighbour: Neighbour, _ host: String?, at now: Now, effects: inout [Effect]
+    mutating func sendChecksumsOrRequireFullSync(
+        to neighbour: NeighbourConnectionID, hostName host: String?, at now: Now, effects: inout [Effect]
     )
         -> Bool
     {
         guard host != nil else { return true }
-        effects.append(.tell(neighbour, .overlay(.sums(inventoryOfStoredUpdates(at: now).sums))))
+        effects.append(.tell(neighbour, .overlay(.sums(makeUpdateInventory(at: now).sums))))
         guard updates.usesDigests else { return true }
         updates.silent[neighbour] = now.monotonic + Limits.hostSilenceTimeout
         return false
     }
 
     /// Sends a neighbour all stored updates if its first message shows that it doesn't support update IDs.
-    mutating func sendFullStateIfLegacyPeer(
-        _ message: NodeMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
+    mutating func sendAllUpdatesIfNoIDSupport(
+        firstMessage message: NodeMessage, from neighbour: NeighbourConnectionID, at now: Now,
+        effects: inout [Effect]
     ) {
         guard updates.silent[neighbour] != nil else { return }
         if case .overlay(.sums) = message { return }
@@ -51,15 +52,17 @@ extension TopicTable {
             updates.silent[neighbour] = nil
             sendFullState(to: neighbour, at: now, effects: &effects)
         }
-        runGossip(at: now, effects: &effects) { $0.passTime(to: now.monotonic, effects: &$1) }
+        withGossipApplyingEffects(at: now, effects: &effects) {
+            $0.handleTimers(at: now.monotonic, effects: &$1)
+        }
     }
 
     /// Adapts gossip after the number of hosts has changed. A small domain sends full updates to all neighbours, and a large one
     /// sends only update IDs (digests) to some.
-    mutating func updateGossipMode(at now: MonotonicTime) {
+    mutating func adaptGossipModeToHostCount(at now: MonotonicTime) {
         let count = store?.hostAnnouncements.count ?? 0
         let least = Limits.hostsAllConnected - (updates.usesDigests ? Limits.hostsSparedLess : 0)
-        updates.gossip.setUsesDigests(count > least, at: now)
+        updates.gossip.setDigestsEnabled(count > least, at: now)
     }
 
     // MARK: Spreading updates
@@ -69,20 +72,21 @@ extension TopicTable {
     /// - Parameters:
     ///   - isRenewal: whether the update only repeats the contents of the update that it replaces.
     ///   - isWanted: returns whether a given neighbour should receive the update.
-    mutating func gossipUpdate(
-        _ id: UpdateID, _ subject: UpdateIndex.UpdateSubject, from sender: Neighbour?, at now: Now,
-        isRenewal: Bool = false, effects: inout [Effect], isWanted: (Neighbour) -> Bool
+    mutating func spreadUpdateViaGossip(
+        _ id: UpdateID, _ subject: SeenUpdateIndex.GossipUpdateSubject, from sender: NeighbourConnectionID?,
+        at now: Now,
+        isRenewal: Bool = false, effects: inout [Effect], isWanted: (NeighbourConnectionID) -> Bool
     ) {
-        indexUpdate(id, subject)
-        runGossip(at: now, effects: &effects) { gossip, actions in
+        addUpdateToIndex(id, subject: subject)
+        withGossipApplyingEffects(at: now, effects: &effects) { gossip, actions in
             gossip.recordNewUpdate(
                 id, from: sender?.number, at: now.monotonic, isRenewal: isRenewal, effects: &actions,
-                wants: { isWanted(Neighbour(number: $0)) })
+                wants: { isWanted(NeighbourConnectionID(number: $0)) })
         }
     }
 
-    private mutating func indexUpdate(_ id: UpdateID, _ subject: UpdateIndex.UpdateSubject) {
-        updates.record(id, subject) {
+    private mutating func addUpdateToIndex(_ id: UpdateID, subject: SeenUpdateIndex.GossipUpdateSubject) {
+        updates.recordSeenUpdate(id, subject: subject) {
             (store?.allEntries ?? []).map {
                 ($0.id, .announcement($0.announcement.instance, $0.announcement.topic))
             } + (store?.storedTombstones ?? []).map { ($0.id, .end($0.tombstone.instance)) }
@@ -90,7 +94,9 @@ extension TopicTable {
     }
 
     /// Gossips the stored announcements again for those of `topics` that no host subscribed to until now.
-    mutating func spreadNewlyWantedTopics(_ topics: HostTopicFilter, at now: Now, effects: inout [Effect]) {
+    mutating func gossipNewlySubscribedTopics(
+        _ topics: TopicBloomFilter, at now: Now, effects: inout [Effect]
+    ) {
         let before = updates.listened
         guard !before.isSuperset(of: topics) else { return }
         updates.listened = before.union(topics)
@@ -100,8 +106,8 @@ extension TopicTable {
             guard topics.contains(topic), !before.contains(topic), topic != store?.hostsTopic else {
                 continue
             }
-            runGossip(at: now, effects: &effects) {
-                $0.offerUpdateAgain(entry.id, at: now.monotonic, effects: &$1)
+            withGossipApplyingEffects(at: now, effects: &effects) {
+                $0.gossipUpdateAgain(entry.id, at: now.monotonic, effects: &$1)
             }
         }
     }
@@ -109,92 +115,102 @@ extension TopicTable {
     /// Handles a received update if it is a duplicate.
     ///
     /// - Returns: false if the update is new and still needs processing.
-    mutating func handleIfDuplicate(
-        _ bytes: [UInt8], from neighbour: Neighbour, at now: Now, effects: inout [Effect]
+    mutating func consumeIfDuplicateUpdate(
+        _ bytes: [UInt8], from neighbour: NeighbourConnectionID, at now: Now, effects: inout [Effect]
     ) -> Bool {
         let id = AnnouncementStore.gossipUpdateID(of: bytes)
         guard let subject = updates.subject(ofUpdate: id) else { return false }
-        reportDuplicate(id, from: neighbour, at: now, effects: &effects)
+        reportDuplicateToGossip(id, from: neighbour, at: now, effects: &effects)
         if case .announcement(let instance, _) = subject {
             sendTombstone(of: instance, to: neighbour, effects: &effects)
         }
         return true
     }
 
-    mutating func reportDuplicate(
-        _ id: UpdateID, from neighbour: Neighbour, at now: Now, effects: inout [Effect]
+    mutating func reportDuplicateToGossip(
+        _ id: UpdateID, from neighbour: NeighbourConnectionID, at now: Now, effects: inout [Effect]
     ) {
-        runGossip(at: now, effects: &effects) { $0.handleDuplicate(id, from: neighbour.number, effects: &$1) }
+        withGossipApplyingEffects(at: now, effects: &effects) {
+            $0.handleDuplicate(id, from: neighbour.number, effects: &$1)
+        }
     }
 
     /// Counts a fault against a neighbour that has sent a forged update. Applies only in large domains.
-    mutating func reportForgery(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
+    mutating func penalizeForgedUpdate(
+        from neighbour: NeighbourConnectionID, at now: Now, effects: inout [Effect]
+    ) {
         guard updates.usesDigests else { return }
-        runGossip(at: now, effects: &effects) {
-            $0.recordForgery(from: neighbour.number, at: now.monotonic, effects: &$1)
+        withGossipApplyingEffects(at: now, effects: &effects) {
+            $0.recordForgedUpdate(from: neighbour.number, at: now.monotonic, effects: &$1)
         }
     }
 
     /// Sends a terminated instance's tombstone to a neighbour that still announces the instance, if the neighbour supports update ids.
-    mutating func sendTombstone(of instance: InstanceID, to neighbour: Neighbour, effects: inout [Effect]) {
+    mutating func sendTombstone(
+        of instance: InstanceID, to neighbour: NeighbourConnectionID, effects: inout [Effect]
+    ) {
         guard updates.supportsUpdateIDs(neighbour), let burial = store?.storedTombstone(of: instance) else {
             return
         }
-        sendToNeighbour(neighbour, burial, effects: &effects)
+        sendTombstone(to: neighbour, burial, effects: &effects)
     }
 
     // MARK: Gossip messages from neighbours
 
-    mutating func handleOverlayMessage(
-        _ message: GossipControlMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
+    mutating func handleGossipControlMessage(
+        _ message: GossipControlMessage, from neighbour: NeighbourConnectionID, at now: Now,
+        effects: inout [Effect]
     ) {
         switch message {
         case .sums(let sums):
             if updates.supportsUpdateIDs(neighbour) {
-                compareInventories(sums, neighbour, at: now, effects: &effects)
+                answerInventoryChecksums(sums, from: neighbour, at: now, effects: &effects)
             } else {
-                addGossipPeer(neighbour, sums, at: now, effects: &effects)
+                addGossipPeerAndSync(neighbour, inventoryChecksums: sums, at: now, effects: &effects)
             }
         case .holds(let ids, let parts):
-            guard consumeComparisonQuota(neighbour, at: now, effects: &effects) else { return }
-            let (missing, surplus) = inventoryOfStoredUpdates(at: now).difference(
-                from: ids, inPartsMask: parts)
-            offerUpdateIDs(surplus, to: neighbour, effects: &effects)
+            guard consumeInventoryComparisonQuota(neighbour, at: now, effects: &effects) else { return }
+            let (missing, surplus) = makeUpdateInventory(at: now).missingAndSurplusIDs(
+                comparedWith: ids, inPartsMask: parts)
+            advertiseUpdateIDs(surplus, to: neighbour, effects: &effects)
             for id in missing {
                 guard case .announcement(let instance, _)? = updates.subject(ofUpdate: id) else { continue }
                 sendTombstone(of: instance, to: neighbour, effects: &effects)
             }
-            passToGossip(
-                .have(missing.filter { updates.subject(ofUpdate: $0) == nil }), neighbour, at: now,
+            forwardToGossipStateMachine(
+                .have(missing.filter { updates.subject(ofUpdate: $0) == nil }), from: neighbour, at: now,
                 effects: &effects)
         case .have(let ids):
             // Drop the IDs of updates that this node has already seen but that `Gossip` no longer remembers. Otherwise `Gossip`
             // would treat those updates as missing.
             let open = ids.filter { updates.subject(ofUpdate: $0) == nil || updates.gossip.isUpdateKnown($0) }
-            passToGossip(.have(open), neighbour, at: now, effects: &effects)
+            forwardToGossipStateMachine(.have(open), from: neighbour, at: now, effects: &effects)
         case .want(let ids):
             for _ in ids where neighbours[neighbour]?.asked.tryTakeToken(at: now.monotonic) != true {
-                return runGossip(at: now, effects: &effects) {
-                    $0.recordFlooding(by: neighbour.number, at: now.monotonic, effects: &$1)
+                return withGossipApplyingEffects(at: now, effects: &effects) {
+                    $0.recordRateLimitViolation(by: neighbour.number, at: now.monotonic, effects: &$1)
                 }
             }
-            passToGossip(message, neighbour, at: now, effects: &effects)
-        case .lack, .slower, .later: passToGossip(message, neighbour, at: now, effects: &effects)
+            forwardToGossipStateMachine(message, from: neighbour, at: now, effects: &effects)
+        case .lack, .slower, .later:
+            forwardToGossipStateMachine(message, from: neighbour, at: now, effects: &effects)
         }
     }
 
-    private mutating func passToGossip(
-        _ message: GossipControlMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
+    private mutating func forwardToGossipStateMachine(
+        _ message: GossipControlMessage, from neighbour: NeighbourConnectionID, at now: Now,
+        effects: inout [Effect]
     ) {
-        runGossip(at: now, effects: &effects) {
+        withGossipApplyingEffects(at: now, effects: &effects) {
             $0.handleMessage(message, from: neighbour.number, at: now.monotonic, effects: &$1)
         }
     }
 
     /// Adds a neighbour to gossip, and sends the updates that the neighbour lacks. `sums` holds the first inventory checksums
     /// that the neighbour sent, which show that it supports update IDs.
-    private mutating func addGossipPeer(
-        _ neighbour: Neighbour, _ sums: [UInt64], at now: Now, effects: inout [Effect]
+    private mutating func addGossipPeerAndSync(
+        _ neighbour: NeighbourConnectionID, inventoryChecksums sums: [UInt64], at now: Now,
+        effects: inout [Effect]
     ) {
         let wasTold = updates.silent.removeValue(forKey: neighbour) == nil
         var none: [Gossip.Effect] = []
@@ -202,42 +218,46 @@ extension TopicTable {
         let isTaken = updates.gossip.addNeighbour(neighbour.number, at: now.monotonic, effects: &none)
         guard !wasTold else { return }
         guard isTaken else { return sendFullState(to: neighbour, at: now, effects: &effects) }
-        let inventory = inventoryOfStoredUpdates(at: now)
+        let inventory = makeUpdateInventory(at: now)
         // A checksum of 0 means that the neighbour has no updates in that part of the inventory. Send those updates without
         // waiting for a request.
         let empty = Set(sums.indices.filter { sums[$0] == 0 })
-        for entry in entriesStoredByAllHosts(at: now)
-        where empty.contains(UpdateInventory.partIndex(of: entry.id)) {
+        for entry in announcementsStoredByAllHosts(at: now)
+        where empty.contains(GossipUpdateInventory.bucketIndex(of: entry.id)) {
             sendToNeighbour(neighbour, entry, at: now, effects: &effects)
         }
         let others = sums.indices.map { empty.contains($0) ? inventory.sums[$0] : sums[$0] }
-        if let answer = inventory.replyToChecksums(others) {
+        if let answer = inventory.replyListingIDsOfDifferingParts(peerChecksums: others) {
             effects.append(.tell(neighbour, .overlay(answer)))
         }
-        offerUpdateIDs((store?.storedTombstones ?? []).map(\.id), to: neighbour, effects: &effects)
+        advertiseUpdateIDs((store?.storedTombstones ?? []).map(\.id), to: neighbour, effects: &effects)
     }
 
-    private mutating func compareInventories(
-        _ sums: [UInt64], _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
+    private mutating func answerInventoryChecksums(
+        _ sums: [UInt64], from neighbour: NeighbourConnectionID, at now: Now, effects: inout [Effect]
     ) {
-        guard updates.usesDigests, consumeComparisonQuota(neighbour, at: now, effects: &effects),
-            let answer = inventoryOfStoredUpdates(at: now).replyToChecksums(sums)
+        guard updates.usesDigests, consumeInventoryComparisonQuota(neighbour, at: now, effects: &effects),
+            let answer = makeUpdateInventory(at: now).replyListingIDsOfDifferingParts(peerChecksums: sums)
         else { return }
         effects.append(.tell(neighbour, .overlay(answer)))
     }
 
     /// Returns whether the neighbour is within its rate limit for inventory comparisons, each of which scans all stored updates.
-    private mutating func consumeComparisonQuota(_ neighbour: Neighbour, at now: Now, effects: inout [Effect])
+    private mutating func consumeInventoryComparisonQuota(
+        _ neighbour: NeighbourConnectionID, at now: Now, effects: inout [Effect]
+    )
         -> Bool
     {
         if neighbours[neighbour]?.compared.tryTakeToken(at: now.monotonic) == true { return true }
-        runGossip(at: now, effects: &effects) {
-            $0.recordFlooding(by: neighbour.number, at: now.monotonic, effects: &$1)
+        withGossipApplyingEffects(at: now, effects: &effects) {
+            $0.recordRateLimitViolation(by: neighbour.number, at: now.monotonic, effects: &$1)
         }
         return false
     }
 
-    private func offerUpdateIDs(_ ids: [UpdateID], to neighbour: Neighbour, effects: inout [Effect]) {
+    private func advertiseUpdateIDs(
+        _ ids: [UpdateID], to neighbour: NeighbourConnectionID, effects: inout [Effect]
+    ) {
         for start in stride(from: 0, to: ids.count, by: Limits.gossipIDsInMessage) {
             let some = ids[start..<min(start + Limits.gossipIDsInMessage, ids.count)]
             effects.append(.tell(neighbour, .overlay(.have(Array(some)))))
@@ -246,7 +266,7 @@ extension TopicTable {
 
     // MARK: Inventory of stored updates
 
-    private func entriesStoredByAllHosts(at now: Now) -> [AnnouncementStore.Entry] {
+    private func announcementsStoredByAllHosts(at now: Now) -> [AnnouncementStore.Entry] {
         (store?.allEntries ?? []).filter { entry in
             let topic = entry.announcement.topic
             return now.monotonic < entry.expires
@@ -254,13 +274,13 @@ extension TopicTable {
         }
     }
 
-    private func inventoryOfStoredUpdates(at now: Now) -> UpdateInventory {
-        UpdateInventory(entriesStoredByAllHosts(at: now).lazy.map(\.id))
+    private func makeUpdateInventory(at now: Now) -> GossipUpdateInventory {
+        GossipUpdateInventory(announcementsStoredByAllHosts(at: now).lazy.map(\.id))
     }
 
     // MARK: Applying gossip effects
 
-    mutating func runGossip(
+    mutating func withGossipApplyingEffects(
         at now: Now, effects: inout [Effect], _ body: (inout Gossip, inout [Gossip.Effect]) -> Void
     ) {
         var actions: [Gossip.Effect] = []
@@ -269,27 +289,29 @@ extension TopicTable {
         for action in actions {
             switch action {
             case .push(let id, let link):
-                if !pushUpdate(id, to: Neighbour(number: link), at: now, effects: &effects) {
+                if !pushUpdate(id, to: NeighbourConnectionID(number: link), at: now, effects: &effects) {
                     lacking[link, default: []].append(id)
                 }
             case .say(let message, let link):
-                effects.append(.tell(Neighbour(number: link), .overlay(message)))
+                effects.append(.tell(NeighbourConnectionID(number: link), .overlay(message)))
             case .compare(let link):
-                updates.listened = topicsOfAllHosts(at: now.monotonic)
+                updates.listened = topicsSubscribedByAnyHost(at: now.monotonic)
                 effects.append(
-                    .tell(Neighbour(number: link), .overlay(.sums(inventoryOfStoredUpdates(at: now).sums))))
+                    .tell(
+                        NeighbourConnectionID(number: link),
+                        .overlay(.sums(makeUpdateInventory(at: now).sums))))
             case .replace(let link, let fault):
-                effects.append(.replace(Neighbour(number: link), because: fault.rawValue))
+                effects.append(.replace(NeighbourConnectionID(number: link), because: fault.rawValue))
             }
         }
         for (link, ids) in lacking.sorted(by: { $0.key < $1.key }) {
-            effects.append(.tell(Neighbour(number: link), .overlay(.lack(ids))))
+            effects.append(.tell(NeighbourConnectionID(number: link), .overlay(.lack(ids))))
         }
     }
 
     /// Sends an update to a neighbour. If the update is no longer stored, returns false and sends the update that replaced it, if any.
     private mutating func pushUpdate(
-        _ id: UpdateID, to neighbour: Neighbour, at now: Now, effects: inout [Effect]
+        _ id: UpdateID, to neighbour: NeighbourConnectionID, at now: Now, effects: inout [Effect]
     ) -> Bool {
         switch updates.subject(ofUpdate: id) {
         case .announcement(let instance, let topic)?:
@@ -301,7 +323,7 @@ extension TopicTable {
             return false
         case .end(let instance)?:
             guard let burial = store?.storedTombstone(of: instance) else { return false }
-            sendToNeighbour(neighbour, burial, effects: &effects)
+            sendTombstone(to: neighbour, burial, effects: &effects)
             return burial.id == id
         case nil: return false
         }

@@ -24,23 +24,23 @@ import Workloads
 
 package struct TopicTable: Sendable {
     /// A local client's connection, identified by a number that the I/O layer assigns.
-    package struct Client: Hashable, Sendable {
+    package struct ClientConnectionID: Hashable, Sendable {
         package let number: UInt64
         package init(number: UInt64) { self.number = number }
     }
 
     /// A connection to another host's node, identified by a number that the I/O layer assigns.
-    package struct Neighbour: Hashable, Sendable {
+    package struct NeighbourConnectionID: Hashable, Sendable {
         package let number: UInt64
         package init(number: UInt64) { self.number = number }
     }
 
     package enum Input: Sendable {
-        case connected(Client, userID: UInt32)
-        case message(Client, ClientMessage)
-        case disconnected(Client)
+        case connected(ClientConnectionID, userID: UInt32)
+        case message(ClientConnectionID, ClientMessage)
+        case disconnected(ClientConnectionID)
         /// A registered client's process has exited. Reported once per client, either before or after `disconnected`.
-        case processEnded(Client)
+        case processEnded(ClientConnectionID)
         /// Sets the domain whose certificates are trusted. Sent before the first registration, and whenever the trust bundle changes.
         case trust(TrustBundle, DiscoveryKey)
         /// Restores the instance records that a previous node process saved. Sent after `trust`.
@@ -49,11 +49,11 @@ package struct TopicTable: Sendable {
         case savedPolicy([UInt8])
         /// A connection to another host's node was established and authenticated. The next two cases report that such a
         /// connection has delivered a message, or has closed.
-        case neighbourCame(Neighbour, host: String? = nil)
-        case neighbourSaid(Neighbour, NodeMessage)
-        case neighbourLeft(Neighbour)
+        case neighbourCame(NeighbourConnectionID, host: String? = nil)
+        case neighbourSaid(NeighbourConnectionID, NodeMessage)
+        case neighbourLeft(NeighbourConnectionID)
         /// A guest's node has connected. Its messages and its disconnection are reported like a neighbour's.
-        case guestCame(Neighbour, issuer: Certificate)
+        case guestCame(NeighbourConnectionID, issuer: Certificate)
         /// This host's announcement, and its certificate chain.
         case announceHost([UInt8], CertificateChain)
         /// Another host's announcement was received on the local network.
@@ -79,7 +79,7 @@ package struct TopicTable: Sendable {
     }
 
     package enum Effect: Hashable, Sendable {
-        case send(Client, NodeMessage)
+        case send(ClientConnectionID, NodeMessage)
         /// Append this encoded `ExitedInstanceRecord` to the file that the node reads after a restart. The write completes before
         /// any later `send` effect.
         case persist([UInt8])
@@ -89,13 +89,13 @@ package struct TopicTable: Sendable {
         case instanceCame(InstanceID, directory: String, launcher: Int32)
         /// The instance has exited and hasn't registered again. Remove the instance's directory once its launcher has exited.
         case instanceLeft(InstanceID, directory: String)
-        case tell(Neighbour, NodeMessage)
+        case tell(NeighbourConnectionID, NodeMessage)
         /// Connect to another node instead of this neighbour, and avoid this neighbour for a while.
-        case replace(Neighbour, because: String)
+        case replace(NeighbourConnectionID, because: String)
         /// Close a guest's connection, after giving the guest time to read the messages sent to it.
-        case dismiss(Neighbour, because: String)
+        case dismiss(NeighbourConnectionID, because: String)
         /// Publish a new announcement of this host, with this filter as the set of topics that the host listens to.
-        case listen(HostTopicFilter)
+        case listen(TopicBloomFilter)
         /// Test whether the host with this name accepts a connection at any of these endpoints.
         case seek(String, [Endpoint])
         /// Announce this host again with a new list of unreachable hosts. The bytes are the concatenated IDs of each unreachable
@@ -106,34 +106,35 @@ package struct TopicTable: Sendable {
         /// Save the zone that this host's labels specify, so that the node can restore it after a restart.
         case persistZone(Zone?)
         /// Test whether the neighbour can be reached at this port, as it has requested.
-        case probe(Neighbour, port: UInt16)
+        case probe(NeighbourConnectionID, port: UInt16)
         /// A neighbour asks the root for a new issuer certificate. The next case, `takeIssuer`, means that this host has received
         /// its own renewed issuer certificate.
-        case renewIssuer(Neighbour, request: [UInt8])
+        case renewIssuer(NeighbourConnectionID, request: [UInt8])
         case takeIssuer([UInt8])
         /// The neighbour has probed this host's port. `isReached` is whether it could connect, and `seenAt` is this host's
         /// endpoint as the neighbour sees it.
-        case wasProbed(Neighbour, isReached: Bool, seenAt: Endpoint?)
+        case wasProbed(NeighbourConnectionID, isReached: Bool, seenAt: Endpoint?)
         /// Register the instance's static public key. With the key, the node can recognize callers' first handshake messages for
         /// that instance, and pass on those callers' connections.
-        case answers(Client, TopicID, X25519PublicKey, of: InstanceID)
+        case answers(ClientConnectionID, TopicID, X25519PublicKey, of: InstanceID)
         /// This client waits for a callee to connect back with this callback ID. When the callee does, hand the connection to the
         /// client.
-        case awaits(Client, CallbackID)
+        case awaits(ClientConnectionID, CallbackID)
         /// `relay`: the neighbour asks this node to relay connections to the listed callees. `isRelay`: the neighbour reports
         /// whether it relays connections for this node.
-        case relay(Neighbour, [RelayedCalleeIdentifiers], isAll: Bool)
-        case isRelay(Neighbour, Bool)
+        case relay(NeighbourConnectionID, [RelayedCalleeIdentifiers], isAll: Bool)
+        case isRelay(NeighbourConnectionID, Bool)
         /// Notify this client that an incoming connection for it is waiting at the neighbour, which acts as a relay.
-        case fetch(Client, CallbackID, from: Neighbour)
+        case fetch(ClientConnectionID, CallbackID, from: NeighbourConnectionID)
         /// A connection is waiting at this neighbour, which acts as a relay. Forward the connection to the instance, which runs
         /// on another neighbour's host.
-        case passOn(CallbackID, to: InstanceID, from: Neighbour)
+        case passOn(CallbackID, to: InstanceID, from: NeighbourConnectionID)
         /// Read the config file, and then answer this client.
-        case reload(Client)
+        case reload(ClientConnectionID)
         /// Allow a host or guest to join with this secret, and then reply to this client. The duration is nil for a guest token.
         case invite(
-            Client, InvitationSecret, for: MonotonicTime.Duration?, addresses: [JoinToken.Address] = [])
+            ClientConnectionID, InvitationSecret, for: MonotonicTime.Duration?,
+            addresses: [JoinToken.Address] = [])
         case stop
         case log(LogLevel, String)
     }
@@ -147,8 +148,8 @@ package struct TopicTable: Sendable {
         var certificates: Set<[UInt8]> = []
     }
 
-    struct Registration: Sendable {
-        var owner: Client
+    struct InstanceRegistration: Sendable {
+        var owner: ClientConnectionID
         var incarnation: UInt64
         var chain: AnnouncementStore.VerifiedCertificateChain
         /// The tombstone to publish when the instance exits; nil once it has been published at the instance's own request.
@@ -179,20 +180,20 @@ package struct TopicTable: Sendable {
     let ownUserID: UInt32
     let capacity: NodeCapacity
     var store: AnnouncementStore?
-    var clients: [Client: ClientState] = [:]
-    var subscribers: [TopicID: Set<Client>] = [:]
-    var neighbours: [Neighbour: NeighbourState] = [:]
+    var clients: [ClientConnectionID: ClientState] = [:]
+    var subscribers: [TopicID: Set<ClientConnectionID>] = [:]
+    var neighbours: [NeighbourConnectionID: NeighbourState] = [:]
     /// For each neighbour and guest, the hashes of the leaf certificates that have been exchanged with it in either direction.
-    var sentChains: [Neighbour: Set<[UInt8]>] = [:]
+    var sentChains: [NeighbourConnectionID: Set<[UInt8]>] = [:]
     var guests = GuestState()
     /// Whether this node runs in a guest container rather than on a host.
     var isGuest: Bool = false
     var listening = TopicSubscriptions()
-    var updates = UpdateIndex()
+    var updates = SeenUpdateIndex()
     /// The state of signed policy distribution; nil until the trust domain is known.
-    var policy: PolicyExchange<PolicyPeer>?
+    var policy: PolicyExchange<PolicyExchangePeer>?
     var bundle: TrustBundle?
-    var registrations: [InstanceID: Registration] = [:]
+    var registrations: [InstanceID: InstanceRegistration] = [:]
     var departures: [InstanceID: ExitedInstance] = [:]
     /// The domain's hosts that this node has seen; nil until the trust domain is known.
     var knownHosts: KnownHosts?
@@ -201,13 +202,13 @@ package struct TopicTable: Sendable {
     var linkedHosts: [String: Int] = [:]
     /// The hosts that are considered down until they reconnect or publish a new announcement.
     var lostHosts: Set<String> = []
-    var absences = FailureDetection()
+    var absences = FailureDetectorState()
     var reachableEndpoints: [Endpoint] = []
-    var zones = ZoneSources()
+    var zones = HostZoneSettings()
     var relays: [Endpoint] = []
     var detours = IndirectRoutes()
     /// The route to each instance: the neighbour from which its latest announcement came.
-    var ways: [InstanceID: Neighbour] = [:]
+    var ways: [InstanceID: NeighbourConnectionID] = [:]
     var passedCalls = RecentCallbackIDs()
     private var nextForgetting: MonotonicTime?
 
@@ -227,7 +228,7 @@ package struct TopicTable: Sendable {
             handle(message, from: client, at: now, effects: &effects)
         case .disconnected(let client):
             removeClient(client)
-            updateAnnouncedTopics(at: now.monotonic, effects: &effects)
+            updateAnnouncedSubscriptions(at: now.monotonic, effects: &effects)
             removePolicyPeer(.client(client), at: now.monotonic, effects: &effects)
         case .processEnded(let client): handleProcessExit(client, at: now, effects: &effects)
         case .trust(let bundle, let discoveryKey):
@@ -241,35 +242,37 @@ package struct TopicTable: Sendable {
         case .guestCame(let link, let issuer): handleGuestConnect(link, issuer, at: now, effects: &effects)
         case .neighbourLeft(let neighbour):
             if let state = neighbours.removeValue(forKey: neighbour) {
-                guests.markGuestsOfLostHost(state.guests.values, at: now.monotonic)
-                if state.hasAccepted { handleHostDisconnect(effects: &effects) }
+                guests.retainGuestsOfLostHost(state.guests.values, at: now.monotonic)
+                if state.hasAccepted { handleLostConnectionToHost(effects: &effects) }
             }
             sentChains[neighbour] = nil
             handleGuestDisconnect(neighbour, at: now.monotonic)
-            updates.removeNeighbour(neighbour)
-            updateAnnouncedTopics(at: now.monotonic, effects: &effects)
+            updates.removeGossipNeighbour(neighbour)
+            updateAnnouncedSubscriptions(at: now.monotonic, effects: &effects)
             removePolicyPeer(.neighbour(neighbour), at: now.monotonic, effects: &effects)
         case .announceHost(let bytes, let chain): announceHost(bytes, chain, at: now, effects: &effects)
         case .discovered(let lanAnnouncement):
             handleLANAnnouncement(lanAnnouncement, at: now, effects: &effects)
         case .hostIsLinked(let name, let keyID, let isLinked):
-            updateHostConnection(name, issuerKeyID: keyID, isLinked, at: now, effects: &effects)
+            recordHostConnectionChange(
+                name, issuerKeyID: keyID, isConnected: isLinked, at: now, effects: &effects)
         case .hostClock(let name, let keyID, let time):
             knownHosts?.recordClockOffset(time, of: name, issuerKeyID: keyID, at: now.wall)
-        case .hostIsSilent(let name): reportHostMissing(name, at: now, effects: &effects)
+        case .hostIsSilent(let name): reportUnresponsiveHostAsMissing(name, at: now, effects: &effects)
         case .savedHosts(let bytes): restoreHosts(bytes)
         case .reachable(let endpoints): setReachableEndpoints(endpoints, now.monotonic, effects: &effects)
         case .relays(let relays, let detours, let isOpen):
-            setRelays(relays, IndirectRoutes(endpoints: detours, isOpen: isOpen), effects: &effects)
+            updateRelays(
+                relays, indirectRoutes: IndirectRoutes(endpoints: detours, isOpen: isOpen), effects: &effects)
         case .zone(let zone):
-            updateZones(ZoneSources(configured: zone, labelled: zones.labelled), effects: &effects)
+            applyZoneSettings(HostZoneSettings(configured: zone, labelled: zones.labelled), effects: &effects)
         case .savedZone(let zone): zones.labelled = zone
-        case .deadline: handleDeadlines(at: now, effects: &effects)
+        case .deadline: runDueTimers(at: now, effects: &effects)
         }
     }
 
     private mutating func handle(
-        _ message: ClientMessage, from client: Client, at now: Now, effects: inout [Effect]
+        _ message: ClientMessage, from client: ClientConnectionID, at now: Now, effects: inout [Effect]
     ) {
         switch message {
         case .register(let registration), .renew(let registration):
@@ -285,10 +288,10 @@ package struct TopicTable: Sendable {
         case .withdraw(let tombstone): withdrawInstance(tombstone, from: client, at: now, effects: &effects)
         case .subscribe(let topic):
             subscribe(client, to: topic, effects: &effects)
-            updateAnnouncedTopics(at: now.monotonic, effects: &effects)
+            updateAnnouncedSubscriptions(at: now.monotonic, effects: &effects)
         case .unsubscribe(let topic):
             unsubscribe(client, from: topic)
-            updateAnnouncedTopics(at: now.monotonic, effects: &effects)
+            updateAnnouncedSubscriptions(at: now.monotonic, effects: &effects)
         case .certificateRequest(let hash):
             if let chain = store?.certificateChain(leafHash: hash) {
                 effects.append(.send(client, chain.message))
@@ -296,26 +299,29 @@ package struct TopicTable: Sendable {
                 effects.append(.send(client, .refused("unknown certificate \(hash.prefix(8).hex)")))
             }
         case .stop:
-            if checkClientIsOwnerOrRoot(client, "stop this node", effects: &effects) { effects.append(.stop) }
+            if requireNodeUserOrRoot(client, action: "stop this node", effects: &effects) {
+                effects.append(.stop)
+            }
         case .reload:
-            if checkClientIsOwnerOrRoot(client, "change this node's configuration", effects: &effects) {
+            if requireNodeUserOrRoot(client, action: "change this node's configuration", effects: &effects) {
                 effects.append(.reload(client))
             }
         case .invite(let secret, let duration):
-            if checkClientIsOwnerOrRoot(client, "invite hosts", effects: &effects) {
+            if requireNodeUserOrRoot(client, action: "invite hosts", effects: &effects) {
                 effects.append(.invite(client, secret, for: duration))
             }
         case .inviteGuests(let secret, let addresses):
-            if checkClientIsOwnerOrRoot(client, "invite guests", effects: &effects) {
+            if requireNodeUserOrRoot(client, action: "invite guests", effects: &effects) {
                 effects.append(.invite(client, secret, for: nil, addresses: addresses))
             }
         case .guests(let keyID):
             effects.append(.send(client, .guest(guestListPage(afterKeyID: keyID, at: now))))
-        case .hosts: effects.append(.send(client, .hosts(hosts(at: now))))
-        case .call(let route): requestCallback(route, from: client, effects: &effects)
+        case .hosts: effects.append(.send(client, .hosts(knownHostsWithPresence(at: now))))
+        case .call(let route): handleLocalCallbackRequest(route, from: client, effects: &effects)
         case .zone(let zone):
-            if checkClientIsOwnerOrRoot(client, "set this host's zone", effects: &effects) {
-                updateZones(ZoneSources(configured: zones.configured, labelled: zone), effects: &effects)
+            if requireNodeUserOrRoot(client, action: "set this host's zone", effects: &effects) {
+                applyZoneSettings(
+                    HostZoneSettings(configured: zones.configured, labelled: zone), effects: &effects)
             }
         case .status: effects.append(.send(client, .status(status)))
         case .policy(let message): handlePolicyMessage(message, from: client, at: now, effects: &effects)
@@ -324,7 +330,9 @@ package struct TopicTable: Sendable {
     }
 
     /// Returns whether the client runs as the node's own user or as root. Any other client is sent a refusal.
-    private func checkClientIsOwnerOrRoot(_ client: Client, _ what: String, effects: inout [Effect]) -> Bool {
+    private func requireNodeUserOrRoot(
+        _ client: ClientConnectionID, action what: String, effects: inout [Effect]
+    ) -> Bool {
         guard let user = clients[client]?.userID, user == ownUserID || user == 0 else {
             effects.append(.send(client, .refused("only user \(ownUserID) or root may \(what)")))
             return false
@@ -349,7 +357,7 @@ package struct TopicTable: Sendable {
 
     package var hasTrust: Bool { store != nil }
 
-    var sortedNeighbours: [Neighbour] { neighbours.keys.sorted { $0.number < $1.number } }
+    var sortedNeighbours: [NeighbourConnectionID] { neighbours.keys.sorted { $0.number < $1.number } }
 
     /// Returns an encoded `ExitedInstanceRecord` for each instance that has a tombstone. The result replaces the contents of the
     /// file to which such records are appended.
@@ -368,14 +376,14 @@ package struct TopicTable: Sendable {
         ].compactMap { $0 }.min()
     }
 
-    private mutating func handleDeadlines(at now: Now, effects: inout [Effect]) {
+    private mutating func runDueTimers(at now: Now, effects: inout [Effect]) {
         handlePolicyDeadline(at: now.monotonic, effects: &effects)
         handleTopicDeadlines(at: now.monotonic, effects: &effects)
         handleGossipDeadline(at: now, effects: &effects)
-        probeAbsentHosts(at: now.monotonic, effects: &effects)
-        publishDueGuestTombstones(at: now, effects: &effects)
+        probeDisconnectedHostsIfDue(at: now.monotonic, effects: &effects)
+        publishTombstonesOfDepartedGuests(at: now, effects: &effects)
         store?.removeExpiredAnnouncements(at: now.monotonic)
-        updateGossipMode(at: now.monotonic)
+        adaptGossipModeToHostCount(at: now.monotonic)
         if now.monotonic >= nextForgetting ?? now.monotonic {
             store?.removeExpiredInstancesAndChains(at: now)
             nextForgetting =
@@ -393,7 +401,7 @@ package struct TopicTable: Sendable {
         if store != nil { effects.append(.log(.notice, "the trust bundle has changed")) }
         // Forget which updates were already seen, because an update that was rejected may be valid under the new trust bundle.
         updates.forgetSeenUpdates()
-        updatePolicyTrust(bundle)
+        setTrustBundleForPolicies(bundle)
         if store?.updateTrustBundle(bundle, discoveryKey, at: now) == true { return }
         store = AnnouncementStore(
             bundle: bundle, discoveryKey: discoveryKey, capacity: capacity,

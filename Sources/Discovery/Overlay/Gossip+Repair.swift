@@ -7,9 +7,12 @@ extension Gossip {
         _ message: GossipControlMessage, from link: Link, at now: MonotonicTime, effects: inout [Effect]
     ) {
         guard let position = neighbourIndex(of: link) else { return }
-        countControlMessage(position, at: now, effects: &effects)
+        countControlMessageForRateLimit(neighbourIndex: position, at: now, effects: &effects)
         switch message {
-        case .have(let ids): for id in ids { recordOfferedUpdate(id, position, at: now, effects: &effects) }
+        case .have(let ids):
+            for id in ids {
+                recordNeighbourHasUpdate(id, neighbourIndex: position, at: now, effects: &effects)
+            }
         case .want(let ids):
             // This neighbour has requested updates, so push future ones to it, unless this node already pushes to the maximum
             // number of neighbours.
@@ -25,7 +28,7 @@ extension Gossip {
                 gaps[index].asked = nil
                 gaps[index].holders &= ~(1 << UInt64(position))
                 gaps[index].due = now
-                recordUnservedRequest(position, at: now, effects: &effects)
+                countRequestNeighbourCouldNotServe(neighbourIndex: position, at: now, effects: &effects)
             }
         case .slower: if isSparing { peers[position]?.isPushedTo = false }
         case .later: break
@@ -35,8 +38,8 @@ extension Gossip {
     }
 
     /// Records that a neighbour has an update, and tracks the update as missing if this node lacks it.
-    private mutating func recordOfferedUpdate(
-        _ id: UpdateID, _ position: Int, at now: MonotonicTime, effects: inout [Effect]
+    private mutating func recordNeighbourHasUpdate(
+        _ id: UpdateID, neighbourIndex position: Int, at now: MonotonicTime, effects: inout [Effect]
     ) {
         let bit: UInt64 = 1 << UInt64(position)
         if let index = ids.firstIndex(of: id) {
@@ -57,7 +60,7 @@ extension Gossip {
         }
     }
 
-    package mutating func passTime(to now: MonotonicTime, effects: inout [Effect]) {
+    package mutating func handleTimers(at now: MonotonicTime, effects: inout [Effect]) {
         if let due = digestDue, due <= now { sendDigests(effects: &effects) }
         if gaps.contains(where: { $0.due <= now }) { requestMissingUpdates(at: now, effects: &effects) }
         if let due = comparisonDue, due <= now {
@@ -97,7 +100,8 @@ extension Gossip {
                 silent |= 1 << UInt64(asked)
             }
             guard gaps[index].holders != 0 else { continue }
-            let position = Gossip.neighbourIndex(inMask: gaps[index].holders, forUpdate: gaps[index].id)
+            let position = Gossip.chooseNeighbourIndex(
+                amongHolders: gaps[index].holders, forUpdate: gaps[index].id)
             gaps[index].asked = position
             gaps[index].due = now + Limits.gossipAnswerTimeout
             if let known = questions.firstIndex(where: { $0.position == position }) {
@@ -120,7 +124,7 @@ extension Gossip {
     }
 
     /// Returns the index of one of the neighbours in the bit mask `holders`. The choice varies by update, to spread the requests.
-    private static func neighbourIndex(inMask holders: UInt64, forUpdate id: UpdateID) -> Int {
+    private static func chooseNeighbourIndex(amongHolders holders: UInt64, forUpdate id: UpdateID) -> Int {
         var rest = holders
         for _ in 0..<Int(id >> 32) % holders.nonzeroBitCount { rest &= rest - 1 }
         return rest.trailingZeroBitCount
@@ -129,20 +133,24 @@ extension Gossip {
     // MARK: Neighbour faults
 
     /// Counts a fault against a neighbour that has sent a forged update.
-    package mutating func recordForgery(from link: Link, at now: MonotonicTime, effects: inout [Effect]) {
+    package mutating func recordForgedUpdate(from link: Link, at now: MonotonicTime, effects: inout [Effect])
+    {
         guard let position = neighbourIndex(of: link) else { return }
         recordFault(.junk, at: position, now, effects: &effects)
     }
 
     /// Counts a fault against a neighbour that has exceeded a request rate limit.
-    package mutating func recordFlooding(by link: Link, at now: MonotonicTime, effects: inout [Effect]) {
+    package mutating func recordRateLimitViolation(
+        by link: Link, at now: MonotonicTime, effects: inout [Effect]
+    ) {
         guard let position = neighbourIndex(of: link) else { return }
         recordFault(.floods, at: position, now, effects: &effects)
     }
 
     /// Counts a request that a neighbour couldn't serve. A few are normal, since the update may just have been superseded.
-    private mutating func recordUnservedRequest(_ index: Int, at now: MonotonicTime, effects: inout [Effect])
-    {
+    private mutating func countRequestNeighbourCouldNotServe(
+        neighbourIndex index: Int, at now: MonotonicTime, effects: inout [Effect]
+    ) {
         peers[index]?.lacks += 1
         guard let lacks = peers[index]?.lacks, lacks >= Limits.gossipLacksMaximum else { return }
         peers[index]?.lacks = 0
@@ -150,7 +158,9 @@ extension Gossip {
     }
 
     /// Counts a control message. An honest neighbour sends only a few per second.
-    private mutating func countControlMessage(_ index: Int, at now: MonotonicTime, effects: inout [Effect]) {
+    private mutating func countControlMessageForRateLimit(
+        neighbourIndex index: Int, at now: MonotonicTime, effects: inout [Effect]
+    ) {
         let second = UInt32(truncatingIfNeeded: now.nanoseconds / 1_000_000_000)
         if peers[index]?.wordsSince != second {
             peers[index]?.wordsSince = second
@@ -163,7 +173,7 @@ extension Gossip {
     }
 
     private mutating func recordFault(
-        _ fault: Fault, at index: Int, _ now: MonotonicTime, effects: inout [Effect]
+        _ fault: NeighbourMisbehaviour, at index: Int, _ now: MonotonicTime, effects: inout [Effect]
     ) {
         guard let peer = peers[index] else { return }
         peers[index]?.faults += 1

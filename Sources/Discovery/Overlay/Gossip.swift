@@ -33,10 +33,10 @@ package struct Gossip: Sendable {
         /// Send the inventory's checksums to this neighbour.
         case compare(with: Link)
         /// Replace this neighbour with another.
-        case replace(Link, because: Fault)
+        case replace(Link, because: NeighbourMisbehaviour)
     }
 
-    package enum Fault: String, Sendable {
+    package enum NeighbourMisbehaviour: String, Sendable {
         case withholds = "it withholds updates that it has offered"
         case junk = "it sends forged updates"
         case floods = "it sends too much"
@@ -103,7 +103,7 @@ package struct Gossip: Sendable {
     }
 
     /// Enables digests when the domain has become large, or disables them when it has become small.
-    package mutating func setUsesDigests(_ isSparing: Bool, at now: MonotonicTime) {
+    package mutating func setDigestsEnabled(_ isSparing: Bool, at now: MonotonicTime) {
         guard isSparing != self.isSparing else { return }
         self.isSparing = isSparing
         // With digests, push to only the first few neighbours. Other neighbours request pushes if digests are too slow for them.
@@ -111,7 +111,7 @@ package struct Gossip: Sendable {
             peers[index]?.isPushedTo = !isSparing || index < Limits.gossipPushesMaximum
         }
         let first = peers.lazy.compactMap { $0?.link }.first
-        comparisonDue = isSparing ? first.map { now + firstComparisonDelay($0) } : nil
+        comparisonDue = isSparing ? first.map { now + firstInventoryComparisonDelay(for: $0) } : nil
     }
 
     package var nextDeadline: MonotonicTime? {
@@ -134,7 +134,7 @@ package struct Gossip: Sendable {
             peers.append(peer)
         }
         effects.append(.compare(with: link))
-        if isSparing, comparisonDue == nil { comparisonDue = now + firstComparisonDelay(link) }
+        if isSparing, comparisonDue == nil { comparisonDue = now + firstInventoryComparisonDelay(for: link) }
         return true
     }
 
@@ -160,7 +160,7 @@ package struct Gossip: Sendable {
     var pushedNeighbourCount: Int { peers.reduce(0) { $0 + ($1?.isPushedTo == true ? 1 : 0) } }
 
     /// Returns the delay before a link's first inventory comparison. It varies by link, to stagger links that came up together.
-    func firstComparisonDelay(_ link: Link) -> MonotonicTime.Duration {
+    func firstInventoryComparisonDelay(for link: Link) -> MonotonicTime.Duration {
         let half = Limits.gossipComparisonDuration.nanoseconds / 2
         return MonotonicTime.Duration(nanoseconds: half + (link &* 0x9E37_79B9_7F4A_7C15) % half * 2)
     }
@@ -186,7 +186,7 @@ package struct Gossip: Sendable {
         if let gap = gaps.firstIndex(where: { $0.id == id }) {
             knownBy = gaps[gap].holders
             // Decrement the sender's fault count, but only if this node requested the update from that sender.
-            if let asked = gaps[gap].asked, asked == origin { peers[asked]?.cancelOneFault() }
+            if let asked = gaps[gap].asked, asked == origin { peers[asked]?.decrementFaultCount() }
             gaps.remove(at: gap)
         }
         if let origin {
@@ -218,7 +218,7 @@ package struct Gossip: Sendable {
     }
 
     /// Offers an update again, for neighbours that weren't interested before.
-    package mutating func offerUpdateAgain(_ id: UpdateID, at now: MonotonicTime, effects: inout [Effect]) {
+    package mutating func gossipUpdateAgain(_ id: UpdateID, at now: MonotonicTime, effects: inout [Effect]) {
         if let index = ids.firstIndex(of: id) {
             // Clear the update's ring buffer entry, so that the update counts as new. The entry stays blank until a later update
             // reuses it.
@@ -246,7 +246,7 @@ package struct Gossip: Sendable {
             // If the update is on this node's list of missing updates, stop requesting it, because the update has turned out to
             // be obsolete.
             guard let gap = gaps.firstIndex(where: { $0.id == id }) else { return }
-            if gaps[gap].asked == position { peers[position]?.cancelOneFault() }
+            if gaps[gap].asked == position { peers[position]?.decrementFaultCount() }
             let knownBy = gaps.remove(at: gap).holders
             return addRecentUpdate(
                 id, GossipUpdate(knownBy: knownBy, copies: .max, learned: MonotonicTime(nanoseconds: 0)))
@@ -261,5 +261,5 @@ package struct Gossip: Sendable {
 }
 
 extension Gossip.Peer {
-    mutating func cancelOneFault() { faults = max(0, faults - 1) }
+    mutating func decrementFaultCount() { faults = max(0, faults - 1) }
 }

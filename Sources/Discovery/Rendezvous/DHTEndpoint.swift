@@ -70,7 +70,7 @@ package struct DHTEndpoint: Hashable, Sendable {
 
     /// Returns whether to follow a referral to `other` from a node at this endpoint. The referred address must be at least as
     /// public, so that outside nodes can't direct this host to its own networks.
-    func mayReferTo(_ other: DHTEndpoint) -> Bool {
+    func isSafeReferral(to other: DHTEndpoint) -> Bool {
         guard let scope, let named = other.scope else { return false }
         return named >= scope
     }

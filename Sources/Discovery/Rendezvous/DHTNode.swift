@@ -14,7 +14,7 @@
 import Primitives
 
 package struct DHTNode: Sendable {
-    package enum Effect: Hashable, Sendable {
+    package enum DHTEffect: Hashable, Sendable {
         case send([UInt8], to: DHTEndpoint)
         /// A single response has listed these endpoints as peers under the key.
         case found([DHTEndpoint], under: DHTKey)
@@ -97,7 +97,7 @@ package struct DHTNode: Sendable {
     package mutating func startSearch(
         _ target: DHTKey, announcing port: UInt16? = nil, at now: MonotonicTime,
         using numbers: inout some RandomNumberGenerator
-    ) -> [Effect] {
+    ) -> [DHTEffect] {
         if searches[target] != nil {
             if let port { searches[target]?.port = port }
             return []
@@ -114,15 +114,15 @@ package struct DHTNode: Sendable {
     /// Joins the DHT by searching for this node's own key, which finds the nodes close to it. The search then repeats periodically.
     package mutating func joinDHT(
         at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
-    ) -> [Effect] {
+    ) -> [DHTEffect] {
         timers.set(.upkeep, at: now + (nodes.count < DHTLimits.nearest ? .seconds(15) : .seconds(300)))
         return startSearch(key, at: now, using: &numbers)
     }
 
     private mutating func advanceSearch(
         _ target: DHTKey, at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
-    ) -> [Effect] {
-        var effects: [Effect] = []
+    ) -> [DHTEffect] {
+        var effects: [DHTEffect] = []
         while var search = searches[target] {
             let open = questions.values.count { $0.purpose == .search(target) && !$0.isLate }
             guard open < DHTLimits.questionsAtOnce else { break }
@@ -143,7 +143,7 @@ package struct DHTNode: Sendable {
 
     private mutating func finishSearch(
         _ search: DHTSearch, at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
-    ) -> [Effect] {
+    ) -> [DHTEffect] {
         let outcome = SearchOutcome(asked: search.asked, answered: search.answered)
         let holders = search.port == nil ? [] : search.announcementTargets
         guard let port = search.port, !holders.isEmpty, announced[search.target] == nil else {
@@ -161,7 +161,7 @@ package struct DHTNode: Sendable {
         _ question: DHTMessage.Query, _ endpoint: DHTEndpoint, for purpose: QueryPurpose,
         at now: MonotonicTime,
         using numbers: inout some RandomNumberGenerator
-    ) -> Effect {
+    ) -> DHTEffect {
         var number: UInt32
         repeat { number = numbers.next() } while questions[number] != nil
         questions[number] = PendingQuery(endpoint: endpoint, purpose: purpose)
@@ -177,7 +177,7 @@ package struct DHTNode: Sendable {
     package mutating func receive(
         _ datagram: [UInt8], from endpoint: DHTEndpoint, at now: MonotonicTime,
         using numbers: inout some RandomNumberGenerator
-    ) -> [Effect] {
+    ) -> [DHTEffect] {
         guard let message = DHTMessage(datagram) else { return [] }
         if case .question(let question, let key, let onlyAsks) = message.content {
             guard serves, allowance.tryTakeToken(at: now) else { return [] }
@@ -208,7 +208,7 @@ package struct DHTNode: Sendable {
     private mutating func completeQuery(
         _ question: PendingQuery, answer: DHTMessage.Response?, at now: MonotonicTime,
         using numbers: inout some RandomNumberGenerator
-    ) -> [Effect] {
+    ) -> [DHTEffect] {
         switch question.purpose {
         case .acquaintance: return []
         case .announcement(let target):
@@ -224,10 +224,10 @@ package struct DHTNode: Sendable {
             }
             searches[target]?.recordResponse(DHTContact(answer.key, question.endpoint), token: answer.token)
             for contact in answer.nodes
-            where question.endpoint.mayReferTo(contact.endpoint) && contact.key != key
+            where question.endpoint.isSafeReferral(to: contact.endpoint) && contact.key != key
                 && contact.endpoint.isIPv4 == question.endpoint.isIPv4
             { searches[target]?.addCandidate(contact) }
-            let peers = answer.peers.filter { question.endpoint.mayReferTo($0) }
+            let peers = answer.peers.filter { question.endpoint.isSafeReferral(to: $0) }
             return (peers.isEmpty ? [] : [.found(peers, under: target)])
                 + advanceSearch(target, at: now, using: &numbers)
         }
@@ -237,7 +237,7 @@ package struct DHTNode: Sendable {
         _ question: DHTMessage.Query, _ contact: DHTContact, isReadOnly onlyAsks: Bool,
         _ transaction: [UInt8],
         at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
-    ) -> [Effect] {
+    ) -> [DHTEffect] {
         var answer = DHTMessage.Response(key)
         var content: DHTMessage.Content?
         switch question {
@@ -256,7 +256,7 @@ package struct DHTNode: Sendable {
             }
         }
         let reply = DHTMessage(transaction, content ?? .answer(answer))
-        var effects: [Effect] = [.send(reply.encoded(to: contact.endpoint), to: contact.endpoint)]
+        var effects: [DHTEffect] = [.send(reply.encoded(to: contact.endpoint), to: contact.endpoint)]
         // Ping the sender before adding it to the known nodes, because its address may be forged.
         let isWelcome = !onlyAsks && contact.endpoint.scope != nil && nodes.hasRoom(for: contact, at: now)
         if isWelcome, !questions.values.contains(where: { $0.endpoint == contact.endpoint }) {
@@ -267,10 +267,10 @@ package struct DHTNode: Sendable {
 
     // MARK: Timers
 
-    package mutating func passTime(
-        to now: MonotonicTime, using numbers: inout some RandomNumberGenerator
-    ) -> [Effect] {
-        var effects: [Effect] = []
+    package mutating func handleTimers(
+        at now: MonotonicTime, using numbers: inout some RandomNumberGenerator
+    ) -> [DHTEffect] {
+        var effects: [DHTEffect] = []
         while let timer = timers.popDue(at: now) {
             switch timer {
             case .timeout(let number):

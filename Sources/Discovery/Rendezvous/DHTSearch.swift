@@ -57,12 +57,12 @@ struct DHTSearch: Sendable {
     /// Drops the farthest candidate that is unqueried or unresponsive. Prefers nodes whose keys aren't derived from their
     /// addresses, because an attacker can invent those.
     private mutating func dropFarthestCandidate() {
-        func isUnqueriedOrSilent(_ candidate: Candidate) -> Bool {
+        func isUnqueriedOrUnresponsive(_ candidate: Candidate) -> Bool {
             candidate.standing == .unasked || candidate.standing == .silent
         }
         let index =
-            candidates.lastIndex { isUnqueriedOrSilent($0) && !$0.isBound }
-            ?? candidates.lastIndex { isUnqueriedOrSilent($0) }
+            candidates.lastIndex { isUnqueriedOrUnresponsive($0) && !$0.isBound }
+            ?? candidates.lastIndex { isUnqueriedOrUnresponsive($0) }
         if let index { candidates.remove(at: index) }
     }
 
@@ -91,7 +91,7 @@ struct DHTSearch: Sendable {
         return indices
     }
 
-    enum Step {
+    enum SearchAction {
         case ask(DHTEndpoint)
         /// Wait for an outstanding query's response.
         case wait
@@ -99,7 +99,7 @@ struct DHTSearch: Sendable {
     }
 
     /// Returns the search's next step. If the step is a query, its node is marked as queried.
-    mutating func nextStep() -> Step {
+    mutating func nextStep() -> SearchAction {
         let frontier = frontier
         let mayAsk = asked < DHTLimits.questionsOfSearchMaximum
         let unasked = frontier.filter { candidates[$0].standing == .unasked }

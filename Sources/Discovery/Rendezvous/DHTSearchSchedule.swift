@@ -12,7 +12,7 @@ package struct DHTSearchSchedule: Sendable {
     package init(at now: MonotonicTime) { next = now }
 
     /// Records that a search has started.
-    package mutating func recordSearchStarted() { next = nil }
+    package mutating func markSearchInProgress() { next = nil }
 
     /// Records the end of a search, and schedules the next one.
     ///
@@ -29,7 +29,7 @@ package struct DHTSearchSchedule: Sendable {
     /// Records whether hosts are missing, and schedules an early search if that has just become true.
     ///
     /// - Parameter isMissing: whether a known host isn't connected, or no host is known yet.
-    package mutating func setHostsMissing(_ isMissing: Bool, at now: MonotonicTime) {
+    package mutating func recordWhetherHostsAreMissing(_ isMissing: Bool, at now: MonotonicTime) {
         guard isMissing != self.isMissing else { return }
         self.isMissing = isMissing
         // Search after a short pause rather than immediately, because the missing host may reconnect by itself within moments.

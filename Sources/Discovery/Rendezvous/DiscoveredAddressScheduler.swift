@@ -40,12 +40,12 @@ package struct DiscoveredAddressScheduler: Sendable {
     package var count: Int { entries.count }
 
     /// Records addresses that a DHT node has returned.
-    package mutating func recordFound(_ addresses: [String], at now: MonotonicTime) {
+    package mutating func recordAddressesFromDHT(_ addresses: [String], at now: MonotonicTime) {
         for address in addresses {
             if entries[address] != nil {
                 entries[address]?.namings += 1
                 entries[address]?.named = now
-            } else if entries.count < DiscoveredAddressScheduler.maximum || evictLeastReported() {
+            } else if entries.count < DiscoveredAddressScheduler.maximum || evictLeastReportedAddress() {
                 entries[address] = Entry(named: now, standing: .waiting(until: now))
             }
         }
@@ -54,7 +54,7 @@ package struct DiscoveredAddressScheduler: Sendable {
     /// Drops the unused address that the fewest nodes have returned; on a tie, the one returned longest ago.
     ///
     /// - Returns: false if all addresses are connected or being dialled.
-    private mutating func evictLeastReported() -> Bool {
+    private mutating func evictLeastReportedAddress() -> Bool {
         let worst = entries.filter { $0.value.standing != .met && $0.value.standing != .tried }
             .min { ($0.value.namings, $0.value.named, $0.key) < ($1.value.namings, $1.value.named, $1.key) }
         guard let worst else { return false }

@@ -40,11 +40,11 @@ package struct DualStackDHTClient: Sendable {
             }
             return []
         case .search(let key, let port):
-            var effects: [DHTNode.Effect] = []
+            var effects: [DHTNode.DHTEffect] = []
             for index in nodes.indices {
                 effects += nodes[index].startSearch(key, announcing: port, at: now, using: &numbers)
             }
-            return translateEffects(effects)
+            return mergeEffectsOfAddressFamilies(effects)
         }
     }
 
@@ -53,18 +53,19 @@ package struct DualStackDHTClient: Sendable {
         using numbers: inout some RandomNumberGenerator
     ) -> [Effect] {
         guard let index = isIPv4.firstIndex(of: endpoint.isIPv4) else { return [] }
-        return translateEffects(nodes[index].receive(datagram, from: endpoint, at: now, using: &numbers))
+        return mergeEffectsOfAddressFamilies(
+            nodes[index].receive(datagram, from: endpoint, at: now, using: &numbers))
     }
 
     package mutating func passTime(
         to now: MonotonicTime, using numbers: inout some RandomNumberGenerator
     ) -> [Effect] {
-        var effects: [DHTNode.Effect] = []
-        for index in nodes.indices { effects += nodes[index].passTime(to: now, using: &numbers) }
-        return translateEffects(effects)
+        var effects: [DHTNode.DHTEffect] = []
+        for index in nodes.indices { effects += nodes[index].handleTimers(at: now, using: &numbers) }
+        return mergeEffectsOfAddressFamilies(effects)
     }
 
-    private mutating func translateEffects(_ effects: [DHTNode.Effect]) -> [Effect] {
+    private mutating func mergeEffectsOfAddressFamilies(_ effects: [DHTNode.DHTEffect]) -> [Effect] {
         var conveyed: [Effect] = []
         for effect in effects {
             switch effect {

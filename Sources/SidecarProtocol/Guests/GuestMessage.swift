@@ -4,7 +4,7 @@ import Identity
 import Primitives
 
 package enum GuestMessage: Hashable, Sendable {
-    /// From a guest to its host: an encoded `HostTopicFilter` of the topics that the guest subscribes to, and the guest's mesh version.
+    /// From a guest to its host: an encoded `TopicBloomFilter` of the topics that the guest subscribes to, and the guest's mesh version.
     case listens(topics: [UInt8], version: String)
     /// From a guest to its host: a tombstone (notice that an instance has ended), which the host publishes if the guest disappears.
     case deposit(tombstone: [UInt8])

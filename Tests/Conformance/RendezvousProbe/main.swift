@@ -63,7 +63,7 @@ var numbers = SystemRandomNumberGenerator()
 let serves = words[2] == "serve"
 var node = DHTNode(DHTKey(at: own, using: &numbers), serves: serves, using: &numbers)
 
-func perform(_ effects: [DHTNode.Effect]) {
+func perform(_ effects: [DHTNode.DHTEffect]) {
     for effect in effects {
         switch effect {
         case .send(let datagram, let endpoint):
@@ -109,5 +109,5 @@ while true {
             perform(node.receive(Array(buffer[..<count]), from: endpoint, at: now(), using: &numbers))
         }
     }
-    perform(node.passTime(to: now(), using: &numbers))
+    perform(node.handleTimers(at: now(), using: &numbers))
 }

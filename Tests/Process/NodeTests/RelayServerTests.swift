@@ -39,7 +39,8 @@ struct RelayServerTests {
                 })
             let callee = RelayedCalleeIdentifiers(
                 topic: topic, tagKey: key, instance: InstanceID([UInt8](repeating: 5, count: 16))!)
-            desk.registerCallees([callee], replacingAll: true, of: TopicTable.Neighbour(number: 1))
+            desk.registerNeighbourSidecars(
+                [callee], replacingAll: true, of: TopicTable.NeighbourConnectionID(number: 1))
             for number in 0..<4 {
                 var ends: [Int32] = [-1, -1]
                 socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue), 0, &ends)

@@ -168,7 +168,9 @@ extension Samples {
             write: { $0.signed(by: given.leafKey) }, read: Tombstone.init(canonical:))
         try add(
             "lan-announcement", [LANAnnouncement(announcement: [1], chain: given.chain)],
-            write: { $0.sealed(under: given.discoveryKey, salt: filled(1, LANAnnouncement.saltBytes)) },
+            write: {
+                $0.encryptedDatagram(key: given.discoveryKey, salt: filled(1, LANAnnouncement.saltBytes))
+            },
             read: { LANAnnouncement(opening: $0, under: given.discoveryKey) })
         let proofs = bareAndFull(PeerIdentityProof(given.credential, versions: 1...2)) {
             $0.ciphers = OptionalRecordCiphers(rawValue: 1)

@@ -78,9 +78,15 @@ struct DHTMessageTests {
         let outside = try place(8, 8, 8, 8)
         let near = try place(192, 168, 1, 2)
         let own = try place(127, 0, 0, 1)
-        #expect(outside.mayReferTo(outside) && !outside.mayReferTo(near) && !outside.mayReferTo(own))
-        #expect(near.mayReferTo(outside) && near.mayReferTo(near) && !near.mayReferTo(own))
-        #expect(own.mayReferTo(outside) && own.mayReferTo(near) && own.mayReferTo(own))
-        #expect(!own.mayReferTo(try place(224, 0, 0, 1)) && !own.mayReferTo(own.with(port: 0)))
+        #expect(
+            outside.isSafeReferral(to: outside) && !outside.isSafeReferral(to: near)
+                && !outside.isSafeReferral(to: own))
+        #expect(
+            near.isSafeReferral(to: outside) && near.isSafeReferral(to: near) && !near.isSafeReferral(to: own)
+        )
+        #expect(
+            own.isSafeReferral(to: outside) && own.isSafeReferral(to: near) && own.isSafeReferral(to: own))
+        #expect(
+            !own.isSafeReferral(to: try place(224, 0, 0, 1)) && !own.isSafeReferral(to: own.with(port: 0)))
     }
 }

@@ -14,7 +14,8 @@ struct FoundEndpointsTests {
         var endpoints = DiscoveredAddressScheduler()
         var number = 0
         for second in 0..<600 {
-            endpoints.recordFound((0..<100).map { "junk\(number + $0):1" }, at: time(UInt64(second)))
+            endpoints.recordAddressesFromDHT(
+                (0..<100).map { "junk\(number + $0):1" }, at: time(UInt64(second)))
             number += 100
             endpoints.passTime(to: time(UInt64(second)))
             for address in endpoints.activeAddresses {
@@ -24,7 +25,7 @@ struct FoundEndpointsTests {
         #expect(endpoints.count <= DiscoveredAddressScheduler.maximum)
         #expect(
             endpoints.tried <= DiscoveredAddressScheduler.burst + 60 && endpoints.refused == endpoints.tried)
-        for _ in 0..<8 { endpoints.recordFound(["host:1"], at: time(600)) }
+        for _ in 0..<8 { endpoints.recordAddressesFromDHT(["host:1"], at: time(600)) }
         endpoints.passTime(to: time(610))
         #expect(endpoints.activeAddresses.contains("host:1"))
         endpoints.markConnected("host:1")
@@ -35,7 +36,7 @@ struct FoundEndpointsTests {
     @Test("an unreachable endpoint is redialled with doubling pauses, and forgotten once no node reports it")
     func pauses() {
         var endpoints = DiscoveredAddressScheduler()
-        endpoints.recordFound(["a:1"], at: time(0))
+        endpoints.recordAddressesFromDHT(["a:1"], at: time(0))
         var now = time(0)
         var pauses: [UInt64] = []
         while let next = endpoints.nextDeadline {
@@ -58,17 +59,17 @@ struct FoundEndpointsTests {
         func pauses(_ count: Int, hasFailed: Bool = false) -> [UInt64] {
             (0..<count).map { _ in
                 let now = plan.next ?? time(0)
-                plan.recordSearchStarted()
+                plan.markSearchInProgress()
                 #expect(plan.next == nil)
                 plan.recordSearchFinished(hasFailed: hasFailed, at: now)
                 return ((plan.next ?? now) - now).milliseconds / 1_000
             }
         }
         #expect(pauses(2) == [900, 900])
-        plan.setHostsMissing(true, at: time(1_000))
+        plan.recordWhetherHostsAreMissing(true, at: time(1_000))
         #expect(plan.next == time(1_005))
         #expect(pauses(9) == [5, 10, 20, 40, 80, 160, 320, 640, 900])
-        plan.setHostsMissing(false, at: time(5_000))
+        plan.recordWhetherHostsAreMissing(false, at: time(5_000))
         #expect(pauses(1) == [900])
     }
 }

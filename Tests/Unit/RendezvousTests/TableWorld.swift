@@ -63,12 +63,12 @@ struct TableWorld {
     private mutating func add(_ character: Character) -> Int { add(serves: true, character) }
 
     mutating func act(
-        _ index: Int, _ body: (inout DHTNode, MonotonicTime, inout SeededNumbers) -> [DHTNode.Effect]
+        _ index: Int, _ body: (inout DHTNode, MonotonicTime, inout SeededNumbers) -> [DHTNode.DHTEffect]
     ) {
         perform(index, body(&members[index].node, now, &numbers))
     }
 
-    private mutating func perform(_ index: Int, _ effects: [DHTNode.Effect]) {
+    private mutating func perform(_ index: Int, _ effects: [DHTNode.DHTEffect]) {
         for effect in effects {
             switch effect {
             case .send(let datagram, let endpoint):
@@ -98,7 +98,7 @@ struct TableWorld {
             guard now.nanoseconds / 1_000_000 % 50 == 0 else { continue }
             for index in members.indices {
                 guard let next = members[index].node.nextDeadline, next <= now else { continue }
-                act(index) { $0.passTime(to: $1, using: &$2) }
+                act(index) { $0.handleTimers(at: $1, using: &$2) }
             }
         }
     }

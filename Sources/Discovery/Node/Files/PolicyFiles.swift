@@ -20,7 +20,7 @@ enum PolicyFiles {
         try readPolicyFiles(paths.policyFiles)
     }
 
-    static func readReplacedPolicies(_ paths: MeshPaths) throws(FileError) -> [[UInt8]] {
+    static func readSupersededPolicies(in paths: MeshPaths) throws(FileError) -> [[UInt8]] {
         try readPolicyFiles(replacedPolicyPaths(paths))
     }
 
@@ -38,7 +38,7 @@ enum PolicyFiles {
     }
 
     /// Saves the policies to disk. This must happen before they are reported to anyone.
-    static func save(_ policies: [[UInt8]], _ paths: MeshPaths) throws(FileError) {
+    static func savePoliciesInForce(_ policies: [[UInt8]], in paths: MeshPaths) throws(FileError) {
         try Directory.makePrivate(paths.policyDirectory)
         // Write the current policy last, so that a crash in between can duplicate a policy but not lose one.
         for (path, bytes) in zip(paths.policyFiles, policies).reversed() {
@@ -48,7 +48,7 @@ enum PolicyFiles {
     }
 
     /// Saves the replaced policies without syncing them to disk, because other hosts have them too.
-    static func save(replaced policies: [[UInt8]], _ paths: MeshPaths) throws(FileError) {
+    static func saveReplacedPolicies(_ policies: [[UInt8]], _ paths: MeshPaths) throws(FileError) {
         let files = replacedPolicyPaths(paths)
         for (path, bytes) in zip(files, policies) where try readPolicyFiles([path]) != [bytes] {
             try FileBytes.replace(path, with: bytes, isDurable: false)

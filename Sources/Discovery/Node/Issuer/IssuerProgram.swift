@@ -32,7 +32,7 @@ enum IssuerProgram {
         }
         let eventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
         // Start even if the trust domain's files can't be loaded. Each client request checks them again and reports the problem.
-        let source = IssuerDomainCache(paths: paths)
+        let source = IssuerKeyMaterialCache(paths: paths)
         let server = startServer(source, watch: watch, on: eventLoop)
         watch.run { event in
             switch event {
@@ -43,7 +43,7 @@ enum IssuerProgram {
     }
 
     private static func startServer(
-        _ source: IssuerDomainCache, watch: ProcessExitWatcher, on eventLoop: any EventLoop
+        _ source: IssuerKeyMaterialCache, watch: ProcessExitWatcher, on eventLoop: any EventLoop
     ) -> NIOLoopBound<IssuerServer> {
         let started = eventLoop.submit {
             let server = IssuerServer(source: source, watch: watch, eventLoop: eventLoop)
@@ -58,14 +58,14 @@ enum IssuerProgram {
 }
 
 /// Caches the issuer's trust domain, and reloads it if its files have changed or the issuer certificate needs renewal.
-struct IssuerDomainCache: Sendable {
+struct IssuerKeyMaterialCache: Sendable {
     let paths: MeshPaths
     private var domain: IssuerKeyMaterial?
     private var stamp: [TrustDomainStorage.FileVersion] = []
 
     init(paths: MeshPaths) {
         self.paths = paths
-        _ = try? currentDomain(at: .current())
+        _ = try? currentKeyMaterial(at: .current())
     }
 
     /// Whether the node serves all users of the host, running as a dedicated user.
@@ -73,13 +73,13 @@ struct IssuerDomainCache: Sendable {
     var isSystem: Bool { RuntimeDirectory(paths: paths).isSystem }
     var isGuest: Bool { domain?.issuerCertificate.isGuest == true }
 
-    mutating func currentDomain(at now: Now) throws(FileError) -> IssuerKeyMaterial {
+    mutating func currentKeyMaterial(at now: Now) throws(FileError) -> IssuerKeyMaterial {
         if let domain, stamp == TrustDomainStorage.publicFileVersions(paths),
             !domain.shouldSelfRenewIssuer(at: now.wall)
         {
             return domain
         }
-        let read = try TrustDomainStorage.loadIssuerDomain(in: paths, at: now)
+        let read = try TrustDomainStorage.loadOrCreateIssuerKeyMaterial(in: paths, at: now)
         stamp = TrustDomainStorage.publicFileVersions(paths)
         domain = read
         return read

@@ -19,39 +19,39 @@ final class IssuerServer: ServerConnectionDelegate {
 
     private let watch: ProcessExitWatcher
     private let eventLoop: any EventLoop
-    private var source: IssuerDomainCache
+    private var source: IssuerKeyMaterialCache
     private var policy: CertificateIssuancePolicy
-    private var head: IssuerPolicyTracker
-    private var hosts: HostRegistrar
-    private var socket: ServerSocket?
+    private var head: PolicyHeadTracker
+    private var hosts: HostAdminRequestHandler
+    private var socket: UnixSocketServer?
     /// The running processes that have made requests. A process with a visible PID is watched once, however many requests it makes.
     private var processes: [ProcessExitWatcher.Token: RequestingProcess] = [:]
     private var tokens: [Int32: ProcessExitWatcher.Token] = [:]
     private var lastProcess: UInt64 = 0
-    private var file: ProcessRightsLog
+    private var file: ProcessAuthorizationLog
     private var warned: MonotonicTime?
     private var userNames = UserWorkloadRulesCache()
     private var idleTimer: Scheduled<Void>?
 
-    init(source: IssuerDomainCache, watch: ProcessExitWatcher, eventLoop: any EventLoop) {
+    init(source: IssuerKeyMaterialCache, watch: ProcessExitWatcher, eventLoop: any EventLoop) {
         self.source = source
         self.watch = watch
         self.eventLoop = eventLoop
-        file = ProcessRightsLog(path: source.paths.issuerRightsFile)
-        head = IssuerPolicyTracker(paths: source.paths)
-        hosts = HostRegistrar(paths: source.paths)
+        file = ProcessAuthorizationLog(path: source.paths.issuerRightsFile)
+        head = PolicyHeadTracker(paths: source.paths)
+        hosts = HostAdminRequestHandler(paths: source.paths)
         policy = CertificateIssuancePolicy(
             ownUserID: geteuid(), isSystem: source.isSystem,
-            leafLifetime: TestOverridableDurations.leafLifetime)
+            leafLifetime: EnvironmentOverridableDurations.leafLifetime)
     }
 
     func serve(_ listener: Int32) {
-        restoreSavedRights()
-        reloadPolicyHead()
-        let socket = ServerSocket(
+        restoreSavedNamesAndGrants()
+        reloadAndSavePolicyHead()
+        let socket = UnixSocketServer(
             eventLoop: eventLoop, connectionCountMaximum: Limits.nodeClientsMaximum, delegate: self)
         self.socket = socket
-        socket.serve(listener).whenFailure { error in
+        socket.startAccepting(on: listener).whenFailure { error in
             NodeProgram.writeLogLine("cannot listen on the socket: \(error)")
             exit(NodeProgram.failure)
         }
@@ -78,7 +78,7 @@ final class IssuerServer: ServerConnectionDelegate {
         guard let asker = processes.removeValue(forKey: token) else { return }
         tokens = tokens.filter { $0.value != token }
         policy.handleProcessExit(asker.process)
-        file.recordExit(asker.processID, startTime: asker.startTime) { allRights }
+        file.appendProcessExit(asker.processID, startTime: asker.startTime) { allRights }
     }
 
     /// Handles process exits that haven't been reported yet. Another thread reports exits, so a report may arrive after the
@@ -93,24 +93,24 @@ final class IssuerServer: ServerConnectionDelegate {
 
     // MARK: Connections
 
-    func connected(_ connection: ServerConnection) {}
+    func clientDidConnect(_ connection: AcceptedConnection) {}
 
-    func disconnected(_ connection: ServerConnection, reason: String) { scheduleIdleExit() }
+    func clientDidDisconnect(_ connection: AcceptedConnection, reason: String) { scheduleIdleExit() }
 
-    func received(_ frame: [UInt8], from connection: ServerConnection) {
+    func didReceiveFrame(_ frame: [UInt8], from connection: AcceptedConnection) {
         if frame == IssuerPolicyNotifier.frame {
-            reloadPolicyHead()
+            reloadAndSavePolicyHead()
             return connection.send(frame)
         }
         if let grant = RunAsWorkloadGrant(canonical: frame) {
-            connection.send(handleGrant(grant, from: connection))
+            connection.send(handleWorkloadNameGrant(grant, from: connection))
             return
         }
         if let order = HostAdminRequest(canonical: frame) {
             let now = Now.current()
             let reply = hosts.handleAdminRequest(
                 order, userID: connection.peer.userID,
-                domain: { () throws(FileError) in try source.currentDomain(at: now) },
+                domain: { () throws(FileError) in try source.currentKeyMaterial(at: now) },
                 isRevoked: head.isKeyRevoked,
                 at: now)
             return connection.send(reply.encoded())
@@ -123,7 +123,7 @@ final class IssuerServer: ServerConnectionDelegate {
         connection.send(answer.encoded())
     }
 
-    private func answerCertificateRequest(_ frame: [UInt8], from connection: ServerConnection)
+    private func answerCertificateRequest(_ frame: [UInt8], from connection: AcceptedConnection)
         -> IssuerResponse
     {
         let request: IssuerRequest
@@ -131,13 +131,13 @@ final class IssuerServer: ServerConnectionDelegate {
         let now = Now.current()
         let domain: IssuerKeyMaterial
         do {
-            domain = try source.currentDomain(at: now)
+            domain = try source.currentKeyMaterial(at: now)
             policy.policyHead = try head.currentPolicyHead(of: domain)
         } catch { return .refused("\(error)") }
         if let refusal = head.revocationRefusalReason(for: request) { return .refused(refusal) }
         if source.isShared { policy.userNames = userNames.currentRules() }
         let process: CertificateIssuancePolicy.RequesterProcess
-        do { process = try self.watchedPeerProcess(of: connection) } catch {
+        do { process = try self.findOrWatchPeerProcess(of: connection) } catch {
             return .refused("process \(connection.peer.processID) \(error)")
         }
         warnIfRenewalOverdue(of: domain.issuerCertificate, at: now)
@@ -149,21 +149,23 @@ final class IssuerServer: ServerConnectionDelegate {
         var answer = requestCertificate()
         if case .refused = answer, reapExitedProcesses() { answer = requestCertificate() }
         // Save the granted name before responding, so that the next issuer knows it even if this one crashes.
-        if case .issued = answer { saveRights(process) }
+        if case .issued = answer { saveNamesAndGrants(of: process) }
         return answer
     }
 
     /// Reloads the policy and saves its head (epoch and hash) to disk, without waiting for the next certificate request.
-    private func reloadPolicyHead() {
+    private func reloadAndSavePolicyHead() {
         let now = Now.current()
         do {
-            policy.policyHead = try head.currentPolicyHead(of: try source.currentDomain(at: now))
+            policy.policyHead = try head.currentPolicyHead(of: try source.currentKeyMaterial(at: now))
         } catch { NodeProgram.writeLogLine("\(error)") }
     }
 
-    private func handleGrant(_ grant: RunAsWorkloadGrant, from connection: ServerConnection) -> [UInt8] {
+    private func handleWorkloadNameGrant(_ grant: RunAsWorkloadGrant, from connection: AcceptedConnection)
+        -> [UInt8]
+    {
         let process: CertificateIssuancePolicy.RequesterProcess
-        do { process = try self.watchedPeerProcess(of: connection) } catch {
+        do { process = try self.findOrWatchPeerProcess(of: connection) } catch {
             return IssuerResponse.refused("process \(connection.peer.processID) \(error)").encoded()
         }
         if let reason = policy.recordGrantOrReturnRefusal(
@@ -172,7 +174,7 @@ final class IssuerServer: ServerConnectionDelegate {
             NodeProgram.writeLogLine("grant refused: \(reason)")
             return IssuerResponse.refused(reason).encoded()
         }
-        saveRights(process)
+        saveNamesAndGrants(of: process)
         return RunAsWorkloadGrant.taken
     }
 
@@ -192,7 +194,7 @@ final class IssuerServer: ServerConnectionDelegate {
     }
 
     /// Returns the process at the other end of `connection`, and starts watching for its exit if necessary.
-    private func watchedPeerProcess(of connection: ServerConnection) throws(ProcessWatchError)
+    private func findOrWatchPeerProcess(of connection: AcceptedConnection) throws(ProcessWatchError)
         -> CertificateIssuancePolicy.RequesterProcess
     {
         let processID = connection.peer.processID
@@ -220,14 +222,14 @@ final class IssuerServer: ServerConnectionDelegate {
     // MARK: Persistence across restarts
 
     /// Saves a process's names and grants, so that they survive a restart of the issuer.
-    private func saveRights(_ process: CertificateIssuancePolicy.RequesterProcess) {
+    private func saveNamesAndGrants(of process: CertificateIssuancePolicy.RequesterProcess) {
         guard let asker = processes.values.first(where: { $0.process == process }),
-            let rights = rightsToSave(of: asker)
+            let rights = namesAndGrantsToSave(of: asker)
         else { return }
-        file.appendNewRights(rights) { allRights }
+        file.appendUnloggedRights(rights) { allRights }
     }
 
-    private func rightsToSave(of asker: RequestingProcess) -> SavedProcessAuthorizations? {
+    private func namesAndGrantsToSave(of asker: RequestingProcess) -> SavedProcessAuthorizations? {
         let (instances, grants) = policy.instancesAndGrants(heldBy: asker.process)
         guard asker.startTime > 0, !instances.isEmpty || !grants.isEmpty else { return nil }
         return SavedProcessAuthorizations(
@@ -235,10 +237,10 @@ final class IssuerServer: ServerConnectionDelegate {
     }
 
     private var allRights: [SavedProcessAuthorizations] {
-        processes.values.compactMap { rightsToSave(of: $0) }
+        processes.values.compactMap { namesAndGrantsToSave(of: $0) }
     }
 
-    private func restoreSavedRights() {
+    private func restoreSavedNamesAndGrants() {
         for rights in file.read() {
             let process = try? startWatchingProcess(mesh_pidfd_open(rights.processID), rights.processID)
             // Check the start time after pidfd_open. If the PID still belongs to the saved process, the pidfd refers to that

@@ -82,15 +82,17 @@ enum TrustDomainStorage {
 
     /// Reads the domain with its issuer's keys, and renews the issuer certificate if possible and due. Creates a local domain if
     /// this user has none.
-    static func loadIssuerDomain(in paths: MeshPaths, at now: Now) throws(FileError) -> IssuerKeyMaterial {
+    static func loadOrCreateIssuerKeyMaterial(in paths: MeshPaths, at now: Now) throws(FileError)
+        -> IssuerKeyMaterial
+    {
         try Directory.makePrivate(paths.state)
         let lock = try acquireExclusiveLock(paths)
         defer { close(lock) }
         guard let published = try readPublicData(in: paths) else {
-            try throwIfSystemDomainRemains(in: paths)
-            return try createLocalDomain(in: paths, at: now)
+            try throwIfDomainIsInSystemDirectory(in: paths)
+            return try createLocalTrustDomain(in: paths, at: now)
         }
-        var domain = try readIssuerDomain(published, in: paths, at: now)
+        var domain = try readIssuerKeyMaterial(published, in: paths, at: now)
         domain.managerKey = try OperatorKeyStore.readKey(paths.managerKeyFile)
         if let (part, problem) = domain.inconsistency {
             throw FileError(filePath(of: part, paths), problem, fix: backupRestoreAdvice(paths))
@@ -98,7 +100,7 @@ enum TrustDomainStorage {
         if domain.shouldSelfRenewIssuer(at: now.wall) {
             do {
                 if let renewed = try domain.renewingIssuerCertificate(
-                    at: now.wall, for: TestOverridableDurations.issuerLifetime,
+                    at: now.wall, for: EnvironmentOverridableDurations.issuerLifetime,
                     serial: .random(in: 1...UInt64.max))
                 {
                     domain = renewed
@@ -116,7 +118,7 @@ enum TrustDomainStorage {
 
     /// Throws if the root user's trust domain is still in the directory of mesh-system.service. That service moves the domain
     /// back when it stops, but can't do so after a power failure.
-    private static func throwIfSystemDomainRemains(in paths: MeshPaths) throws(FileError) {
+    private static func throwIfDomainIsInSystemDirectory(in paths: MeshPaths) throws(FileError) {
         var shared: MeshPaths = paths
         shared.domain = MeshPaths.systemDomain
         guard shared.domain == paths.state + "/system", access(shared.trustDirectory, F_OK) == 0 else {
@@ -127,7 +129,7 @@ enum TrustDomainStorage {
             fix: "run systemctl start mesh-system; stopping it afterwards returns the domain to root")
     }
 
-    private static func readIssuerDomain(
+    private static func readIssuerKeyMaterial(
         _ published: PublicDomainData, in paths: MeshPaths, at now: Now
     ) throws(FileError) -> IssuerKeyMaterial {
         var rootKey: SigningKeyPair?
@@ -155,7 +157,7 @@ enum TrustDomainStorage {
 // MARK: - First use
 
 extension TrustDomainStorage {
-    private static func createLocalDomain(in paths: MeshPaths, at now: Now) throws(FileError)
+    private static func createLocalTrustDomain(in paths: MeshPaths, at now: Now) throws(FileError)
         -> IssuerKeyMaterial
     {
         // If there is an issuer certificate but no trust directory, a trust domain existed here before. Don't silently create a

@@ -17,8 +17,9 @@ struct UserWorkloadRulesCache {
         }
         guard found != stamps else { return names }
         stamps = found
-        let accounts = UserWorkloadRulesCache.userNamesByID(
-            inPasswd: UserWorkloadRulesCache.readRootOwnedFile(UserWorkloadRulesCache.accountsPath) ?? "")
+        let accounts = UserWorkloadRulesCache.parseUserNamesByID(
+            fromPasswdFile: UserWorkloadRulesCache.readRootOwnedFile(UserWorkloadRulesCache.accountsPath)
+                ?? "")
         names = UserWorkloadRules(accounts: accounts)
         guard let text = UserWorkloadRulesCache.readRootOwnedFile(UserWorkloadRules.path) else {
             return names
@@ -31,7 +32,7 @@ struct UserWorkloadRulesCache {
 
     /// Parses /etc/passwd into user names by ID. Accounts from a directory service aren't listed there, so /etc/mesh/users must
     /// refer to them by number.
-    private static func userNamesByID(inPasswd text: String) -> [UInt32: String] {
+    private static func parseUserNamesByID(fromPasswdFile text: String) -> [UInt32: String] {
         var accounts: [UInt32: String] = [:]
         for line in text.lines {
             let fields = line.split(separator: ":", omittingEmptySubsequences: false)

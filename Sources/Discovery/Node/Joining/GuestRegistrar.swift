@@ -9,7 +9,7 @@ struct GuestRegistrar {
     let paths: MeshPaths
     let signer: HostCertificateSigner
 
-    static func readGuestRegister(_ paths: MeshPaths) throws(FileError) -> GuestTokenRegistry {
+    static func readGuestTokenRegistry(_ paths: MeshPaths) throws(FileError) -> GuestTokenRegistry {
         let path: String = paths.guestRegisterFile
         guard let bytes = try FileBytes.readPrivate(path, limit: Limits.guestRegisterBytes) else {
             return GuestTokenRegistry()
@@ -26,7 +26,7 @@ struct GuestRegistrar {
         lifetime life: MonotonicTime.Duration,
         isRevoked revokes: ([UInt8]) -> Bool, at now: WallTime
     ) throws {
-        var register: GuestTokenRegistry = try GuestRegistrar.readGuestRegister(paths)
+        var register: GuestTokenRegistry = try GuestRegistrar.readGuestTokenRegistry(paths)
         register.cancelTokens(where: revokes)
         try register.addToken(
             proofHash, toRun: names, for: life, bundle: signer.domain.bundle.encoded, at: now)
@@ -35,12 +35,14 @@ struct GuestRegistrar {
         let longest = IssuerCertificateRequest(
             host: String(repeating: "a", count: Limits.nameBytesMaximum),
             issuerKey: signer.domain.issuerKey.publicKey)
-        if let token = register.tokens.last { _ = try signer.signGuestCertificate(for: longest, token) }
+        if let token = register.tokens.last {
+            _ = try signer.signGuestCertificate(for: longest, token: token)
+        }
         try FileBytes.replace(paths.guestRegisterFile, with: register.encoded())
     }
 
     func cancelToken(_ id: [UInt8]) throws(FileError) {
-        var register: GuestTokenRegistry = try GuestRegistrar.readGuestRegister(paths)
+        var register: GuestTokenRegistry = try GuestRegistrar.readGuestTokenRegistry(paths)
         register.cancelTokens { $0 == id }
         try FileBytes.replace(paths.guestRegisterFile, with: register.encoded())
     }
@@ -50,14 +52,15 @@ struct GuestRegistrar {
     )
         throws -> SharedGuestToken
     {
-        guard let token = try GuestRegistrar.readGuestRegister(paths).tokens.first(where: { $0.id == id }),
+        guard
+            let token = try GuestRegistrar.readGuestTokenRegistry(paths).tokens.first(where: { $0.id == id }),
             token.isActive(at: now)
         else { throw JoinRefusal.unknown }
         // A root rotation invalidates the tokens of the previous root.
-        guard signer.isActiveRoot(in: try TrustBundle(canonical: token.bundle)) else {
+        guard signer.isOwnRootActive(in: try TrustBundle(canonical: token.bundle)) else {
             throw JoinRefusal.guestTokenEnded
         }
-        return try signer.signSharedToken(token, verifier: verifier, addresses: addresses)
+        return try signer.signSharedGuestToken(token, verifier: verifier, addresses: addresses)
     }
 
     /// Signs a certificate for a guest, whichever manager created the token. The issuer verifies the request again, because it
@@ -73,25 +76,25 @@ struct GuestRegistrar {
         guard !revokes(signer.domain.issuerKey.publicKey.keyID) else { throw JoinRefusal.noManagerForGuests }
         return try signer.signGuestCertificate(
             for: token.validateGuestRequest(request, in: bundle.roster, isRevoked: revokes, at: now),
-            token.terms)
+            token: token.terms)
     }
 
     /// Admits a guest built from commit `fbf1f80b`, which authenticates with the token's secret itself. Returns nil if `proof`
     /// doesn't belong to a guest token.
-    func admitLegacyGuest(
+    func admitGuestUsingTokenSecret(
         _ request: IssuerCertificateRequest, proof: [UInt8], isRevoked revokes: ([UInt8]) -> Bool
     )
         throws
         -> JoinAnswer?
     {
-        var register: GuestTokenRegistry = try GuestRegistrar.readGuestRegister(paths)
+        var register: GuestTokenRegistry = try GuestRegistrar.readGuestTokenRegistry(paths)
         // The token may have been cancelled on another host, or after this disk's backup was made.
         register.cancelTokens(where: revokes)
         guard let token = register.token(matchingProof: proof) else { return nil }
         guard !revokes(request.issuerKey.keyID) else { throw JoinRefusal.guestRevoked }
         let grant = try IssuerCertificateGrant(
             bundle: TrustBundle(canonical: token.bundle), discoveryKey: signer.domain.discoveryKey,
-            issuer: signer.signGuestCertificate(for: request, token))
+            issuer: signer.signGuestCertificate(for: request, token: token))
         return .admitted(grant, by: signer.domain.issuerCertificate.hostName ?? "")
     }
 }

@@ -17,7 +17,7 @@ struct GuestTokenSecretStore {
 
     /// Saves a new secret, and drops the secrets of tokens that the issuer no longer lists.
     mutating func add(_ secret: InvitationSecret) throws(FileError) {
-        let known: Set<[UInt8]> = Set(try GuestRegistrar.readGuestRegister(paths).tokens.map(\.id))
+        let known: Set<[UInt8]> = Set(try GuestRegistrar.readGuestTokenRegistry(paths).tokens.map(\.id))
         let secrets: [InvitationSecret] = (try read().filter { $0 != secret } + [secret]).filter {
             known.contains($0.tokenID)
         }

@@ -18,20 +18,20 @@ import SystemIO
 import Workloads
 
 final class GuestTokenService {
-    private struct PendingCertification {
-        var managers: Set<TopicTable.Neighbour>
+    private struct PendingGuestCertificateRequest {
+        var managers: Set<TopicTable.NeighbourConnectionID>
         let reply: (HostAdminReply?) -> Void
     }
 
     /// The secrets for guests' join sessions. Each key is the opaque ID by which a guest's first handshake message identifies the
     /// secret.
     private(set) var sessionSecrets: [TrustDomainID: InvitationSecret] = [:]
-    private unowned let node: Neighbours
+    private unowned let node: NeighbourConnections
     private let file: String
     private var store: GuestTokenStore?
     private var exchange = GuestTokenExchange()
     private var saveRetry: Scheduled<Void>?
-    private var questions: [UInt64: PendingCertification] = [:]
+    private var questions: [UInt64: PendingGuestCertificateRequest] = [:]
     private var lastQuestion: UInt64 = 0
     /// The time at which the node stops waiting for the domain's current policy. From then on, the node's policy is assumed to be
     /// current.
@@ -39,7 +39,7 @@ final class GuestTokenService {
 
     private static let questionsMaximum: Int = 1_024
 
-    init(_ node: Neighbours, _ paths: MeshPaths) {
+    init(_ node: NeighbourConnections, _ paths: MeshPaths) {
         self.node = node
         file = paths.sharedGuestTokensFile
     }
@@ -48,7 +48,7 @@ final class GuestTokenService {
 
     /// Loads the saved guest tokens. Also shares with the other hosts any tokens that this manager created with an old build
     /// (commit `fbf1f80b`).
-    func start(secrets: some Sequence<InvitationSecret>, endpoints: [Endpoint]) {
+    func loadAndShareTokens(secrets: some Sequence<InvitationSecret>, endpoints: [Endpoint]) {
         guard let domain = node.delegate.bundle?.id, store?.domain != domain else { return }
         do {
             let bytes: [UInt8]? = try FileBytes.readPrivate(file, limit: Limits.guestTokenStoreBytesMaximum)
@@ -71,17 +71,19 @@ final class GuestTokenService {
         let order: HostAdminRequest = .shareGuestToken(
             tokenID: secret.tokenID, verifier: secret.guestKey.publicKey,
             addresses: addresses.map { .init($0, isOfHost: announced.contains($0)) })
-        node.askIssuer(order) { [self] reply in
+        node.sendToLocalIssuer(order) { [self] reply in
             guard case .guestToken(let bytes)? = reply, let token = try? SharedGuestToken(canonical: bytes)
             else {
                 return
             }
             node.delegate.reloadTrustBundle()
-            storeAndOfferToken(token, from: nil)
+            storeTokenAndOfferToNeighbours(token, receivedFrom: nil)
         }
     }
 
-    private func storeAndOfferToken(_ token: SharedGuestToken, from sender: TopicTable.Neighbour?) {
+    private func storeTokenAndOfferToNeighbours(
+        _ token: SharedGuestToken, receivedFrom sender: TopicTable.NeighbourConnectionID?
+    ) {
         guard let bundle = node.delegate.bundle,
             store?.insert(token, bundle, isRevoked: node.delegate.revokedKeyIDs.contains, at: .current())
                 == true
@@ -97,7 +99,7 @@ final class GuestTokenService {
         let secrets: [InvitationSecret] =
             store?.records.map { InvitationSecret(sessionOf: $0.verifier) } ?? []
         sessionSecrets = Dictionary(secrets.map { ($0.opaqueDomainID, $0) }) { $1 }
-        node.updateListenerKeys()
+        node.updateListenerHandshakeKeys()
     }
 
     private func saveTokens() {
@@ -116,12 +118,12 @@ final class GuestTokenService {
 
     // MARK: Neighbours
 
-    func handleNeighbourConnected(_ neighbour: TopicTable.Neighbour) {
+    func handleNeighbourConnected(_ neighbour: TopicTable.NeighbourConnectionID) {
         caughtUpAt = min(caughtUpAt, .current() + .milliseconds(500))
-        offerTokens(to: neighbour)
+        offerActiveTokens(to: neighbour)
     }
 
-    func offerTokens(to neighbour: TopicTable.Neighbour) {
+    func offerActiveTokens(to neighbour: TopicTable.NeighbourConnectionID) {
         guard let store, !store.records.isEmpty, let roster = node.delegate.bundle?.roster else { return }
         // Offer cancelled tokens too, so that every host that signs a policy keeps those tokens' revocations in the policy.
         let now: WallTime = .current()
@@ -131,12 +133,14 @@ final class GuestTokenService {
         for message in GuestTokenExchange.offerMessages(for: current) { send(message, to: neighbour) }
     }
 
-    func handleNeighbourLeft(_ neighbour: TopicTable.Neighbour) {
+    func handleNeighbourLeft(_ neighbour: TopicTable.NeighbourConnectionID) {
         exchange.removeNeighbour(neighbour)
-        for number in questions.keys { handleManagerReply(number, nil, by: neighbour) }
+        for number in questions.keys {
+            handleCertificateReply(requestNumber: number, reply: nil, from: neighbour)
+        }
     }
 
-    func handle(_ message: GuestTokenMessage, from neighbour: TopicTable.Neighbour) {
+    func handle(_ message: GuestTokenMessage, from neighbour: TopicTable.NeighbourConnectionID) {
         guard let store else { return }
         switch message {
         case .certify(let number, let id, let request):
@@ -144,18 +148,19 @@ final class GuestTokenService {
                 send(.certified(number: number, reply: (reply ?? .done).encoded()), to: neighbour)
             }
             guard let token = store.record(id) else { return reply(nil) }
-            node.askIssuer(.certifyGuest(token: token.encoded, request: request), reply)
+            node.sendToLocalIssuer(.certifyGuest(token: token.encoded, request: request), completion: reply)
         case .certified(let number, let reply):
-            handleManagerReply(number, try? HostAdminReply(canonical: reply), by: neighbour)
+            handleCertificateReply(
+                requestNumber: number, reply: try? HostAdminReply(canonical: reply), from: neighbour)
         case .offer, .fetch, .part:
             switch exchange.receive(message, from: neighbour, store) {
             case .reply(let messages): for message in messages { send(message, to: neighbour) }
-            case .token(let token): storeAndOfferToken(token, from: neighbour)
+            case .token(let token): storeTokenAndOfferToNeighbours(token, receivedFrom: neighbour)
             }
         }
     }
 
-    private func send(_ message: GuestTokenMessage, to neighbour: TopicTable.Neighbour) {
+    private func send(_ message: GuestTokenMessage, to neighbour: TopicTable.NeighbourConnectionID) {
         node.send(.guest(.token(message)), to: neighbour)
     }
 
@@ -186,7 +191,8 @@ final class GuestTokenService {
                     request, in: bundle.roster, isRevoked: node.delegate.revokedKeyIDs.contains,
                     at: .current())
             } catch { return reply(GuestJoinResponse(refusing: error)) }
-            requestGuestCertificate(request, token: token) { [self] in reply(makeGuestAnswer(from: $0, token))
+            requestGuestCertificate(request, token: token) { [self] in
+                reply(makeJoinResponse(from: $0, token: token))
             }
         }
     }
@@ -198,8 +204,7 @@ final class GuestTokenService {
         return found.first { $0.hasTrustedSignature(in: bundle) } ?? found.first
     }
 
-    private func makeGuestAnswer(from reply: HostAdminReply?, _ token: SharedGuestToken) -> GuestJoinResponse
-    {
+    private func makeJoinResponse(from reply: HostAdminReply?, token: SharedGuestToken) -> GuestJoinResponse {
         if case .refused(let reason)? = reply { return GuestJoinResponse(.refused(reason)) }
         guard case .certificate(let bytes)? = reply, let issuer = try? Certificate(canonical: bytes),
             let first = try? TrustBundle(canonical: token.terms.bundle), let key = node.discoveryKey,
@@ -213,13 +218,13 @@ final class GuestTokenService {
     private func requestGuestCertificate(
         _ request: GuestJoinRequest, token: SharedGuestToken, then reply: @escaping (HostAdminReply?) -> Void
     ) {
-        node.askIssuer(.certifyGuest(token: token.encoded, request: request.encoded)) { [self] own in
+        node.sendToLocalIssuer(.certifyGuest(token: token.encoded, request: request.encoded)) { [self] own in
             if case .certificate? = own { return reply(own) }
-            let managers: [TopicTable.Neighbour] = node.connectedManagers
+            let managers: [TopicTable.NeighbourConnectionID] = node.connectedManagers
             guard !managers.isEmpty, questions.count < Self.questionsMaximum else { return reply(own) }
             lastQuestion += 1
             let number: UInt64 = lastQuestion
-            questions[number] = PendingCertification(managers: Set(managers), reply: reply)
+            questions[number] = PendingGuestCertificateRequest(managers: Set(managers), reply: reply)
             node.eventLoop.assumeIsolated().scheduleTask(in: .seconds(5)) {
                 self.questions.removeValue(forKey: number)?.reply(nil)
             }
@@ -230,8 +235,8 @@ final class GuestTokenService {
         }
     }
 
-    private func handleManagerReply(
-        _ number: UInt64, _ reply: HostAdminReply?, by manager: TopicTable.Neighbour
+    private func handleCertificateReply(
+        requestNumber number: UInt64, reply: HostAdminReply?, from manager: TopicTable.NeighbourConnectionID
     ) {
         guard questions[number]?.managers.remove(manager) != nil else { return }
         let isCertificate: Bool = if case .certificate? = reply { true } else { false }

@@ -21,7 +21,7 @@ struct HostCertificateSigner {
 
     /// Returns the certificate `shown` if it is a host's issuer certificate, certifies the key `issuer`, and is currently trusted
     /// by the domain. Otherwise returns nil.
-    func trustedIssuerCertificate(_ shown: Certificate?, forKey issuer: SigningPublicKey) -> Certificate? {
+    func issuerCertificateIfTrusted(_ shown: Certificate?, forKey issuer: SigningPublicKey) -> Certificate? {
         guard let shown, shown.kind == .issuer, !shown.isGuest, shown.signingKey == issuer,
             now < shown.notAfter + Limits.peerClockSkew,
             domain.bundle.signingRoot(of: shown) != nil
@@ -32,7 +32,7 @@ struct HostCertificateSigner {
     /// Returns a `HostRegistry` entry built from the certificate that a host presents, or nil without a host certificate. Also
     /// returns nil for a manually signed certificate whose root hasn't been removed, because that certificate must be renewed
     /// manually.
-    func registerEntry(from shown: Certificate?) -> HostRegistry.RegisteredHost? {
+    func makeRegistryEntry(from shown: Certificate?) -> HostRegistry.RegisteredHost? {
         guard let shown, let name = shown.hostName,
             shown.names.contains(.meshOwn) || domain.bundle.roster.isRootRemoved(shown.issuerKeyID)
         else { return nil }
@@ -41,7 +41,7 @@ struct HostCertificateSigner {
 
     /// Returns whether the requesting host may have an operator or policy key. The host must be a manager, or must have had such
     /// a certificate for all names before.
-    func mayHoldOperatingKey(_ request: PolicyOrOperatorKeyRequest) -> Bool {
+    func mayHoldOperatorOrPolicyKey(_ request: PolicyOrOperatorKeyRequest) -> Bool {
         guard let host = request.host?.keyID, request.kind == .policy || request.kind == .placement else {
             return false
         }
@@ -55,7 +55,7 @@ struct HostCertificateSigner {
 
     /// Returns whether this manager should renew the certificate `former` now. The certificate's signer and the domain's first
     /// host get the first chance to renew it, so other managers wait for a while.
-    func mayRenewNow(replacing former: Certificate?) -> Bool {
+    func isThisManagersTurnToRenew(_ former: Certificate?) -> Bool {
         guard let former, domain.rootKey == nil, domain.bundle.signingRoot(of: former) != nil else {
             return true
         }
@@ -66,26 +66,26 @@ struct HostCertificateSigner {
                 && !roster.isAdmittedAfterLastRemoval(root.publicKey.keyID)
     }
 
-    func signIssuerCertificate(_ host: HostRegistry.RegisteredHost) throws -> Certificate {
+    func signIssuerCertificate(for host: HostRegistry.RegisteredHost) throws -> Certificate {
         try host.makeIssuerCertificate(
             trustDomain: domain.bundle.trustDomain, signedBy: root, at: now,
-            lifetime: TestOverridableDurations.issuerLifetime,
+            lifetime: EnvironmentOverridableDurations.issuerLifetime,
             serial: .random(in: 1...UInt64.max))
     }
 
-    func signGuestCertificate(for request: IssuerCertificateRequest, _ token: GuestTokenRegistry.Token) throws
+    func signGuestCertificate(for request: IssuerCertificateRequest, token: GuestTokenRegistry.Token) throws
         -> Certificate
     {
         try token.guestCertificateContents(
             for: request, domain: domain.bundle.trustDomain,
-            lifetime: TestOverridableDurations.issuerLifetime,
+            lifetime: EnvironmentOverridableDurations.issuerLifetime,
             serial: .random(in: 1...UInt64.max), at: now
         ).signed(by: root)
     }
 
-    func isActiveRoot(in bundle: TrustBundle) -> Bool { bundle.roster.isRootActive(root.publicKey.keyID) }
+    func isOwnRootActive(in bundle: TrustBundle) -> Bool { bundle.roster.isRootActive(root.publicKey.keyID) }
 
-    func signSharedToken(
+    func signSharedGuestToken(
         _ token: GuestTokenRegistry.Token, verifier: SigningPublicKey, addresses: [SharedGuestToken.Address]
     )
         throws -> SharedGuestToken
@@ -96,7 +96,7 @@ struct HostCertificateSigner {
     }
 
     func signOperatingCertificate(_ request: PolicyOrOperatorKeyRequest) throws -> Certificate {
-        let life = TestOverridableDurations.issuerLifetime
+        let life = EnvironmentOverridableDurations.issuerLifetime
         let kind = request.kind ?? .policy
         return try CertificateContents(
             operating: kind, in: domain.bundle.trustDomain, key: request.key, names: [.everything],

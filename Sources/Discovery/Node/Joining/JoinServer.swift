@@ -64,9 +64,9 @@ final class JoinServer {
     }
 
     /// Marks an invitation as fully used, and removes its secret from the disk.
-    private func markUsedUp(_ secret: InvitationSecret) {
+    private func markInvitationUsedUp(_ secret: InvitationSecret) {
         invitations[secret.opaqueDomainID]?.isUsedUp = true
-        pruneSavedSecrets()
+        removeUnusableSecretsFromDisk()
     }
 
     // MARK: Persistence
@@ -80,10 +80,10 @@ final class JoinServer {
                     secret: saved.secret, until: saved.end.monotonicTime(bootID: Now.boot, at: now))
             }
         } catch { logger.error("earlier join tokens are no longer valid: \(error)") }
-        pruneSavedSecrets()
+        removeUnusableSecretsFromDisk()
     }
 
-    private func pruneSavedSecrets() {
+    private func removeUnusableSecretsFromDisk() {
         do throws(FileError) { try saveOpenInvitations(at: Now.current()) } catch { logger.error("\(error)") }
     }
 
@@ -94,7 +94,7 @@ final class JoinServer {
         guard let next = open.map(\.until).min() else { return try FileBytes.remove(file) }
         timer = eventLoop.assumeIsolated().scheduleTask(
             in: .nanoseconds(Int64(clamping: (next - now.monotonic).nanoseconds))
-        ) { self.pruneSavedSecrets() }
+        ) { self.removeUnusableSecretsFromDisk() }
         try Directory.makePrivate(Directory.parent(of: file))
         let saved = open.map {
             SavedInvitation($0.secret, until: InvitationExpiry($0.until, in: Now.boot, at: now))
@@ -146,12 +146,12 @@ final class JoinServer {
         _ message: [UInt8], secret: InvitationSecret, then reply: @escaping JoinConnection.Reply
     ) {
         guard let request = try? JoinRequest(canonical: message) else { return reply(nil) }
-        IssuerAdminCall(.admit(proof: secret.proof, request), to: issuerSocket, on: eventLoop) {
+        PendingIssuerRequest(.admit(proof: secret.proof, request), to: issuerSocket, on: eventLoop) {
             let answer: JoinAnswer
             switch $0 {
             case .admitted(let given, let isLast)?:
                 answer = given
-                if isLast { self.markUsedUp(secret) }
+                if isLast { self.markInvitationUsedUp(secret) }
             case .refused(let reason)?: answer = .refused(reason)
             default:
                 answer = .refused("the inviting host's issuer is not responding; run mesh check on that host")

@@ -42,8 +42,8 @@ struct OperatorKeyStore {
 
     /// Returns a signed request for the first operator or policy key certificate that is missing, untrusted or due for renewal.
     /// Returns nil if there is none, or if this host may not operate the domain.
-    func certificateRequest(
-        for domain: IssuerKeyMaterial, revokes: ([UInt8]) -> Bool, at now: WallTime
+    func nextDueCertificateRequest(
+        for domain: IssuerKeyMaterial, isRevoked revokes: ([UInt8]) -> Bool, at now: WallTime
     ) throws(FileError) -> [UInt8]? {
         let issuer = domain.issuerKey.publicKey
         guard domain.issuerCertificate.names.contains(.everything) || domain.activeRoot != nil,
@@ -61,7 +61,7 @@ struct OperatorKeyStore {
                 continue
             }
             let pair: SigningKeyPair
-            if let own, !isForeign { pair = own } else { pair = try loadOrCreatePendingKey(location) }
+            if let own, !isForeign { pair = own } else { pair = try loadOrCreateUncertifiedKey(at: location) }
             return PolicyOrOperatorKeyRequest(
                 domain: domain.bundle.id, key: pair.publicKey, host: issuer, kind: location.kind,
                 former: certificate?.signingKey == pair.publicKey ? certificate : nil
@@ -118,7 +118,7 @@ struct OperatorKeyStore {
         return SigningKeyPair(seed: SecretBytes(copying: bytes))
     }
 
-    private func loadOrCreatePendingKey(_ location: KeyLocation) throws(FileError) -> SigningKeyPair {
+    private func loadOrCreateUncertifiedKey(at location: KeyLocation) throws(FileError) -> SigningKeyPair {
         if let pair = try OperatorKeyStore.readKey(location.nextKey) { return pair }
         try Directory.makePrivate(directory)
         return try OperatorKeyStore.createKeyFile(location.nextKey)

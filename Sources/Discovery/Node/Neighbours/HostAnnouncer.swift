@@ -24,7 +24,7 @@ final class HostAnnouncer {
     private var announced: MonotonicTime?
     private var timer: Scheduled<Void>?
     /// The topics to which this host's sidecars subscribe.
-    private var topics = HostTopicFilter()
+    private var topics = TopicBloomFilter()
     /// The hosts that this host reports as missing. Each is identified by the ID of its latest announcement, and the IDs are
     /// concatenated. See `KnownHost.missedKey`.
     private var missed: [UInt8] = []
@@ -52,7 +52,7 @@ final class HostAnnouncer {
     func setCredential(_ credential: Credential) {
         self.credential = credential
         announced = nil
-        announceIfDue()
+        renewAnnouncementIfDue()
     }
 
     /// Checks the host's addresses now and periodically, and announces any change.
@@ -60,7 +60,7 @@ final class HostAnnouncer {
     /// - Parameters:
     ///   - listening: returns the endpoints to which the node's sockets are bound.
     ///   - advertised: the endpoints to announce instead of the host's own addresses, unless empty.
-    func monitorAddresses(_ listening: @escaping () -> [Endpoint], _ advertised: [Endpoint]) {
+    func monitorAddresses(listening: @escaping () -> [Endpoint], advertised: [Endpoint]) {
         timer?.cancel()
         let found = listening()
         let reached =
@@ -74,25 +74,25 @@ final class HostAnnouncer {
             announced = nil
             tell(.reachable(endpoints))
         }
-        announceIfKeysChanged()
+        announceIfKeysChangedOrRenewalDue()
         looked()
         timer = eventLoop.assumeIsolated().scheduleTask(
             in: .nanoseconds(Int64(Limits.addressCheckInterval.nanoseconds))
-        ) { self.monitorAddresses(listening, advertised) }
+        ) { self.monitorAddresses(listening: listening, advertised: advertised) }
     }
 
     /// Announces the host again if its operator or policy keys have changed, or if the announcement is due for renewal. The host
     /// announces its keys because keys that were announced stay valid when a manager is removed.
-    func announceIfKeysChanged() {
+    func announceIfKeysChangedOrRenewalDue() {
         let keyIDs = operatingKeyIDs()
         if keyIDs != self.keyIDs {
             self.keyIDs = keyIDs
             announced = nil
         }
-        announceIfDue()
+        renewAnnouncementIfDue()
     }
 
-    private func announceIfDue() {
+    private func renewAnnouncementIfDue() {
         let now = MonotonicTime.current()
         guard credential != nil, announced.map({ now - $0 >= Limits.announcementRenewal }) ?? true else {
             return
@@ -100,17 +100,17 @@ final class HostAnnouncer {
         announced = now
         // Clear the list of missing hosts, which is announced only until the announcement is renewed.
         missed = []
-        announce()
+        publishHostAnnouncement()
         if !endpoints.isEmpty { announceOnLAN() }
     }
 
     /// Announces a change of the topics to which this host's sidecars subscribe.
-    func announceSubscriptions(_ topics: HostTopicFilter) {
+    func announceSubscriptions(_ topics: TopicBloomFilter) {
         self.topics = topics
         announceWithRateLimit()
     }
 
-    func reportMissingHosts(_ hosts: [UInt8]) {
+    func announceMissingHosts(announcementIDs hosts: [UInt8]) {
         missed = hosts
         announceWithRateLimit()
     }
@@ -118,14 +118,14 @@ final class HostAnnouncer {
     /// Announces the host now, or later if the rate limit is exceeded. A delayed announcement carries only the latest state.
     private func announceWithRateLimit() {
         guard topicTimer == nil else { return }
-        if topicWords.tryTakeToken(at: MonotonicTime.current()) { return announce() }
+        if topicWords.tryTakeToken(at: MonotonicTime.current()) { return publishHostAnnouncement() }
         topicTimer = eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(250)) {
             self.topicTimer = nil
             self.announceWithRateLimit()
         }
     }
 
-    private func announce() {
+    private func publishHostAnnouncement() {
         guard let credential, let issuer = credential.chain.first else { return }
         sequence += 1
         var announcement = Announcement(
@@ -138,13 +138,13 @@ final class HostAnnouncer {
         announcement.capabilities =
             Announcement.acceptsGuests | Announcement.enforcesRequestRules | Announcement.readsWideSyntax
             | Announcement.sharesGuestTokens
-        announcement.extensions[HostTopicFilter.key] = topics.bytes
+        announcement.extensions[TopicBloomFilter.key] = topics.bytes
         announcement.extensions[KnownHost.missedKey] = missed.isEmpty ? nil : missed
         announcement.extensions[KnownHost.operatingKey] = keyIDs.isEmpty ? nil : keyIDs.flatMap { $0 }
         var bytes = try? announcement.signed(by: credential.signingKey)
         // Drop optional extensions until the announcement fits, because a long domain name may leave too little room. Without its
         // topic filter, this host receives all topics.
-        for key in [KnownHost.missedKey, HostTopicFilter.key, KnownHost.operatingKey] where bytes == nil {
+        for key in [KnownHost.missedKey, TopicBloomFilter.key, KnownHost.operatingKey] where bytes == nil {
             announcement.extensions[key] = nil
             bytes = try? announcement.signed(by: credential.signingKey)
         }

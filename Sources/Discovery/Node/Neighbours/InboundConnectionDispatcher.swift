@@ -20,7 +20,7 @@ import Transport
 
 /// Hands inbound connections to this host's sidecars. Must be used on one event loop.
 final class InboundConnectionDispatcher: ServerConnectionDelegate {
-    private struct RegisteredKey: Sendable {
+    private struct RegisteredSidecarKey: Sendable {
         let topic: TopicID
         let tagKey: [UInt8]
         let instance: InstanceID
@@ -28,8 +28,8 @@ final class InboundConnectionDispatcher: ServerConnectionDelegate {
     }
 
     private struct LocalSidecar {
-        var keys: [RegisteredKey] = []
-        var connection: ServerConnection?
+        var keys: [RegisteredSidecarKey] = []
+        var connection: AcceptedConnection?
     }
 
     /// The sidecars on this host, keyed by process ID.
@@ -38,7 +38,7 @@ final class InboundConnectionDispatcher: ServerConnectionDelegate {
     private var awaiting: [CallbackID: (process: Int32, until: MonotonicTime)] = [:]
     private let eventLoop: any EventLoop
     private let changed: () -> Void
-    private var socket: ServerSocket?
+    private var socket: UnixSocketServer?
 
     /// Creates a dispatcher.
     ///
@@ -52,10 +52,10 @@ final class InboundConnectionDispatcher: ServerConnectionDelegate {
     func listenForSidecars(_ directory: RuntimeDirectory) throws(FileError) {
         guard socket == nil else { return }
         let listener = try directory.listen(at: directory.paths.callsSocket)
-        let socket = ServerSocket(
+        let socket = UnixSocketServer(
             eventLoop: eventLoop, connectionCountMaximum: Limits.nodeClientsMaximum, delegate: self)
         self.socket = socket
-        _ = socket.serve(listener)
+        _ = socket.startAccepting(on: listener)
     }
 
     /// Registers that a process has announced the static key `key` on a topic.
@@ -63,8 +63,8 @@ final class InboundConnectionDispatcher: ServerConnectionDelegate {
     /// - Returns: the data that a relay needs to recognize connections to the process, or nil if the key was already registered
     ///   or the PID is unknown.
     @discardableResult
-    func registerKey(
-        _ process: Int32, _ topic: TopicID, _ key: X25519PublicKey, of instance: InstanceID
+    func registerStaticKey(
+        process: Int32, topic: TopicID, key: X25519PublicKey, instance: InstanceID
     ) -> RelayedCalleeIdentifiers? {
         let now = MonotonicTime.current()
         let tagKey = InitialHandshakePacket.authenticationTagKey(staticKey: key)
@@ -73,7 +73,8 @@ final class InboundConnectionDispatcher: ServerConnectionDelegate {
         else { return nil }
         callees[process, default: LocalSidecar()].keys.removeAll { $0.until <= now }
         callees[process]?.keys.append(
-            RegisteredKey(topic: topic, tagKey: tagKey, instance: instance, until: now + Limits.leafLifetime))
+            RegisteredSidecarKey(
+                topic: topic, tagKey: tagKey, instance: instance, until: now + Limits.leafLifetime))
         if callees[process]?.connection != nil { changed() }
         return RelayedCalleeIdentifiers(topic: topic, tagKey: tagKey, instance: instance)
     }
@@ -86,7 +87,7 @@ final class InboundConnectionDispatcher: ServerConnectionDelegate {
     }
 
     /// Records that a process is waiting for a peer to connect back with the ID `number`.
-    func expectCallback(_ process: Int32, _ number: CallbackID) {
+    func expectReverseConnection(forProcess process: Int32, callbackID number: CallbackID) {
         let now = MonotonicTime.current()
         awaiting = awaiting.filter { now < $0.value.until }
         awaiting[number] = (process, now + Limits.callBackDuration)
@@ -97,7 +98,7 @@ final class InboundConnectionDispatcher: ServerConnectionDelegate {
         changed()
     }
 
-    func addTagKeys(to keys: inout HandshakeTagKeySet, of domain: TrustDomainID) {
+    func addHandshakeTagKeys(to keys: inout HandshakeTagKeySet, of domain: TrustDomainID) {
         for callee in callees.values where callee.connection != nil {
             for key in callee.keys { keys.addTagKeys([key.tagKey], for: .xk, of: domain, topic: key.topic) }
         }
@@ -127,15 +128,15 @@ final class InboundConnectionDispatcher: ServerConnectionDelegate {
 
     // MARK: Sidecars
 
-    func connected(_ connection: ServerConnection) {
+    func clientDidConnect(_ connection: AcceptedConnection) {
         guard connection.peer.processID > 0 else { return connection.close() }
         callees[connection.peer.processID, default: LocalSidecar()].connection = connection
         changed()
     }
 
-    func received(_ frame: [UInt8], from connection: ServerConnection) { connection.close() }
+    func didReceiveFrame(_ frame: [UInt8], from connection: AcceptedConnection) { connection.close() }
 
-    func disconnected(_ connection: ServerConnection, reason: String) {
+    func clientDidDisconnect(_ connection: AcceptedConnection, reason: String) {
         let process = connection.peer.processID
         guard callees[process]?.connection === connection else { return }
         callees[process]?.connection = nil
@@ -144,7 +145,7 @@ final class InboundConnectionDispatcher: ServerConnectionDelegate {
     }
 }
 
-extension ServerConnection {
+extension AcceptedConnection {
     /// Sends a descriptor to the connected sidecar. Returns false if the sidecar has disconnected or isn't reading.
     fileprivate func sendDescriptor(_ descriptor: Int32) -> Bool {
         withSocket { Socket.sendDescriptor(descriptor, over: $0) } ?? false

@@ -15,14 +15,14 @@ import Transport
 
 /// The multicast sockets for LAN discovery. Must be used on one event loop.
 final class LANDiscoverySocket {
-    private struct AddressFamilySocket {
+    private struct MulticastGroupSocket {
         let group: Endpoint
         let socket: Int32
         let channel: EventLoopFuture<any Channel>
         var devices: Set<Int32> = []
     }
 
-    private var families: [AddressFamilySocket] = []
+    private var families: [MulticastGroupSocket] = []
 
     /// The multicast groups 239.255.74.0 and ff12::6d65:7368, which this project chose from freely usable ranges. The UDP port is
     /// the nodes' default port.
@@ -53,7 +53,7 @@ final class LANDiscoverySocket {
                         }
                     }
                     .withBoundSocket(socket)
-                families.append(AddressFamilySocket(group: group, socket: socket, channel: channel))
+                families.append(MulticastGroupSocket(group: group, socket: socket, channel: channel))
             } catch { problem = error }
         }
         guard !families.isEmpty else { throw problem }
@@ -64,7 +64,7 @@ final class LANDiscoverySocket {
         families = []
     }
 
-    func send(_ datagram: [UInt8]) {
+    func sendOnAllInterfaces(_ datagram: [UInt8]) {
         let devices = LANDiscoverySocket.multicastInterfaces()
         for index in families.indices {
             let isIPv4 = families[index].group.address.isIPv4
@@ -110,7 +110,7 @@ final class LANDiscoverySocket {
         return socket
     }
 
-    private func joinMulticastGroup(_ device: Int32, _ family: AddressFamilySocket) {
+    private func joinMulticastGroup(_ device: Int32, _ family: MulticastGroupSocket) {
         if family.group.address.isIPv4 {
             Socket.set(
                 .ip(MulticastSocketOption.join), bytes: LANDiscoverySocket.membershipRequest(device),

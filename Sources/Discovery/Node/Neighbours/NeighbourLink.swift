@@ -11,9 +11,9 @@ import Transport
 
 /// Receives the events of a link to another node. All methods are called on the event loop.
 protocol NeighbourLinkDelegate: AnyObject {
-    func linkEstablished(_ link: NeighbourLink)
+    func linkDidCompleteHandshake(_ link: NeighbourLink)
     func received(_ message: NodeMessage, from link: NeighbourLink)
-    func receivedClock(_ time: WallTime, of host: Certificate)
+    func receivedPeerClockTime(_ time: WallTime, from host: Certificate)
     /// Called once when the link has closed, with a reason for the log.
     func linkClosed(_ link: NeighbourLink, reason: String)
 }
@@ -22,7 +22,7 @@ final class NeighbourLink: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
-    let neighbour: TopicTable.Neighbour
+    let neighbour: TopicTable.NeighbourConnectionID
     /// The seed that was dialled; nil for an inbound connection.
     let seed: String?
     private(set) var session: NodeSession
@@ -42,7 +42,7 @@ final class NeighbourLink: ChannelInboundHandler {
     var isShownRemoval = false
 
     init(
-        _ neighbour: TopicTable.Neighbour, seed: String?, session: NodeSession,
+        _ neighbour: TopicTable.NeighbourConnectionID, seed: String?, session: NodeSession,
         delegate: any NeighbourLinkDelegate
     ) {
         self.neighbour = neighbour
@@ -78,7 +78,7 @@ final class NeighbourLink: ChannelInboundHandler {
 
     func send(_ message: NodeMessage) {
         guard context != nil else { return }
-        withSession { now throws(SessionError) in try session.send(message, at: now) }
+        driveSessionAndFlushOutput { now throws(SessionError) in try session.send(message, at: now) }
     }
 
     func close(_ reason: String) {
@@ -92,21 +92,23 @@ final class NeighbourLink: ChannelInboundHandler {
     func channelActive(context: ChannelHandlerContext) {
         self.context = context
         guard !isClosing else { return context.close(promise: nil) }
-        withSession { _ throws(SessionError) in }
+        driveSessionAndFlushOutput { _ throws(SessionError) in }
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let bytes = Array(unwrapInboundIn(data).readableBytesView)
         var messages: [NodeMessage] = []
-        withSession { now throws(SessionError) in messages = try session.receive(bytes, at: now) }
+        driveSessionAndFlushOutput { now throws(SessionError) in
+            messages = try session.receive(bytes, at: now)
+        }
         if session.isEstablished, !wasEstablished {
             wasEstablished = true
-            delegate?.linkEstablished(self)
+            delegate?.linkDidCompleteHandshake(self)
         }
         reportPeerClock()
         for message in messages {
             if case .clock(let time) = message, let host = session.peer {
-                delegate?.receivedClock(time, of: host)
+                delegate?.receivedPeerClockTime(time, from: host)
             } else {
                 delegate?.received(message, from: self)
             }
@@ -130,7 +132,7 @@ final class NeighbourLink: ChannelInboundHandler {
     private func reportPeerClock() {
         guard !hasHeardClock, let (host, time) = session.peerClock else { return }
         hasHeardClock = true
-        delegate?.receivedClock(time, of: host)
+        delegate?.receivedPeerClockTime(time, from: host)
     }
 
     func channelInactive(context: ChannelHandlerContext) {
@@ -155,7 +157,7 @@ final class NeighbourLink: ChannelInboundHandler {
     // MARK: The session
 
     /// Runs `body` on the session, closes the link if it throws, and then sends the session's output and sets its timer.
-    private func withSession(_ body: (Now) throws(SessionError) -> Void) {
+    private func driveSessionAndFlushOutput(_ body: (Now) throws(SessionError) -> Void) {
         do throws(SessionError) { try body(Now.current()) } catch { close("\(error)") }
         let output = session.takeOutput()
         if !output.isEmpty, let context {
@@ -172,7 +174,7 @@ final class NeighbourLink: ChannelInboundHandler {
             in: .nanoseconds(Int64(clamping: duration.nanoseconds) + 1_000_000)
         ) {
             self.timer = nil
-            self.withSession { now throws(SessionError) in
+            self.driveSessionAndFlushOutput { now throws(SessionError) in
                 // Send the local time periodically. On an idle link, this message also serves as the keepalive.
                 if self.session.isEstablished, !self.session.hasGuest, self.tellsClockAt <= now.monotonic {
                     self.tellsClockAt = now.monotonic + Limits.pingDuration

@@ -34,7 +34,7 @@ final class NodeListener {
         self.delegate = delegate
         let owner = NIOLoopBoundBox<NodeListener?>.makeEmptyBox(eventLoop: loop)
         self.owner = owner
-        let refusals = RefusalMessageThrottle()
+        let refusals = RefusedConnectionLogThrottle()
         acceptor = PeerAcceptor(
             [socket],
             admit: { socket in
@@ -71,7 +71,7 @@ final class NodeListener {
 /// Describes why unauthenticated peers were refused, at a limited rate so that they can't fill the log.
 ///
 /// `@unchecked Sendable` is safe because `lock` protects the mutable state.
-private final class RefusalMessageThrottle: @unchecked Sendable {
+private final class RefusedConnectionLogThrottle: @unchecked Sendable {
     private let lock = ThreadLock()
     private var last: MonotonicTime?
     private var unsaid = 0

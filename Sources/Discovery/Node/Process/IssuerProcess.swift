@@ -48,7 +48,7 @@ struct IssuerProcess {
     static func exitedBecauseIdle(waitStatus: Int32) -> Bool { waitStatus == idleExitCode << 8 }
 
     /// Watches the listener for the next client while no issuer is running. Returns false if the watch couldn't be set up.
-    mutating func watchListenerForClient(_ watch: ProcessExitWatcher) -> Bool {
+    mutating func watchForNextClient(using watch: ProcessExitWatcher) -> Bool {
         // The exit watcher can watch the listening socket in place of a pidfd, because both signal by becoming readable. Pass a
         // duplicate, because the watcher closes the descriptor that it is given.
         clientToken = watch.watch(pidfd: fcntl(listener, F_DUPFD_CLOEXEC, 0))

@@ -17,7 +17,7 @@ struct RuntimeDirectory {
 
     init(paths: MeshPaths) { self.paths = paths }
 
-    enum ClaimResult {
+    enum LockOutcome {
         case claimed(RuntimeDirectory)
         /// Another node is running and responding, or the shared node owns this directory.
         case alreadyRunning
@@ -25,7 +25,7 @@ struct RuntimeDirectory {
 
     /// Creates the directories and takes the lock. A node that holds the lock but accepts no connections is starting or exiting,
     /// so this waits up to 2 seconds for it, and then throws.
-    static func createAndLock(_ paths: MeshPaths) throws(FileError) -> ClaimResult {
+    static func createDirectoriesAndTakeLock(_ paths: MeshPaths) throws(FileError) -> LockOutcome {
         var directory = RuntimeDirectory(paths: paths)
         // A shared node (one node for all users) skips this step, because it owns only its subdirectory of the runtime directory.
         if !directory.isShared {

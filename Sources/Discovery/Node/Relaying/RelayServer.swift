@@ -26,24 +26,24 @@ import Workloads
 
 /// Relays connections between other hosts. Must be used on one event loop.
 final class RelayServer {
-    private struct WaitingConnection {
+    private struct ConnectionAwaitingCallee {
         let socket: Int32
         let until: Scheduled<Void>
     }
 
-    private var callees: [TopicTable.Neighbour: [RelayedCalleeIdentifiers]] = [:]
+    private var callees: [TopicTable.NeighbourConnectionID: [RelayedCalleeIdentifiers]] = [:]
     /// The callees on hosts that this node can reach only through its neighbours.
     private var further: [RelayedCalleeIdentifiers] = []
     /// The number of connections that this host is currently fetching from other relays.
     private var fetching = 0
-    private var waiting: [CallbackID: WaitingConnection] = [:]
+    private var waiting: [CallbackID: ConnectionAwaitingCallee] = [:]
     private var splicer: SocketSplicer?
     private var relaying = NodeConfiguration.RelayMode.unlimited
     private let capacity: Int
     private let eventLoop: any EventLoop
     private let logger: Logger
     private let changed: () -> Void
-    private let tell: (ReachabilityMessage, TopicTable.Neighbour) -> Void
+    private let tell: (ReachabilityMessage, TopicTable.NeighbourConnectionID) -> Void
 
     /// Creates a relay server.
     ///
@@ -53,7 +53,8 @@ final class RelayServer {
     ///   - tell: sends a message to a neighbour.
     init(
         logger: Logger, capacity: Int = Limits.relayedCallsMaximum, on eventLoop: any EventLoop,
-        changed: @escaping () -> Void, tell: @escaping (ReachabilityMessage, TopicTable.Neighbour) -> Void
+        changed: @escaping () -> Void,
+        tell: @escaping (ReachabilityMessage, TopicTable.NeighbourConnectionID) -> Void
     ) {
         self.logger = logger
         self.capacity = capacity
@@ -81,8 +82,9 @@ final class RelayServer {
 
     /// Registers a neighbour's sidecars as reachable through this relay. If `isAll` is true, `new` replaces that neighbour's
     /// earlier list.
-    func registerCallees(
-        _ new: [RelayedCalleeIdentifiers], replacingAll isAll: Bool, of neighbour: TopicTable.Neighbour
+    func registerNeighbourSidecars(
+        _ new: [RelayedCalleeIdentifiers], replacingAll isAll: Bool,
+        of neighbour: TopicTable.NeighbourConnectionID
     ) {
         var known = isAll ? [] : callees[neighbour] ?? []
         known.removeAll { new.contains($0) }
@@ -91,18 +93,18 @@ final class RelayServer {
         if !new.isEmpty { changed() }
     }
 
-    func removeNeighbour(_ neighbour: TopicTable.Neighbour) {
+    func removeNeighbour(_ neighbour: TopicTable.NeighbourConnectionID) {
         if callees.removeValue(forKey: neighbour)?.isEmpty == false { changed() }
     }
 
     /// Replaces the list of callees on hosts that this node can reach only through its neighbours.
-    func setIndirectCallees(_ further: [RelayedCalleeIdentifiers]) {
+    func setCalleesReachedViaNeighbours(_ further: [RelayedCalleeIdentifiers]) {
         guard further != self.further else { return }
         self.further = further
         changed()
     }
 
-    func addTagKeys(to keys: inout HandshakeTagKeySet, of domain: TrustDomainID) {
+    func addHandshakeTagKeys(to keys: inout HandshakeTagKeySet, of domain: TrustDomainID) {
         guard relaying != .off else { return }
         for callee in callees.values.joined() + further {
             keys.addTagKeys([callee.tagKey], for: .xk, of: domain, topic: callee.topic)
@@ -122,16 +124,16 @@ final class RelayServer {
         guard relaying != .off else { return Socket.abort(socket) }
         for (neighbour, callees) in callees {
             if let callee = callee(among: callees) {
-                return holdConnection(socket, for: callee, notifying: [neighbour])
+                return holdConnectionUntilFetched(socket, for: callee, notifying: [neighbour])
             }
         }
         guard let callee = callee(among: further) else { return Socket.abort(socket) }
-        holdConnection(socket, for: callee, notifying: Array(callees.keys))
+        holdConnectionUntilFetched(socket, for: callee, notifying: Array(callees.keys))
     }
 
     /// Holds a connection until its callee, or a second relay, connects to fetch it.
-    private func holdConnection(
-        _ socket: Int32, for callee: InstanceID, notifying neighbours: [TopicTable.Neighbour]
+    private func holdConnectionUntilFetched(
+        _ socket: Int32, for callee: InstanceID, notifying neighbours: [TopicTable.NeighbourConnectionID]
     ) {
         guard waiting.count + count < capacity, let number = CallbackID(HostCredentialRenewer.randomBytes(16))
         else {
@@ -143,7 +145,7 @@ final class RelayServer {
         ) { [weak self] in
             if let late = self?.waiting.removeValue(forKey: number) { Socket.abort(late.socket) }
         }
-        waiting[number] = WaitingConnection(socket: socket, until: timer)
+        waiting[number] = ConnectionAwaitingCallee(socket: socket, until: timer)
         for neighbour in neighbours { tell(.waits(number, for: callee), neighbour) }
     }
 
@@ -151,17 +153,21 @@ final class RelayServer {
     /// neighbouring host.
     ///
     /// - Parameter flight: the first message to send to the other relay. The message identifies the waiting connection.
-    func fetchConnection(for callee: InstanceID, fromRelay endpoint: Endpoint, firstFlight flight: [UInt8]) {
+    func fetchWaitingConnection(
+        for callee: InstanceID, fromRelay endpoint: Endpoint, firstMessage flight: [UInt8]
+    ) {
         let neighbour = callees.first { $0.value.contains { $0.instance == callee } }?.key
         guard relaying != .off, fetching < Limits.fetchedCallsMaximum, let neighbour else { return }
         let loop = eventLoop
         let desk = NIOLoopBound(self, eventLoop: eventLoop)
         do throws(SystemError) {
             try startThread(named: "mesh-fetch") {
-                let socket = RelayServer.connect(to: endpoint, sending: flight)
+                let socket = RelayServer.connectBlocking(to: endpoint, sending: flight)
                 loop.execute {
                     desk.value.fetching -= 1
-                    if let socket { desk.value.holdConnection(socket, for: callee, notifying: [neighbour]) }
+                    if let socket {
+                        desk.value.holdConnectionUntilFetched(socket, for: callee, notifying: [neighbour])
+                    }
                 }
             }
             fetching += 1
@@ -169,7 +175,7 @@ final class RelayServer {
     }
 
     /// Connects to `endpoint` and sends `flight`, blocking the calling thread. Returns nil on failure or timeout.
-    private static func connect(to endpoint: Endpoint, sending flight: [UInt8]) -> Int32? {
+    private static func connectBlocking(to endpoint: Endpoint, sending flight: [UInt8]) -> Int32? {
         guard let socket = Socket.makeConnected(to: endpoint, isBlocking: false) else { return nil }
         // The send doesn't need a retry, because a new connection's buffer always has room.
         guard
@@ -186,7 +192,7 @@ final class RelayServer {
     /// Joins the callee's connection to the waiting connection with this number.
     ///
     /// - Returns: false if no such connection is waiting.
-    func spliceWaitingConnection(_ socket: Int32, _ number: CallbackID) -> Bool {
+    func spliceWaitingConnection(toCalleeSocket socket: Int32, callbackID number: CallbackID) -> Bool {
         guard let call = waiting.removeValue(forKey: number) else { return false }
         call.until.cancel()
         do throws(SystemError) {

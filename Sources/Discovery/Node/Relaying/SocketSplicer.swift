@@ -163,8 +163,8 @@ private struct SplicerLoop {
             }
             due.append(event.descriptor)
         }
-        refillRateAllowance()
-        for socket in due { serviceReadySocket(socket) }
+        refillRateLimitTokenBucket()
+        for socket in due { forwardDataForReadySocket(socket) }
     }
 
     private mutating func sleepToBatchSmallReads() {
@@ -185,7 +185,7 @@ private struct SplicerLoop {
         return rate != nil && allowance <= 0 ? 10 : 0
     }
 
-    private mutating func refillRateAllowance() {
+    private mutating func refillRateLimitTokenBucket() {
         guard let rate else { return }
         let now = MonotonicTime.current()
         let more = Double((now - filledAt).nanoseconds) * Double(rate) / 1e9
@@ -194,7 +194,7 @@ private struct SplicerLoop {
         filledAt = now
     }
 
-    private mutating func serviceReadySocket(_ socket: Int32) {
+    private mutating func forwardDataForReadySocket(_ socket: Int32) {
         guard let pair = pairs[socket] else { return }
         guard rate == nil || allowance > 0 else {
             if !ready.contains(socket) { ready.append(socket) }
@@ -262,7 +262,7 @@ private struct SplicerLoop {
     private mutating func closePair(_ pair: SplicedSocketPair, isBroken: Bool) {
         for direction in pair.directions {
             if let pipe = direction.pipe {
-                if direction.held == 0 { recyclePipe(pipe) } else { close(pipe) }
+                if direction.held == 0 { recyclePipe(pipe) } else { closeBothEnds(of: pipe) }
             }
             pairs[direction.from] = nil
             ready.removeAll { $0 == direction.from }
@@ -280,10 +280,10 @@ private struct SplicerLoop {
     }
 
     private mutating func recyclePipe(_ pipe: (out: Int32, in: Int32)) {
-        if pipes.count < Self.pipesKept { pipes.append(pipe) } else { close(pipe) }
+        if pipes.count < Self.pipesKept { pipes.append(pipe) } else { closeBothEnds(of: pipe) }
     }
 
-    private func close(_ pipe: (out: Int32, in: Int32)) {
+    private func closeBothEnds(of pipe: (out: Int32, in: Int32)) {
         Glibc.close(pipe.out)
         Glibc.close(pipe.in)
     }

@@ -25,7 +25,7 @@ import Workloads
 /// Discovers the domain's other hosts through the DHT. Must be used on one event loop.
 final class DHTHostDiscovery {
     /// The inputs of a search, read when it begins.
-    struct SearchInputs {
+    struct DHTSearchParameters {
         var key: DiscoveryKey
         /// The port to announce, or nil if other hosts can't connect to this one.
         var port: UInt16?
@@ -35,7 +35,7 @@ final class DHTHostDiscovery {
     private(set) var status = DHTSearchStatus()
     private let eventLoop: any EventLoop
     private let logger: Logger
-    private let facts: () -> SearchInputs?
+    private let facts: () -> DHTSearchParameters?
     /// Called when the set of discovered endpoints that should be dialled may have changed.
     private let changed: () -> Void
     private var bootstrap: [String]
@@ -54,7 +54,7 @@ final class DHTHostDiscovery {
 
     init(
         bootstrap: [String], _ file: DHTNodesFile, logger: Logger, on eventLoop: any EventLoop,
-        facts: @escaping () -> SearchInputs?, changed: @escaping () -> Void
+        facts: @escaping () -> DHTSearchParameters?, changed: @escaping () -> Void
     ) {
         self.bootstrap = bootstrap
         self.file = file
@@ -70,7 +70,7 @@ final class DHTHostDiscovery {
         guard bootstrap != self.bootstrap else { return }
         self.bootstrap = bootstrap
         known = []
-        searchSoon()
+        scheduleEarlySearch()
     }
 
     func stop() {
@@ -82,22 +82,22 @@ final class DHTHostDiscovery {
 
     // MARK: Events from the node
 
-    func setHostsMissing(isMissing: Bool) {
+    func setAnyHostMissing(_ isMissing: Bool) {
         guard isMissing != self.isMissing else { return }
         self.isMissing = isMissing
-        plan.setHostsMissing(isMissing, at: MonotonicTime.current())
+        plan.recordWhetherHostsAreMissing(isMissing, at: MonotonicTime.current())
         scheduleNextTimer()
     }
 
     /// Brings the next search forward, for example because this host's addresses have changed.
-    func searchSoon() {
+    func scheduleEarlySearch() {
         plan.scheduleSearchSoon(at: MonotonicTime.current())
         scheduleNextTimer()
     }
 
     func isDiscoveredAddress(_ address: String) -> Bool { endpoints.activeAddresses.contains(address) }
 
-    func recordConnection(_ address: String) {
+    func recordHostConnected(_ address: String) {
         guard isDiscoveredAddress(address) else { return }
         endpoints.markConnected(address)
         met.insert(address)
@@ -105,7 +105,7 @@ final class DHTHostDiscovery {
         logger.info("discovered a host of this domain on the internet at \(address)")
     }
 
-    func recordDisconnection(_ address: String) {
+    func recordHostDisconnected(_ address: String) {
         guard isDiscoveredAddress(address) else { return }
         endpoints.markDisconnected(address, at: MonotonicTime.current())
         met.remove(address)
@@ -134,7 +134,7 @@ final class DHTHostDiscovery {
         status.found = UInt64(endpoints.count)
         if endpoints.activeAddresses != before { changed() }
         if let next = plan.next, next <= now {
-            plan.recordSearchStarted()
+            plan.markSearchInProgress()
             startSearch()
         }
         scheduleNextTimer()
@@ -143,7 +143,7 @@ final class DHTHostDiscovery {
     // MARK: Searching
 
     private func startSearch() {
-        guard known.isEmpty else { return startLookups(known) }
+        guard known.isEmpty else { return startDHTLookups(entryNodes: known) }
         let names = bootstrap
         NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { DHTHostDiscovery.resolve(names) }
             .assumeIsolated()
@@ -152,12 +152,12 @@ final class DHTHostDiscovery {
                 if found.isEmpty {
                     self.failSearch("cannot resolve any of these names: \(names.joined(separator: ", "))")
                 } else {
-                    self.startLookups(found.compactMap { DHTEndpoint($0) })
+                    self.startDHTLookups(entryNodes: found.compactMap { DHTEndpoint($0) })
                 }
             }
     }
 
-    private func startLookups(_ entries: [DHTEndpoint]) {
+    private func startDHTLookups(entryNodes entries: [DHTEndpoint]) {
         guard !isStopped else { return }
         guard let facts = facts() else { return failSearch("this host has no certificate") }
         if process == nil {
@@ -186,7 +186,7 @@ final class DHTHostDiscovery {
         switch report {
         case .found(let found, let key):
             guard isMissing, open[key] != nil else { return }
-            endpoints.recordFound(found.map { "\($0.endpoint)" }, at: MonotonicTime.current())
+            endpoints.recordAddressesFromDHT(found.map { "\($0.endpoint)" }, at: MonotonicTime.current())
             scheduleNextTimer()
         case .ended(let key, let part):
             guard open.removeValue(forKey: key) != nil else { return }
@@ -238,9 +238,9 @@ final class DHTHostDiscovery {
     }
 }
 
-extension Neighbours {
+extension NeighbourConnections {
     /// Starts, updates or stops internet discovery according to the config and the domain's policy.
-    func updateInternetDiscovery() {
+    func startOrStopDHTDiscovery() {
         guard hasBegun else { return }
         guard configuration.isDiscoveryEnabled(.internet) || delegate.isSearchedOnInternet else {
             guard let search = internet else { return }
@@ -257,7 +257,7 @@ extension Neighbours {
             facts: { [unowned self] in
                 guard let key = discoveryKey else { return nil }
                 let port = reach.isReachable == false ? nil : presence.endpoints.first?.port
-                return DHTHostDiscovery.SearchInputs(key: key, port: port)
+                return DHTHostDiscovery.DHTSearchParameters(key: key, port: port)
             },
             changed: { [unowned self] in
                 guard let internet else { return }
@@ -265,6 +265,6 @@ extension Neighbours {
                     neighbourhood.setDiscoveredAddresses(
                         internet.endpoints.activeAddresses, at: MonotonicTime.current()))
             })
-        internet?.setHostsMissing(isMissing: neighbourhood.isMissingHosts)
+        internet?.setAnyHostMissing(neighbourhood.isMissingHosts)
     }
 }

@@ -75,7 +75,7 @@ final class DHTProcessHandle {
                 channel.eventLoop.makeCompletedFuture {
                     let decoder = LengthPrefixedDecoder(byteCountMaximum: DHTProcessHandle.frameBytesMaximum)
                     try channel.pipeline.syncOperations.addHandlers(
-                        ByteToMessageHandler(decoder), DHTReportReader(process: bound.value))
+                        ByteToMessageHandler(decoder), DHTControlFrameHandler(process: bound.value))
                 }
             }
             .withConnectedSocket(socket)
@@ -112,7 +112,7 @@ final class DHTProcessHandle {
     }
 }
 
-private final class DHTReportReader: ChannelInboundHandler {
+private final class DHTControlFrameHandler: ChannelInboundHandler {
     typealias InboundIn = [UInt8]
 
     private let process: DHTProcessHandle

@@ -18,7 +18,9 @@ struct InstanceDirectoryTracker {
     init(paths: MeshPaths) { self.paths = paths }
 
     /// Starts tracking an instance's directory. Returns false and tracks nothing if `path` isn't that instance's directory.
-    mutating func startTracking(_ instance: InstanceID, _ path: String, isLauncherRunning launcherLives: Bool)
+    mutating func startTracking(
+        _ instance: InstanceID, directory path: String, isLauncherRunning launcherLives: Bool
+    )
         -> Bool
     {
         guard path == paths.instanceDirectory(instance) else { return false }
@@ -27,7 +29,7 @@ struct InstanceDirectoryTracker {
     }
 
     /// Records that an instance's sidecar has exited. Returns the instance's directory if that can now be removed.
-    mutating func recordSidecarExit(_ instance: InstanceID) -> String? {
+    mutating func removableDirectoryAfterSidecarExit(of instance: InstanceID) -> String? {
         directories[instance]?.hasLeft = true
         return takePathIfAbandoned(instance)
     }

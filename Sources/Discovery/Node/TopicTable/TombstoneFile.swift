@@ -16,7 +16,7 @@ struct TombstoneFile {
     init(paths: MeshPaths) { self.paths = paths }
 
     /// Returns the contents of the file that an earlier node process saved, or nil if there is none.
-    func read() throws(FileError) -> [UInt8]? {
+    func readSavedRecords() throws(FileError) -> [UInt8]? {
         try Directory.makePrivate(paths.tombstonesDirectory)
         return try FileBytes.readPrivate(paths.nodeMemoryFile, limit: Limits.nodeMemoryBytesMaximum)
     }

@@ -15,7 +15,7 @@ import Workloads
 
 final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     private enum WatchedProcess {
-        case client(TopicTable.Client, process: Int32)
+        case client(TopicTable.ClientConnectionID, process: Int32)
         case launcher(InstanceID)
     }
 
@@ -25,16 +25,16 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     let eventLoop: any EventLoop
     let logger: Logger
     private(set) var table = TopicTable(ownUserID: geteuid())
-    private var socket: ServerSocket?
-    private(set) var connections: [TopicTable.Client: ServerConnection] = [:]
+    private var socket: UnixSocketServer?
+    private(set) var connections: [TopicTable.ClientConnectionID: AcceptedConnection] = [:]
     private var watched: [ProcessExitWatcher.Token: WatchedProcess] = [:]
-    private var watchedClients: Set<TopicTable.Client> = []
+    private var watchedClients: Set<TopicTable.ClientConnectionID> = []
     private(set) var directories: InstanceDirectoryTracker
     private var memory: TombstoneFile
-    private(set) var neighbours: Neighbours?
+    private(set) var neighbours: NeighbourConnections?
     private var configurationProblem = ""
-    private var askingForReload: [TopicTable.Client] = []
-    private var waitingForReload: [TopicTable.Client] = []
+    private var askingForReload: [TopicTable.ClientConnectionID] = []
+    private var waitingForReload: [TopicTable.ClientConnectionID] = []
     private var trustStamp: [TrustDomainStorage.FileVersion] = []
     private(set) var bundle: TrustBundle?
     private var isRestoringPolicy = false
@@ -75,13 +75,13 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     }
 
     private func serve() {
-        let socket = ServerSocket(
+        let socket = UnixSocketServer(
             eventLoop: eventLoop, connectionCountMaximum: Limits.nodeClientsMaximum, delegate: self)
         self.socket = socket
-        handle(.savedZone(ZoneFile.read(directory.paths, logger)))
+        passInputToTopicTable(.savedZone(ZoneFile.read(directory.paths, logger)))
         let logger = logger
         // Give the channel a duplicate, so that our descriptor can still be polled for waiting clients before an idle exit.
-        socket.serve(fcntl(sockets.topics, F_DUPFD_CLOEXEC, 0)).whenFailure { error in
+        socket.startAccepting(on: fcntl(sockets.topics, F_DUPFD_CLOEXEC, 0)).whenFailure { error in
             logger.critical("cannot listen on the topics socket: \(error)")
             exit(NodeProgram.failure)
         }
@@ -105,10 +105,10 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
 
     private func applyConfiguration(_ configuration: NodeConfiguration) {
         defer { updateIdleTimer() }
-        handle(.zone(configuration.zone.last.flatMap { Zone($0) }))
+        passInputToTopicTable(.zone(configuration.zone.last.flatMap { Zone($0) }))
         if let neighbours { return neighbours.reconfigure(to: configuration) }
         guard !configuration.listen.isEmpty || !configuration.otherSeeds.isEmpty else { return }
-        let neighbours = Neighbours(
+        let neighbours = NeighbourConnections(
             configuration, directory.paths, logger: logger, on: eventLoop, delegate: self)
         self.neighbours = neighbours
         do throws(FileError) { try neighbours.calls.listenForSidecars(directory) } catch {
@@ -144,22 +144,23 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     }
 
     func reloadTrustBundle() { reloadTrustIfChanged() }
-    func handleNeighbourEvent(_ input: TopicTable.Input) {
-        handle(input)
+    func handleTopicTableInput(_ input: TopicTable.Input) {
+        passInputToTopicTable(input)
         switch input {
-        case .hostIsLinked, .reachable: neighbours?.updateKnownHosts(table.hosts(at: .current()))
+        case .hostIsLinked, .reachable:
+            neighbours?.updateKnownHosts(table.knownHostsWithPresence(at: .current()))
         default: break
         }
     }
-    var hosts: [KnownHost] { table.hosts(at: .current()) }
+    var hosts: [KnownHost] { table.knownHostsWithPresence(at: .current()) }
     var revokedKeyIDs: Set<[UInt8]> { table.revokedIssuers }
     var indirectCallees: [RelayedCalleeIdentifiers] { table.calleesOnUnconnectedHosts }
 
     func isPeerRemovedFromDomain(_ link: NeighbourLink) -> Bool {
         link.isCertifiedByAny(table.revokedIssuers)
     }
-    func removalNoticeMessages(after message: NodeMessage?) -> [NodeMessage] {
-        table.removalNoticeMessages(after: message)
+    func messagesForRemovedHost(after message: NodeMessage?) -> [NodeMessage] {
+        table.policyMessagesForRemovedHost(after: message)
     }
 
     var isSearchedOnInternet: Bool {
@@ -168,14 +169,14 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
 
     // MARK: Connections
 
-    func connected(_ connection: ServerConnection) {
-        let client = TopicTable.Client(number: connection.number)
+    func clientDidConnect(_ connection: AcceptedConnection) {
+        let client = TopicTable.ClientConnectionID(number: connection.number)
         connections[client] = connection
-        handle(.connected(client, userID: connection.peer.userID))
+        passInputToTopicTable(.connected(client, userID: connection.peer.userID))
     }
 
-    func received(_ frame: [UInt8], from connection: ServerConnection) {
-        let client = TopicTable.Client(number: connection.number)
+    func didReceiveFrame(_ frame: [UInt8], from connection: AcceptedConnection) {
+        let client = TopicTable.ClientConnectionID(number: connection.number)
         let message: ClientMessage
         do { message = try ClientMessage(canonical: frame) } catch {
             logger.warning("process \(connection.peer.processID) sent a malformed message: \(error)")
@@ -187,25 +188,25 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         case .register, .renew:
             reloadTrustIfChanged()
             watchProcess(of: connection, client)
-            sendBundleSequence(to: [client])
+            sendTrustBundleSequence(to: [client])
         case .subscribe, .policy, .status: reloadTrustIfChanged()
         default: break
         }
-        handle(.message(client, message))
+        passInputToTopicTable(.message(client, message))
     }
 
-    func disconnected(_ connection: ServerConnection, reason: String) {
-        let client = TopicTable.Client(number: connection.number)
+    func clientDidDisconnect(_ connection: AcceptedConnection, reason: String) {
+        let client = TopicTable.ClientConnectionID(number: connection.number)
         connections[client] = nil
         logger.debug("process \(connection.peer.processID) is disconnected: \(reason)")
-        handle(.disconnected(client))
+        passInputToTopicTable(.disconnected(client))
         // If the client's process can't be watched, treat its disconnection as its exit.
-        if !watchedClients.contains(client) { handle(.processEnded(client)) }
+        if !watchedClients.contains(client) { passInputToTopicTable(.processEnded(client)) }
     }
 
     // MARK: Processes
 
-    private func watchProcess(of connection: ServerConnection, _ client: TopicTable.Client) {
+    private func watchProcess(of connection: AcceptedConnection, _ client: TopicTable.ClientConnectionID) {
         guard !watchedClients.contains(client) else { return }
         guard let pidfd = try? connection.openPidfd(), let token = watch.watch(pidfd: pidfd) else {
             logger.warning("cannot monitor process \(connection.peer.processID)")
@@ -220,7 +221,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         case .client(let client, let process)?:
             watchedClients.remove(client)
             neighbours?.calls.removeProcess(process)
-            handle(.processEnded(client))
+            passInputToTopicTable(.processEnded(client))
         case .launcher(let instance)?:
             if let directory = directories.recordLauncherExit(instance) {
                 removeAbandonedDirectory(directory)
@@ -232,7 +233,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
 
     // MARK: Topic table
 
-    private func handle(_ input: TopicTable.Input) {
+    private func passInputToTopicTable(_ input: TopicTable.Input) {
         var effects: [TopicTable.Effect] = []
         table.handle(input, at: .current(), effects: &effects)
         for effect in effects { perform(effect) }
@@ -245,17 +246,20 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         case .send(let client, .status(var status)):
             status.processID = getpid()
             status.configurationProblem = currentConfigurationError
-            neighbours?.fillReachabilityStatus(in: &status)
+            neighbours?.fillReachabilityFields(of: &status)
             connections[client]?.send(NodeMessage.status(status).encoded())
         case .send(let client, let message): connections[client]?.send(message.encoded())
-        case .persist(let bytes): persistInstanceRecord(bytes)
+        case .persist(let bytes): appendInstanceRecordToDisk(bytes)
         case .persistPolicy: persistPolicies()
         case .instanceCame(let instance, let path, let launcher):
             trackInstanceDirectory(instance, path, launcher: launcher)
         case .instanceLeft(let instance, _):
-            if let directory = directories.recordSidecarExit(instance) { removeAbandonedDirectory(directory) }
+            if let directory = directories.removableDirectoryAfterSidecarExit(of: instance) {
+                removeAbandonedDirectory(directory)
+            }
         case .tell(let neighbour, let message): neighbours?.send(message, to: neighbour)
-        case .replace(let neighbour, let reason): neighbours?.replaceNeighbour(neighbour, because: reason)
+        case .replace(let neighbour, let reason):
+            neighbours?.replaceMisbehavingNeighbour(neighbour, because: reason)
         case .dismiss(let guest, let reason): neighbours?.disconnectGuest(guest, because: reason)
         case .reload(let client):
             askingForReload.append(client)
@@ -266,21 +270,22 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
                 let why = "this node has no listen address, so no host can join; see mesh node status"
                 return perform(.send(client, .refused(why)))
             }
-            do throws(FileError) { try neighbours.addInvitation(secret, for: duration, at: addresses) } catch
-            {
+            do throws(FileError) {
+                try neighbours.startAcceptingJoinRequests(secret: secret, for: duration, at: addresses)
+            } catch {
                 return perform(.send(client, .refused("\(error)")))
             }
             perform(.send(client, .status(table.status)))
         case .listen(let topics): neighbours?.presence.announceSubscriptions(topics)
         case .seek(let host, let endpoints): neighbours?.probeHost(host, at: endpoints)
-        case .miss(let hosts): neighbours?.presence.reportMissingHosts(hosts)
+        case .miss(let hosts): neighbours?.presence.announceMissingHosts(announcementIDs: hosts)
         case .persistHosts(let bytes): persistKnownHosts(bytes)
         case .persistZone(let zone): ZoneFile.save(zone, directory.paths, logger)
         case .probe(let neighbour, let port): neighbours?.probeNeighbourPort(neighbour, port: port)
         case .wasProbed(let neighbour, let isReached, let seenAt):
             neighbours?.handleProbeResult(from: neighbour, isReached: isReached, seenAt: seenAt)
         case .renewIssuer(let neighbour, let request):
-            neighbours?.handleRenewalRequest(from: neighbour, request)
+            neighbours?.handleCertificateRenewalRequest(from: neighbour, request: request)
         case .takeIssuer(let certificate):
             neighbours?.installCertificate(certificate) { [unowned self] in reloadTrustIfChanged() }
         case .answers(let client, let topic, let key, let instance):
@@ -288,15 +293,16 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             neighbours?.registerSidecarKey(process, topic, key, of: instance)
         case .awaits(let client, let number):
             guard let process = connections[client]?.peer.processID else { return }
-            neighbours?.calls.expectCallback(process, number)
+            neighbours?.calls.expectReverseConnection(forProcess: process, callbackID: number)
         case .relay(let neighbour, let callees, let isAll):
-            neighbours?.relays.registerCallees(callees, replacingAll: isAll, of: neighbour)
-        case .isRelay(let neighbour, let isWilling): neighbours?.handleRelayReply(neighbour, isWilling)
+            neighbours?.relays.registerNeighbourSidecars(callees, replacingAll: isAll, of: neighbour)
+        case .isRelay(let neighbour, let isWilling):
+            neighbours?.handleRelayReply(from: neighbour, isWillingToRelay: isWilling)
         case .fetch(let client, let number, let neighbour):
             guard let endpoint = neighbours?.listeningEndpoint(of: neighbour) else { return }
             perform(.send(client, .reach(.fetch(number, at: [endpoint]))))
         case .passOn(let number, let callee, let neighbour):
-            neighbours?.fetchRelayedConnection(number, for: callee, from: neighbour)
+            neighbours?.fetchConnectionWaitingAtRelay(number, for: callee, from: neighbour)
         case .stop: stop("`mesh node stop`")
         case .log(let level, let text): logger.log(level: Logger.Level(level), "\(text)")
         }
@@ -315,7 +321,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             in: .nanoseconds(Int64(clamping: duration.nanoseconds))
         ) {
             self.deadline = nil
-            self.handle(.deadline)
+            self.passInputToTopicTable(.deadline)
         }
         deadline = (next, timer)
     }
@@ -330,14 +336,14 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             let former = bundle
             trustStamp = stamp
             bundle = published.bundle
-            handle(.trust(published.bundle, published.discoveryKey))
+            passInputToTopicTable(.trust(published.bundle, published.discoveryKey))
             if let former {
-                sendBundleSequence(to: watchedClients)
+                sendTrustBundleSequence(to: watchedClients)
                 neighbours?.handleTrustChange(published.bundle, after: former)
             } else {
-                restoreInstanceRecords()
+                loadSavedInstanceRecords()
                 restorePolicy()
-                restoreHosts()
+                loadKnownHostsFile()
             }
         } catch {
             logger.error("\(error)")
@@ -346,14 +352,14 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
 
     /// Sends the trust bundle's sequence number to `clients`, so that outdated sidecars renew at once. Does nothing unless the
     /// bundle has manager statements.
-    private func sendBundleSequence(to clients: Set<TopicTable.Client>) {
+    private func sendTrustBundleSequence(to clients: Set<TopicTable.ClientConnectionID>) {
         guard let bundle, !bundle.roster.statements.isEmpty else { return }
         for client in clients { perform(.send(client, .trust(sequence: bundle.sequence))) }
     }
 
-    private func restoreInstanceRecords() {
+    private func loadSavedInstanceRecords() {
         do {
-            guard let bytes = try memory.read() else { return }
+            guard let bytes = try memory.readSavedRecords() else { return }
             let (memories, isWhole) = try ExitedInstanceRecord.decodeList(bytes)
             if !isWhole {
                 logger.notice(
@@ -362,7 +368,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
                     restoring only part of the node's saved state
                     """)
             }
-            handle(.saved(memories))
+            passInputToTopicTable(.saved(memories))
         } catch {
             // Continue without the file. At worst, some exited instances reappear until their announcements expire.
             logger.error("ignoring \(directory.paths.nodeMemoryFile): \(error); starting without saved state")
@@ -373,9 +379,11 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         isRestoringPolicy = true
         defer { isRestoringPolicy = false }
         do {
-            for bytes in try PolicyFiles.readPoliciesInForce(directory.paths) { handle(.savedPolicy(bytes)) }
-            for bytes in try PolicyFiles.readReplacedPolicies(directory.paths) {
-                table.restoreReplacedPolicy(bytes)
+            for bytes in try PolicyFiles.readPoliciesInForce(directory.paths) {
+                passInputToTopicTable(.savedPolicy(bytes))
+            }
+            for bytes in try PolicyFiles.readSupersededPolicies(in: directory.paths) {
+                table.loadSavedSupersededPolicy(bytes)
             }
         } catch {
             // Continue without the policy, which a neighbouring node may send again. Until then, sidecars whose certificates
@@ -384,14 +392,14 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         }
     }
 
-    private func restoreHosts() {
+    private func loadKnownHostsFile() {
         let path = directory.paths.knownHostsFile
         do throws(FileError) {
             guard let bytes = try FileBytes.readPrivate(path, limit: Limits.hostsFileBytesMaximum) else {
                 return
             }
-            handle(.savedHosts(bytes))
-            neighbours?.updateKnownHosts(table.hosts(at: .current()))
+            passInputToTopicTable(.savedHosts(bytes))
+            neighbours?.updateKnownHosts(table.knownHostsWithPresence(at: .current()))
         } catch { logger.error("\(error)") }
     }
 
@@ -402,7 +410,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             try Directory.makePrivate(Directory.parent(of: path))
             try FileBytes.replace(path, with: bytes, isDurable: false)
         } catch { logger.error("\(error)") }
-        neighbours?.updateKnownHosts(table.hosts(at: .current()))
+        neighbours?.updateKnownHosts(table.knownHostsWithPresence(at: .current()))
     }
 
     private func persistPolicies() {
@@ -411,22 +419,22 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         policyRetry?.cancel()
         policyRetry = nil
         do {
-            try PolicyFiles.save(table.signedPolicies.map(\.encoded), directory.paths)
+            try PolicyFiles.savePoliciesInForce(table.signedPolicies.map(\.encoded), in: directory.paths)
             notice.notifyPolicyChanged()
-            try PolicyFiles.save(replaced: table.replacedPolicies.map(\.encoded), directory.paths)
+            try PolicyFiles.saveReplacedPolicies(table.replacedPolicies.map(\.encoded), directory.paths)
         } catch {
             // Keep retrying, because the issuer and the runner learn of revocations only from these files.
             if !isRetry { logger.error("cannot save the policy yet: \(error); retrying every 2 s") }
             policyRetry = eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) { self.persistPolicies() }
         }
         neighbours?.disconnectRevokedNeighbours(keyIDs: table.revokedIssuers)
-        neighbours?.updateInternetDiscovery()
+        neighbours?.startOrStopDHTDiscovery()
         // Have the issuer recheck the manager statements (signed changes to the set of managers), because the new policy may make
         // a takeover acceptable.
         neighbours?.scheduleStatementImport()
     }
 
-    private func persistInstanceRecord(_ bytes: [UInt8]) {
+    private func appendInstanceRecordToDisk(_ bytes: [UInt8]) {
         do {
             try memory.append(bytes) { table.encodedInstanceRecords(at: .current()) }
         } catch {
@@ -449,7 +457,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
                 return logger.warning("launcher \(launcher) \(problem)")
             }
         }
-        if !directories.startTracking(instance, path, isLauncherRunning: isWatched) {
+        if !directories.startTracking(instance, directory: path, isLauncherRunning: isWatched) {
             logger.notice("\(path) isn't the directory of instance \(instance); it won't be removed")
         }
     }

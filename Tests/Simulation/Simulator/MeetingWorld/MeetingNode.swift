@@ -11,7 +11,7 @@ package struct MeetingNode {
     struct Workload {
         let name: WorkloadName
         let credential: Credential
-        let client: TopicTable.Client
+        let client: TopicTable.ClientConnectionID
         var sequence: UInt64 = 0
 
         var instance: InstanceID { credential.certificate.contents.instance! }
@@ -34,17 +34,17 @@ package struct MeetingNode {
     var run = 0
     package internal(set) var isAlive = false
     var table = TopicTable(ownUserID: 0)
-    var neighbourhood = NeighbourDialPlanner()
+    var neighbourhood = NodeConnectionPlanner()
     var credential: Credential!
     var sequence: UInt64 = 0
-    var topics = HostTopicFilter()
+    var topics = TopicBloomFilter()
     /// The hosts that this one reports as missing, encoded.
     var missed: [UInt8] = []
     /// The host's announcement for LAN discovery.
     var lanAnnouncement: LANAnnouncement?
     /// Maps each connection's local number to its index in the world's connections.
-    var links: [TopicTable.Neighbour: Int] = [:]
-    package internal(set) var guestLinks: Set<TopicTable.Neighbour> = []
+    var links: [TopicTable.NeighbourConnectionID: Int] = [:]
+    package internal(set) var guestLinks: Set<TopicTable.NeighbourConnectionID> = []
     var workloads: [Workload] = []
     var listensTo: Set<WorkloadName> = []
     var told: [InstanceID: Told] = [:]
@@ -52,7 +52,7 @@ package struct MeetingNode {
     /// Includes headers, acknowledgements, and the keepalives of idle connections.
     package internal(set) var sentBytes = 0
     package internal(set) var receivedBytes = 0
-    private var lastOutput: [TopicTable.Neighbour: MonotonicTime] = [:]
+    private var lastOutput: [TopicTable.NeighbourConnectionID: MonotonicTime] = [:]
     /// Messages, by their sort.
     package internal(set) var sent: [String: Int] = [:]
     /// Neighbours that it has replaced for their faults.
@@ -66,10 +66,10 @@ package struct MeetingNode {
     static let acknowledgementBytes = 66
 
     /// The sidecar that listens.
-    static let listener = TopicTable.Client(number: 1)
+    static let listener = TopicTable.ClientConnectionID(number: 1)
 
     /// Accounts for the keepalives due since this connection's last message, and for acknowledging as many of the peer's.
-    mutating func showLife(on link: TopicTable.Neighbour, until now: MonotonicTime) {
+    mutating func showLife(on link: TopicTable.NeighbourConnectionID, until now: MonotonicTime) {
         let interval = isGuest || guestLinks.contains(link) ? Limits.guestPingInterval : Limits.pingDuration
         let silence = now - (lastOutput.updateValue(now, forKey: link) ?? now)
         let signs = Int(silence.nanoseconds / interval.nanoseconds)

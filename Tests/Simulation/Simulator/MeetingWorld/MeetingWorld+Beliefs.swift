@@ -43,7 +43,9 @@ extension MeetingWorld {
         }
     }
 
-    package func hostNames(at index: Int) -> [String] { nodes[index].table.hosts(at: time).map(\.name) }
+    package func hostNames(at index: Int) -> [String] {
+        nodes[index].table.knownHostsWithPresence(at: time).map(\.name)
+    }
 
     package func guestNames(at index: Int) -> Set<String> { Set(nodes[index].table.knownGuests.map(\.name)) }
 
@@ -52,6 +54,6 @@ extension MeetingWorld {
 
     /// The hosts that this host believes to be gone.
     package func absent(from index: Int) -> [String] {
-        nodes[index].table.hosts(at: time).filter { !$0.isHere }.map(\.name)
+        nodes[index].table.knownHostsWithPresence(at: time).filter { !$0.isHere }.map(\.name)
     }
 }

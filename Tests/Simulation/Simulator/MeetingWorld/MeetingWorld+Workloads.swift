@@ -11,7 +11,9 @@ extension MeetingWorld {
         lastNumber += 1
         let credential = domain.credential(.workload(name), on: nodes[index].name, &random)
         nodes[index].workloads.append(
-            .init(name: name, credential: credential, client: TopicTable.Client(number: lastNumber)))
+            .init(
+                name: name, credential: credential, client: TopicTable.ClientConnectionID(number: lastNumber))
+        )
         register(index, nodes[index].workloads.count - 1)
     }
 

@@ -23,13 +23,13 @@ package struct MeetingWorld {
         case lanAnnouncement(Int, run: Int, LANAnnouncement)
         case silent(Int, run: Int, host: String)
         case dismiss(Int)
-        case register(Int, run: Int, TopicTable.Client)
+        case register(Int, run: Int, TopicTable.ClientConnectionID)
     }
 
     private struct End {
         let node: Int
         let run: Int
-        let link: TopicTable.Neighbour
+        let link: TopicTable.NeighbourConnectionID
         /// The host's own address of the connection.
         let address: IPAddress
         /// The dialled address; nil at the accepting end.
@@ -99,10 +99,10 @@ package struct MeetingWorld {
         nodes[index].run += 1
         nodes[index].table = TopicTable(ownUserID: 0, capacity: capacity)
         nodes[index].neighbourhood =
-            old.isGuest ? NeighbourDialPlanner(guest: old.name) : NeighbourDialPlanner()
+            old.isGuest ? NodeConnectionPlanner(guest: old.name) : NodeConnectionPlanner()
         nodes[index].credential = domain.credential(.host(old.name), on: old.name, &random)
         nodes[index].sequence = 0
-        nodes[index].topics = HostTopicFilter()
+        nodes[index].topics = TopicBloomFilter()
         hand(.trust(domain.bundle, domain.discoveryKey), to: index)
         hand(.saved((try? ExitedInstanceRecord.decodeList(old.savedMemories).memories) ?? []), to: index)
         if let saved = old.savedHosts { hand(.savedHosts(saved), to: index) }
@@ -167,7 +167,7 @@ package struct MeetingWorld {
             now = max(now, due.time)
             if let index = due.node {
                 hand(.deadline, to: index)
-                follow(nodes[index].neighbourhood.passTime(to: now), index)
+                follow(nodes[index].neighbourhood.handleTimers(at: now), index)
             } else if let event = events.popFirst()?.event {
                 take(event)
             }
@@ -188,7 +188,9 @@ package struct MeetingWorld {
             follow(
                 nodes[index].neighbourhood.updateOwnAddresses(
                     [node.address], endpoints: [node.endpoint], at: now), index)
-            if node.table.hosts(at: time).first(where: \.isOwn).map({ $0.endpoints != [node.endpoint] })
+            if node.table.knownHostsWithPresence(at: time).first(where: \.isOwn).map({
+                $0.endpoints != [node.endpoint]
+            })
                 ?? false
             {
                 announce(index)
@@ -349,7 +351,7 @@ package struct MeetingWorld {
 
     // MARK: The shell of a node
 
-    private mutating func follow(_ effects: [NeighbourDialPlanner.Effect], _ index: Int) {
+    private mutating func follow(_ effects: [NodeConnectionPlanner.Effect], _ index: Int) {
         changed.insert(index)
         for effect in effects {
             switch effect {
@@ -375,7 +377,7 @@ package struct MeetingWorld {
     }
 
     private mutating func know(_ index: Int) {
-        let hosts = nodes[index].table.hosts(at: time)
+        let hosts = nodes[index].table.knownHostsWithPresence(at: time)
         follow(nodes[index].neighbourhood.updateKnownHosts(hosts, at: now), index)
     }
 
@@ -388,7 +390,7 @@ package struct MeetingWorld {
             certificate: credential.certificate, incarnation: 1, sequence: node.sequence,
             timeToLive: Limits.announcementLife, endpoints: [node.endpoint], versions: 1...1)
         announcement.capabilities = Announcement.acceptsGuests
-        announcement.extensions[HostTopicFilter.key] = node.topics.bytes
+        announcement.extensions[TopicBloomFilter.key] = node.topics.bytes
         announcement.extensions[KnownHost.missedKey] = node.missed.isEmpty ? nil : node.missed
         let chain = CertificateChain(leaf: credential.certificate, issuer: credential.chain[0])
         let bytes = try! announcement.signed(by: credential.signingKey)
@@ -415,7 +417,8 @@ package struct MeetingWorld {
             case .replace(let link, let fault):
                 nodes[index].replacements += 1
                 follow(
-                    nodes[index].neighbourhood.disconnectAndExcludeHost(link, because: fault, at: now), index)
+                    nodes[index].neighbourhood.disconnectAndExcludeHost(
+                        ofConnection: link, because: fault, at: now), index)
             case .send(MeetingNode.listener, let message): told(message, index)
             case .send(let client, .guest(.connected)):
                 events.add(.register(index, run: nodes[index].run, client), at: now)
@@ -445,7 +448,9 @@ package struct MeetingWorld {
         if !isThere { events.add(.silent(index, run: nodes[index].run, host: host), at: now + .seconds(3)) }
     }
 
-    private mutating func say(_ message: NodeMessage, on link: TopicTable.Neighbour, from index: Int) {
+    private mutating func say(
+        _ message: NodeMessage, on link: TopicTable.NeighbourConnectionID, from index: Int
+    ) {
         guard let place = nodes[index].links[link], connections[place].isOpen else { return }
         let fromFirst = connections[place].ends[0].link == link
         nodes[index].showLife(on: link, until: now)

@@ -25,7 +25,7 @@ package struct OverlayNode {
     }
 
     var gossip: Gossip
-    var views: PeerLinkSelector
+    var views: OverlayPeerSelector
     /// Neighbours that know no digests.
     var plain: [UInt32] = []
     /// By subject: the number of its newest item, counted from 1.

@@ -32,7 +32,7 @@ extension OverlayWorld {
         nodes[place].receivedBytes += UInt32(settings.itemBytes)
         let updates = items[item]
         guard updates.isGenuine, updates.domain == nodes[place].domain else {
-            return act(to) { $0.gossip.recordForgery(from: UInt64(from), at: $1, effects: &$2) }
+            return act(to) { $0.gossip.recordForgedUpdate(from: UInt64(from), at: $1, effects: &$2) }
         }
         let known = nodes[place].held[updates.subject]
         guard known == 0 || items[Int(known - 1)].order < updates.order else {
@@ -129,8 +129,8 @@ extension OverlayWorld {
 
     // MARK: Comparing
 
-    func inventory(of index: UInt32) -> UpdateInventory {
-        UpdateInventory(nodes[Int(index)].held.lazy.filter { $0 > 0 }.map { Self.id(of: Int($0 - 1)) })
+    func inventory(of index: UInt32) -> GossipUpdateInventory {
+        GossipUpdateInventory(nodes[Int(index)].held.lazy.filter { $0 > 0 }.map { Self.id(of: Int($0 - 1)) })
     }
 
     mutating func heard(_ message: GossipControlMessage, from: UInt32, at index: UInt32) {
@@ -138,9 +138,12 @@ extension OverlayWorld {
         if nodes[Int(index)].conduct == .withholds, case .want = message { return }
         switch message {
         case .sums(let sums):
-            if let answer = inventory(of: index).replyToChecksums(sums) { say(answer, from: index, to: from) }
+            if let answer = inventory(of: index).replyListingIDsOfDifferingParts(peerChecksums: sums) {
+                say(answer, from: index, to: from)
+            }
         case .holds(let ids, let parts):
-            let (missing, surplus) = inventory(of: index).difference(from: ids, inPartsMask: parts)
+            let (missing, surplus) = inventory(of: index).missingAndSurplusIDs(
+                comparedWith: ids, inPartsMask: parts)
             if !surplus.isEmpty { say(.have(surplus), from: index, to: from) }
             if !missing.isEmpty {
                 act(index) {

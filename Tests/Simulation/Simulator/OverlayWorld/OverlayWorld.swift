@@ -65,9 +65,9 @@ package struct OverlayWorld {
     }
 
     /// A node of a former release connects to all nodes that it knows, and drops none.
-    private mutating func views(_ release: OverlayNode.Release) -> PeerLinkSelector {
-        guard release == .former else { return PeerLinkSelector(chance: random.next()) }
-        return PeerLinkSelector(chance: random.next(), links: Limits.overlayCandidatesMaximum...128)
+    private mutating func views(_ release: OverlayNode.Release) -> OverlayPeerSelector {
+        guard release == .former else { return OverlayPeerSelector(chance: random.next()) }
+        return OverlayPeerSelector(chance: random.next(), links: Limits.overlayCandidatesMaximum...128)
     }
 
     /// A node starts, and knows some others from its disk.
@@ -130,7 +130,7 @@ package struct OverlayWorld {
     private mutating func passTime(_ index: UInt32) {
         let place = Int(index)
         if nodes[place].release != .former {
-            act(index) { $0.gossip.passTime(to: $1, effects: &$2) }
+            act(index) { $0.gossip.handleTimers(at: $1, effects: &$2) }
         }
         review(index)
     }
@@ -170,7 +170,7 @@ package struct OverlayWorld {
 
     mutating func review(_ index: UInt32) {
         let place = Int(index)
-        let (dial, part) = nodes[place].views.rebalanceLinks(at: time)
+        let (dial, part) = nodes[place].views.choosePeersToDialAndDisconnect(at: time)
         for peer in dial where peer != index {
             let delay = delay(index, UInt32(peer))
             add(.call(from: index, to: UInt32(peer)), after: delay * 3)
@@ -195,8 +195,8 @@ package struct OverlayWorld {
             return add(.silence(of: caller, at: callee), after: OverlayWorld.silence)
         }
         guard isWilling else {
-            nodes[Int(caller)].views.recordLinkClosed(
-                UInt64(callee), shouldRetry: nodes[Int(callee)].domain == 0)
+            nodes[Int(caller)].views.recordConnectionClosed(
+                to: UInt64(callee), shouldRetry: nodes[Int(callee)].domain == 0)
             return setTimer(caller, at: now + 100)
         }
         meet(caller, callee)
@@ -206,7 +206,7 @@ package struct OverlayWorld {
         let place = Int(index)
         nodes[place].views.addCandidate(UInt64(other))
         guard !nodes[place].views.linked.contains(UInt64(other)) else { return }
-        nodes[place].views.recordLinkEstablished(UInt64(other))
+        nodes[place].views.recordConnectionEstablished(to: UInt64(other))
         if nodes[place].release == .former || nodes[Int(other)].release == .former {
             nodes[place].plain.append(other)
             for item in nodes[place].held where item > 0 { send(Int(item - 1), from: index, to: other) }
@@ -224,7 +224,7 @@ package struct OverlayWorld {
     private mutating func part(_ index: UInt32, from other: UInt32, isLost: Bool) {
         let place = Int(index)
         guard nodes[place].isAlive, nodes[place].views.linked.contains(UInt64(other)) else { return }
-        nodes[place].views.recordLinkClosed(UInt64(other), shouldRetry: isLost)
+        nodes[place].views.recordConnectionClosed(to: UInt64(other), shouldRetry: isLost)
         nodes[place].gossip.removeNeighbour(UInt64(other))
         nodes[place].plain.removeAll { $0 == other }
         setTimer(index, at: now + 1 + UInt32(random.next() % 100))

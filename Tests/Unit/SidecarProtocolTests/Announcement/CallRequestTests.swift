@@ -165,9 +165,9 @@ import Testing
 
     @Test("a request goes towards its callee, is passed on once, and not indefinitely")
     func way() throws {
-        let here = TopicTable.Neighbour(number: 1)
-        let there = TopicTable.Neighbour(number: 2)
-        let client = TopicTable.Client(number: 1)
+        let here = TopicTable.NeighbourConnectionID(number: 1)
+        let there = TopicTable.NeighbourConnectionID(number: 2)
+        let client = TopicTable.ClientConnectionID(number: 1)
         var table = TopicTable(ownUserID: 1000)
         _ = feed(&table, .trust(fixture.bundle, fixture.discoveryKey))
         for neighbour in [here, there] { _ = feed(&table, .neighbourCame(neighbour)) }

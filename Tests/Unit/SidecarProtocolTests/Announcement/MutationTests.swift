@@ -15,7 +15,7 @@ import Testing
             topic: TopicID(name: "svc/default/web", key: fixture.discoveryKey), certificate: leaf,
             incarnation: 1, sequence: 300, timeToLive: .seconds(90),
             endpoints: [Endpoint(IPAddress(v4: 0x7F00_0001), 443)], versions: 1...1)
-        announcement.extensions[HostTopicFilter.key] = HostTopicFilter([announcement.topic]).bytes
+        announcement.extensions[TopicBloomFilter.key] = TopicBloomFilter([announcement.topic]).bytes
         var initiator = HandshakeStateTests.sides().0
         let request = try IssuerMessageTests().request()
         let policies = try PolicyFixture(trust: fixture)

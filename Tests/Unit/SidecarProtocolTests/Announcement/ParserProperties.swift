@@ -53,8 +53,8 @@ enum ParserProperties {
             let again = try? SignedBytes(canonical: announcement.signed(by: anybody))
         else { preconditionFailure() }
         precondition(signed.body == again.body)
-        let said = announcement.extensions[HostTopicFilter.key].flatMap { HostTopicFilter($0)?.bytes == $0 }
-        precondition(said != false || HostTopicFilter(of: announcement) == .everything)
+        let said = announcement.extensions[TopicBloomFilter.key].flatMap { TopicBloomFilter($0)?.bytes == $0 }
+        precondition(said != false || TopicBloomFilter(of: announcement) == .everything)
     }
 
     /// A request parses only if its own key has signed it.

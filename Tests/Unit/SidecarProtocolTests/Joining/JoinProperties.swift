@@ -161,9 +161,9 @@ enum JoinProperties {
         let key = DiscoveryKey([UInt8](repeating: 1, count: 32))!
         precondition(LANAnnouncement(opening: bytes, under: key) == nil)
         let salt = [UInt8](repeating: 2, count: LANAnnouncement.saltBytes)
-        let datagram = LANAnnouncement.sealed(plain: bytes, under: key, salt: salt)
+        let datagram = LANAnnouncement.encryptDatagram(plaintext: bytes, key: key, salt: salt)
         guard let hello = LANAnnouncement(opening: datagram, under: key) else { return }
-        let again = hello.sealed(under: key, salt: salt)
+        let again = hello.encryptedDatagram(key: key, salt: salt)
         precondition(LANAnnouncement(opening: again, under: key) == hello)
     }
 

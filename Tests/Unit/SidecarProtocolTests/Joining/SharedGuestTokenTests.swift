@@ -113,7 +113,9 @@ struct SharedGuestTokenTests {
         }
         func deliver(_ message: GuestTokenMessage, to side: Int) -> Int {
             #expect(NodeMessage.guest(.token(message)).encoded().count + 16 <= Limits.nodeRecordBytesMaximum)
-            switch exchanges[side].receive(message, from: TopicTable.Neighbour(number: 1), stores[side]) {
+            switch exchanges[side].receive(
+                message, from: TopicTable.NeighbourConnectionID(number: 1), stores[side])
+            {
             case .reply(let replies): return replies.reduce(1) { $0 + deliver($1, to: 1 - side) }
             case .token(let token): return insert(token, at: side) ? 1 : 0
             }
@@ -129,16 +131,16 @@ struct SharedGuestTokenTests {
         "a guest that every host refuses after the handshake dials less and less often, until it has a new certificate"
     )
     func backoff() {
-        var neighbourhood = NeighbourDialPlanner(guest: "pod")
+        var neighbourhood = NodeConnectionPlanner(guest: "pod")
         var time = MonotonicTime(nanoseconds: 1)
         var dials: [MonotonicTime] = []
         _ = neighbourhood.applyConfiguration(
             NodeConfiguration(seeds: ["10.0.0.1:7400", "10.0.0.2:7400"]), at: time)
         while let next = neighbourhood.nextDeadline, next.nanoseconds < 360_000_000_000 {
             time = max(time, next)
-            for case .dial(let address) in neighbourhood.passTime(to: time) {
+            for case .dial(let address) in neighbourhood.handleTimers(at: time) {
                 dials.append(time)
-                let link = TopicTable.Neighbour(number: UInt64(dials.count))
+                let link = TopicTable.NeighbourConnectionID(number: UInt64(dials.count))
                 _ = neighbourhood.handleConnectionEstablished(
                     link, address, dialledAddress: address, localAddress: nil, at: time)
                 _ = neighbourhood.handleConnectionEnded(
@@ -146,8 +148,8 @@ struct SharedGuestTokenTests {
             }
         }
         #expect((12...25).contains(dials.count), "\(dials.count)")
-        _ = neighbourhood.reconnectAfterGuestRenewal(at: time)
-        #expect(neighbourhood.passTime(to: time).contains(.dial("10.0.0.1:7400")))
+        _ = neighbourhood.reconnectWithNewGuestCertificate(at: time)
+        #expect(neighbourhood.handleTimers(at: time).contains(.dial("10.0.0.1:7400")))
     }
 
     @Test("damaged tokens, requests and answers are refused, or survive encoding")

@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Hosts that others miss")
 struct AbsenceTests {
-    private let neighbour = TopicTable.Neighbour(number: 1)
+    private let neighbour = TopicTable.NeighbourConnectionID(number: 1)
     private var fixture: TopicTableFixture
 
     init() throws {
@@ -19,7 +19,9 @@ struct AbsenceTests {
         word.messages.flatMap { fixture.handle(.neighbourSaid(neighbour, $0)) }
     }
 
-    private var here: [String] { fixture.table.hosts(at: fixture.now).filter(\.isHere).map(\.name) }
+    private var here: [String] {
+        fixture.table.knownHostsWithPresence(at: fixture.now).filter(\.isHere).map(\.name)
+    }
 
     @Test("a host counts as gone once two others report it missing, until it announces itself again")
     mutating func witnesses() throws {
@@ -50,14 +52,14 @@ struct AbsenceTests {
 
     @Test("a host that hears that it is missed announces itself again, and not all the time")
     mutating func answers() throws {
-        let own = try fixture.trust.host("own", 3, HostTopicFilter())
+        let own = try fixture.trust.host("own", 3, TopicBloomFilter())
         fixture.handle(.announceHost(own.bytes, own.chain))
-        let answer = TopicTable.Effect.listen(HostTopicFilter())
-        #expect(hear(try fixture.trust.host("a", 4, HostTopicFilter(), misses: [own])).contains(answer))
-        let again = hear(try fixture.trust.host("a", 4, sequence: 2, HostTopicFilter(), misses: [own]))
+        let answer = TopicTable.Effect.listen(TopicBloomFilter())
+        #expect(hear(try fixture.trust.host("a", 4, TopicBloomFilter(), misses: [own])).contains(answer))
+        let again = hear(try fixture.trust.host("a", 4, sequence: 2, TopicBloomFilter(), misses: [own]))
         #expect(!again.contains(answer))
         _ = fixture.advance(Limits.hostAnswerTimeout)
-        let later = hear(try fixture.trust.host("a", 4, sequence: 3, HostTopicFilter(), misses: [own]))
+        let later = hear(try fixture.trust.host("a", 4, sequence: 3, TopicBloomFilter(), misses: [own]))
         #expect(later.contains(answer))
     }
 }

@@ -8,7 +8,7 @@ import Testing
 
 @Suite("Updates in a domain of many hosts")
 struct GossipUpdateTests {
-    private typealias Neighbour = TopicTable.Neighbour
+    private typealias Neighbour = TopicTable.NeighbourConnectionID
     private let fixture: TrustFixture
     private let now = Now(monotonic: MonotonicTime(nanoseconds: 1 << 40), wall: TrustFixture.now)
     private let sums = NodeMessage.overlay(.sums([UInt64](repeating: 0, count: Limits.inventoryParts)))
@@ -19,12 +19,12 @@ struct GossipUpdateTests {
     private func table(hosts count: Int) throws -> TopicTable {
         var table = TopicTable(ownUserID: 1000)
         _ = feed(&table, .trust(fixture.bundle, fixture.discoveryKey))
-        let own = try fixture.host("own", 100, HostTopicFilter())
+        let own = try fixture.host("own", 100, TopicBloomFilter())
         _ = feed(&table, .announceHost(own.bytes, own.chain))
         let first = Neighbour(number: 1)
         _ = feed(&table, .neighbourCame(first, host: "h0"))
         for number in 0..<count {
-            let host = try fixture.host("h\(number)", UInt8(number + 1), HostTopicFilter())
+            let host = try fixture.host("h\(number)", UInt8(number + 1), TopicBloomFilter())
             for message in host.messages { _ = feed(&table, .neighbourSaid(first, message)) }
         }
         return table
@@ -88,7 +88,7 @@ struct GossipUpdateTests {
             _ = feed(&table, .neighbourCame(neighbour, host: "h\(neighbour.number)"))
             _ = feed(&table, .neighbourSaid(neighbour, sums))
         }
-        let host = try fixture.host("h1", 2, sequence: 2, HostTopicFilter())
+        let host = try fixture.host("h1", 2, sequence: 2, TopicBloomFilter())
         let told = feed(&table, .neighbourSaid(Neighbour(number: 1), .announcement(host.bytes)))
         let pushed = neighbours.filter { announcements(told, to: $0) == 1 }
         #expect(pushed.count == Limits.gossipPushesMaximum)

@@ -10,7 +10,7 @@ import Testing
 struct GuestTableTests {
     private let now = TrustFixture.now
     private let key = TrustFixture.signing(90)
-    private let link = TopicTable.Neighbour(number: 7)
+    private let link = TopicTable.NeighbourConnectionID(number: 7)
 
     private func patterns(_ text: String) throws -> [IdentityPattern] {
         [try IdentityPattern(parsing: text, namespace: "default", trustDomain: nil)]
@@ -139,13 +139,13 @@ struct GuestTableTests {
     func limits() throws {
         var node = try hostWithGuest()
         let (bytes, leaf) = try hostAnnouncement(node, issuer(node.trust), key)
-        let earlierHost = TopicTable.Neighbour(number: 8)
+        let earlierHost = TopicTable.NeighbourConnectionID(number: 8)
         node.handle(.neighbourCame(earlierHost))
         node.handle(
             .neighbourSaid(
                 earlierHost, .certificate(leaf: leaf.encoded, issuer: try issuer(node.trust).encoded)))
         node.handle(.neighbourSaid(earlierHost, .announcement(bytes)))
-        #expect(node.table.hosts(at: node.now).count == 1)
+        #expect(node.table.knownHostsWithPresence(at: node.now).count == 1)
 
         node.send(.register(try node.registration(seed: 1)), from: node.connect(1))
         let forged = try announce(seed: 1, at: &node)
@@ -166,9 +166,10 @@ struct GuestTableTests {
         var contents = try issuer(node.trust).contents
         for number in 0...Limits.hostGuestsMaximum {
             contents.signingKey = SigningPublicKey(SHA256.hash(Array("\(number)".utf8)))!
-            let link = TopicTable.Neighbour(number: UInt64(100 + number))
+            let link = TopicTable.NeighbourConnectionID(number: UInt64(100 + number))
             node.handle(.guestCame(link, issuer: try contents.signed(by: key)))
-            node.handle(.neighbourSaid(link, .guest(.listens(topics: HostTopicFilter().bytes, version: "1"))))
+            node.handle(
+                .neighbourSaid(link, .guest(.listens(topics: TopicBloomFilter().bytes, version: "1"))))
         }
         let client = node.connect(1)
         var all: [KnownGuest] = []

@@ -18,7 +18,7 @@ struct HostWord {
 extension TrustFixture {
     /// - Parameter topics: that it listens to; nil: it says nothing of those.
     func host(
-        _ name: String, _ seed: UInt8, sequence: UInt64 = 1, _ topics: HostTopicFilter?,
+        _ name: String, _ seed: UInt8, sequence: UInt64 = 1, _ topics: TopicBloomFilter?,
         misses: [HostWord] = []
     ) throws -> HostWord {
         let domain = bundle.trustDomain
@@ -36,7 +36,7 @@ extension TrustFixture {
         var announcement = Announcement(
             topic: TopicID(name: TopicName.hosts, key: discoveryKey), certificate: leaf, incarnation: 1,
             sequence: sequence, timeToLive: .seconds(180), endpoints: [.nowhere], versions: 1...1)
-        announcement.extensions[HostTopicFilter.key] = topics?.bytes
+        announcement.extensions[TopicBloomFilter.key] = topics?.bytes
         let missed = misses.flatMap { SHA256.hash($0.bytes).prefix(8) }
         announcement.extensions[KnownHost.missedKey] = missed.isEmpty ? nil : missed
         return HostWord(

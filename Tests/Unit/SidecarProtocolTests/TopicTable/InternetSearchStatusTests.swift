@@ -49,12 +49,12 @@ struct InternetSearchStatusTests {
     @Test("a found address is dialled only while it is wanted, and never if it is this host's own")
     func found() {
         let now = MonotonicTime(nanoseconds: 0)
-        var hood = NeighbourDialPlanner()
+        var hood = NodeConnectionPlanner()
         #expect(hood.isMissingHosts)
         let own = Endpoint(IPAddress(v4: 0xCB00_7101), 7400)
         #expect(hood.updateOwnAddresses([own.address], endpoints: [own], at: now) == [])
         #expect(hood.setDiscoveredAddresses(["203.0.113.1:7400", "203.0.113.2:7400"], at: now) == [])
-        #expect(hood.passTime(to: now) == [.dial("203.0.113.2:7400")])
+        #expect(hood.handleTimers(at: now) == [.dial("203.0.113.2:7400")])
         #expect(hood.setDiscoveredAddresses([], at: now) == [.drop("203.0.113.2:7400")])
         #expect(!hood.isDialTarget("203.0.113.2:7400"))
     }

@@ -8,9 +8,9 @@ import Testing
 @Suite("Hosts as a node knows them")
 struct KnownHostsTests {
     private let fixture: TrustFixture
-    private let here = TopicTable.Neighbour(number: 1)
-    private let there = TopicTable.Neighbour(number: 2)
-    private let client = TopicTable.Client(number: 1)
+    private let here = TopicTable.NeighbourConnectionID(number: 1)
+    private let there = TopicTable.NeighbourConnectionID(number: 2)
+    private let client = TopicTable.ClientConnectionID(number: 1)
     private let now = Now(monotonic: MonotonicTime(nanoseconds: 1 << 40), wall: TrustFixture.now)
     private let endpoint = Endpoint(IPAddress(v4: 0x0A4F_0001), 7400)
 
@@ -59,15 +59,15 @@ struct KnownHostsTests {
         _ = feed(&table, .neighbourSaid(here, certificates))
         let effects = feed(&table, .neighbourSaid(here, .announcement(bytes)))
         #expect(effects.contains(.tell(there, .announcement(bytes))))
-        let host = try #require(table.hosts(at: now).first)
+        let host = try #require(table.knownHostsWithPresence(at: now).first)
         #expect(host.name == "host-a" && host.endpoints == [endpoint] && host.version == "0.1.0")
         #expect(host.isHere && !host.isOwn && table.status.announcements == 0)
         let saved = effects.compactMap { if case .persistHosts(let bytes) = $0 { bytes } else { nil } }
         // The next node knows it, and not that it is here.
         var next = self.table()
         _ = feed(&next, .savedHosts(try #require(saved.first)))
-        #expect(next.hosts(at: now).map(\.isHere) == [false])
-        #expect(next.hosts(at: now).first?.endpoints == [endpoint])
+        #expect(next.knownHostsWithPresence(at: now).map(\.isHere) == [false])
+        #expect(next.knownHostsWithPresence(at: now).first?.endpoints == [endpoint])
     }
 
     @Test("this host's own announcement goes to all, and it is marked as its own")
@@ -77,9 +77,12 @@ struct KnownHostsTests {
         let bytes = try announcement(chain)
         let effects = feed(&table, .announceHost(bytes, chain))
         for neighbour in [here, there] { #expect(effects.contains(.tell(neighbour, .announcement(bytes)))) }
-        #expect(table.hosts(at: now).map(\.isOwn) == [true])
+        #expect(table.knownHostsWithPresence(at: now).map(\.isOwn) == [true])
         _ = feed(&table, .connected(client, userID: 1000))
-        #expect(feed(&table, .message(client, .hosts)) == [.send(client, .hosts(table.hosts(at: now)))])
+        #expect(
+            feed(&table, .message(client, .hosts)) == [
+                .send(client, .hosts(table.knownHostsWithPresence(at: now)))
+            ])
     }
 
     @Test("a former node's announcement that comes late doesn't undo an upgrade", arguments: [false, true])
@@ -96,7 +99,7 @@ struct KnownHostsTests {
         _ = isOwn ? feed(&table, .announceHost(upgraded, current)) : relay(upgraded, current)
         _ = relay(try announcement(former), former)
         #expect(table.store?.hostAnnouncements.count == 2)
-        #expect(table.hosts(at: now).map(\.version) == ["0.2.0"])
+        #expect(table.knownHostsWithPresence(at: now).map(\.version) == ["0.2.0"])
     }
 
     @Test("a host of an older release is known by its connection, until after it has gone")
@@ -104,10 +107,10 @@ struct KnownHostsTests {
         var table = table()
         let keyID = [UInt8](repeating: 4, count: 16)
         _ = feed(&table, .hostIsLinked("old", issuerKeyID: keyID, true))
-        #expect(table.hosts(at: now).map(\.isHere) == [true])
+        #expect(table.knownHostsWithPresence(at: now).map(\.isHere) == [true])
         let effects = feed(&table, .hostIsLinked("old", issuerKeyID: keyID, false))
-        #expect(effects.count == 1 && table.hosts(at: now).map(\.isHere) == [false])
-        #expect(table.hosts(at: now).first?.version == "")
+        #expect(effects.count == 1 && table.knownHostsWithPresence(at: now).map(\.isHere) == [false])
+        #expect(table.knownHostsWithPresence(at: now).first?.version == "")
     }
 
     @Test("what neighbours ask each other becomes work for the shell")

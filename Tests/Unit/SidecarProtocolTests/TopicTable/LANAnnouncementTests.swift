@@ -34,7 +34,7 @@ struct LANAnnouncementTests {
     @Test("a LAN announcement opens only with the domain's discovery key, and only if it is unmodified")
     func sealed() throws {
         let lanAnnouncement = try lanAnnouncement()
-        let datagram = lanAnnouncement.sealed(under: fixture.discoveryKey, salt: salt)
+        let datagram = lanAnnouncement.encryptedDatagram(key: fixture.discoveryKey, salt: salt)
         #expect(datagram.count <= 1400, "one packet")
         #expect(LANAnnouncement(opening: datagram, under: fixture.discoveryKey) == lanAnnouncement)
         let other = try #require(DiscoveryKey([UInt8](repeating: 1, count: 32)))
@@ -62,11 +62,14 @@ struct LANAnnouncementTests {
         let lanAnnouncement = try lanAnnouncement()
         var outsider = lanAnnouncement
         outsider.issuer = try TrustFixture(seed: 9).issuer.encoded
-        #expect(feed(.discovered(outsider)) == [] && table.hosts(at: now).isEmpty)
+        #expect(feed(.discovered(outsider)) == [] && table.knownHostsWithPresence(at: now).isEmpty)
         var forged = lanAnnouncement
         forged.announcement[forged.announcement.count - 1] ^= 1
-        #expect(feed(.discovered(forged)) == [] && table.hosts(at: now).isEmpty)
+        #expect(feed(.discovered(forged)) == [] && table.knownHostsWithPresence(at: now).isEmpty)
         #expect(feed(.discovered(lanAnnouncement)).count == 1)
-        #expect(table.hosts(at: now).map(\.endpoints) == [[Endpoint(IPAddress(v4: 0x0A4F_0002), 7400)]])
+        #expect(
+            table.knownHostsWithPresence(at: now).map(\.endpoints) == [
+                [Endpoint(IPAddress(v4: 0x0A4F_0002), 7400)]
+            ])
     }
 }

@@ -9,10 +9,10 @@ import Testing
 @Suite("Announcements go to those who listen")
 struct ListeningTests {
     private let fixture: TrustFixture
-    private let one = TopicTable.Neighbour(number: 1)
-    private let two = TopicTable.Neighbour(number: 2)
-    private let three = TopicTable.Neighbour(number: 3)
-    private let client = TopicTable.Client(number: 1)
+    private let one = TopicTable.NeighbourConnectionID(number: 1)
+    private let two = TopicTable.NeighbourConnectionID(number: 2)
+    private let three = TopicTable.NeighbourConnectionID(number: 3)
+    private let client = TopicTable.ClientConnectionID(number: 1)
     private let now = Now(monotonic: MonotonicTime(nanoseconds: 1 << 40), wall: TrustFixture.now)
 
     init() throws { fixture = try TrustFixture() }
@@ -24,11 +24,11 @@ struct ListeningTests {
     private func host(
         _ name: String, _ seed: UInt8, sequence: UInt64 = 1, _ topics: [String]?
     ) throws -> HostWord {
-        try fixture.host(name, seed, sequence: sequence, topics.map { HostTopicFilter($0.map(topic)) })
+        try fixture.host(name, seed, sequence: sequence, topics.map { TopicBloomFilter($0.map(topic)) })
     }
 
     private func says(
-        _ table: inout TopicTable, _ neighbour: TopicTable.Neighbour,
+        _ table: inout TopicTable, _ neighbour: TopicTable.NeighbourConnectionID,
         _ host: HostWord
     ) -> [TopicTable.Effect] {
         host.messages.flatMap { feed(&table, .neighbourSaid(neighbour, $0)) }
@@ -59,7 +59,7 @@ struct ListeningTests {
             topic: topic(name), certificate: leaf, incarnation: 1, sequence: 1, timeToLive: .seconds(90),
             endpoints: [Endpoint(IPAddress(v4: 0x0A00_0001), 4433)], versions: 1...1
         ).signed(by: TrustFixture.signing(seed))
-        let server = TopicTable.Client(number: number + UInt64(seed))
+        let server = TopicTable.ClientConnectionID(number: number + UInt64(seed))
         _ = feed(&table, .connected(server, userID: 1000))
         let effects = feed(
             &table,
@@ -86,7 +86,7 @@ struct ListeningTests {
         _ = says(&table, two, try host("two", 2, ["db"]))
         let (web, effects) = try serve(&table, "web", 3)
         #expect(effects.told(web) == [one, three])
-        let ended = feed(&table, .processEnded(TopicTable.Client(number: 12)))
+        let ended = feed(&table, .processEnded(TopicTable.ClientConnectionID(number: 12)))
         let heard = ended.compactMap {
             if case .tell(let neighbour, .tombstone) = $0 { neighbour } else { nil }
         }
@@ -130,7 +130,7 @@ struct ListeningTests {
     )
     func own() throws {
         var table = table()
-        func wants(_ effects: [TopicTable.Effect]) -> HostTopicFilter? {
+        func wants(_ effects: [TopicTable.Effect]) -> TopicBloomFilter? {
             effects.compactMap { if case .listen(let topics) = $0 { topics } else { nil } }.last
         }
         func announce(_ sequence: UInt64, _ topics: [String]?) throws -> [TopicTable.Effect] {
@@ -138,16 +138,16 @@ struct ListeningTests {
             return feed(&table, .announceHost(own.bytes, own.chain))
         }
         _ = feed(&table, .message(client, .subscribe(topic("web"))))
-        #expect(wants(try announce(1, [])) == HostTopicFilter([topic("web")]))
+        #expect(wants(try announce(1, [])) == TopicBloomFilter([topic("web")]))
         #expect(wants(try announce(2, ["web"])) == nil)
         let more = feed(&table, .message(client, .subscribe(topic("db"))))
-        #expect(wants(more) == HostTopicFilter([topic("web"), topic("db")]))
+        #expect(wants(more) == TopicBloomFilter([topic("web"), topic("db")]))
         _ = try announce(3, ["web", "db"])
         #expect(wants(feed(&table, .message(client, .unsubscribe(topic("web"))))) == nil)
         let next = try #require(table.nextDeadline)
         #expect(next <= now.monotonic + Limits.hostTopicsKept)
         #expect(
-            wants(feed(&table, .deadline, after: Limits.hostTopicsKept)) == HostTopicFilter([topic("db")]))
+            wants(feed(&table, .deadline, after: Limits.hostTopicsKept)) == TopicBloomFilter([topic("db")]))
 
         _ = try announce(4, ["db"])
         _ = feed(&table, .neighbourCame(one, host: "old"))
@@ -165,19 +165,19 @@ struct ListeningTests {
         }
         let known = topics(100)
         let others = topics(10_000)
-        let filter = try #require(HostTopicFilter(HostTopicFilter(known).bytes))
+        let filter = try #require(TopicBloomFilter(TopicBloomFilter(known).bytes))
         #expect(known.allSatisfy(filter.contains))
         #expect(others.count(where: filter.contains) < 300)
-        #expect(!HostTopicFilter().contains(known[0]) && HostTopicFilter.everything.contains(known[0]))
-        #expect(HostTopicFilter.everything.isSuperset(of: filter) && !filter.isSuperset(of: .everything))
-        #expect(HostTopicFilter([UInt8](repeating: 0, count: 127)) == nil)
-        #expect(HostTopicFilter([UInt8](repeating: 0, count: 129)) == nil)
+        #expect(!TopicBloomFilter().contains(known[0]) && TopicBloomFilter.everything.contains(known[0]))
+        #expect(TopicBloomFilter.everything.isSuperset(of: filter) && !filter.isSuperset(of: .everything))
+        #expect(TopicBloomFilter([UInt8](repeating: 0, count: 127)) == nil)
+        #expect(TopicBloomFilter([UInt8](repeating: 0, count: 129)) == nil)
     }
 }
 
 extension [TopicTable.Effect] {
     /// Neighbours that are told this announcement, in order.
-    fileprivate func told(_ bytes: [UInt8]) -> [TopicTable.Neighbour] {
+    fileprivate func told(_ bytes: [UInt8]) -> [TopicTable.NeighbourConnectionID] {
         compactMap { effect in
             if case .tell(let neighbour, .announcement(bytes, _)) = effect { neighbour } else { nil }
         }.sorted { $0.number < $1.number }

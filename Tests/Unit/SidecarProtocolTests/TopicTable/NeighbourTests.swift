@@ -8,9 +8,9 @@ import Testing
 struct NeighbourTests {
     private typealias Table = TopicTable
     private let fixture: TrustFixture
-    private let client = TopicTable.Client(number: 1)
-    private let here = TopicTable.Neighbour(number: 1)
-    private let there = TopicTable.Neighbour(number: 2)
+    private let client = TopicTable.ClientConnectionID(number: 1)
+    private let here = TopicTable.NeighbourConnectionID(number: 1)
+    private let there = TopicTable.NeighbourConnectionID(number: 2)
     private let now = Now(monotonic: MonotonicTime(nanoseconds: 1 << 40), wall: TrustFixture.now)
 
     private let chain: NodeMessage
@@ -34,7 +34,7 @@ struct NeighbourTests {
         ).signed(by: TrustFixture.signing(1))
     }
 
-    private func table(_ neighbours: [TopicTable.Neighbour]) -> TopicTable {
+    private func table(_ neighbours: [TopicTable.NeighbourConnectionID]) -> TopicTable {
         var table = TopicTable(ownUserID: 1000)
         _ = feed(&table, .trust(fixture.bundle, fixture.discoveryKey))
         for neighbour in neighbours { _ = feed(&table, .neighbourCame(neighbour)) }
@@ -75,7 +75,7 @@ struct NeighbourTests {
         let tombstone = NodeMessage.tombstone(self.tombstone)
         #expect(Set(end) == [.tell(here, tombstone), .tell(there, tombstone)])
         // A neighbour that comes later hears of the end, and no longer of the announcement.
-        let third = TopicTable.Neighbour(number: 3)
+        let third = TopicTable.NeighbourConnectionID(number: 3)
         #expect(feed(&table, .neighbourCame(third)) == [.tell(third, chain), .tell(third, tombstone)])
     }
 

@@ -8,8 +8,8 @@ import Testing
 
 @Suite("Whom a node meets")
 struct NeighbourhoodTests {
-    private let one = TopicTable.Neighbour(number: 1)
-    private let two = TopicTable.Neighbour(number: 2)
+    private let one = TopicTable.NeighbourConnectionID(number: 1)
+    private let two = TopicTable.NeighbourConnectionID(number: 2)
 
     private func time(_ milliseconds: UInt64) -> MonotonicTime {
         MonotonicTime(nanoseconds: milliseconds * 1_000_000)
@@ -25,8 +25,8 @@ struct NeighbourhoodTests {
             at: WallTime(seconds: 1))
     }
 
-    private func hood(seeds: [String] = [], _ discover: String...) -> NeighbourDialPlanner {
-        var hood = NeighbourDialPlanner()
+    private func hood(seeds: [String] = [], _ discover: String...) -> NodeConnectionPlanner {
+        var hood = NodeConnectionPlanner()
         #expect(
             hood.applyConfiguration(NodeConfiguration(seeds: seeds, discover: discover), at: time(0)) == [])
         return hood
@@ -34,24 +34,25 @@ struct NeighbourhoodTests {
 
     /// A dial that led nowhere, or a connection that has ended.
     private func part(
-        _ hood: inout NeighbourDialPlanner, _ link: TopicTable.Neighbour? = nil, _ address: String = "a:1",
+        _ hood: inout NodeConnectionPlanner, _ link: TopicTable.NeighbourConnectionID? = nil,
+        _ address: String = "a:1",
         at now: MonotonicTime, because reason: String = "refused", chance: UInt64 = 0
-    ) -> [NeighbourDialPlanner.Effect] {
+    ) -> [NodeConnectionPlanner.Effect] {
         hood.handleConnectionEnded(link, dialledAddress: address, because: reason, at: now, jitter: chance)
     }
 
     @Test("a seed is dialled at once, and again after pauses that double up to a limit")
     func pauses() {
         var hood = hood(seeds: ["a:1"])
-        #expect(hood.passTime(to: time(0)) == [.dial("a:1")])
+        #expect(hood.handleTimers(at: time(0)) == [.dial("a:1")])
         var now = time(0)
         var pauses: [UInt64] = []
         for attempt in 0..<9 {
             let told = part(&hood, at: now)
             #expect(told == (attempt == 0 ? [.tell("a:1", problem: "refused")] : []))
             let next = hood.nextDeadline ?? now
-            #expect(hood.passTime(to: MonotonicTime(nanoseconds: next.nanoseconds - 1)) == [])
-            #expect(hood.passTime(to: next) == [.dial("a:1")])
+            #expect(hood.handleTimers(at: MonotonicTime(nanoseconds: next.nanoseconds - 1)) == [])
+            #expect(hood.handleTimers(at: next) == [.dial("a:1")])
             pauses.append((next - now).milliseconds)
             now = next
         }
@@ -69,7 +70,7 @@ struct NeighbourhoodTests {
     func refused() {
         var hood = hood(seeds: ["a:1"])
         var now = time(0)
-        _ = hood.passTime(to: now)
+        _ = hood.handleTimers(at: now)
         var pauses: [UInt64] = []
         for lasts: UInt64 in [999, 0, 0, 1_000, 0] {
             _ = hood.handleConnectionEstablished(one, "a", dialledAddress: "a:1", localAddress: nil, at: now)
@@ -77,7 +78,7 @@ struct NeighbourhoodTests {
             _ = part(&hood, one, at: now, because: "removed")
             let next = hood.nextDeadline ?? now
             pauses.append((next - now).milliseconds)
-            #expect(hood.passTime(to: next) == [.dial("a:1")])
+            #expect(hood.handleTimers(at: next) == [.dial("a:1")])
             now = next
         }
         #expect(pauses == [100, 200, 400, 100, 100])
@@ -86,7 +87,7 @@ struct NeighbourhoodTests {
     @Test("an address that is no longer wanted is dropped, and dialled again where it is wanted again")
     func dropped() {
         var hood = hood(seeds: ["a:1", "b:1"])
-        #expect(hood.passTime(to: time(0)) == [.dial("a:1"), .dial("b:1")])
+        #expect(hood.handleTimers(at: time(0)) == [.dial("a:1"), .dial("b:1")])
         _ = part(&hood, nil, "b:1", at: time(0))
         // The first seed is connected, the other waits for its turn.
         #expect(hood.applyConfiguration(NodeConfiguration(), at: time(1)) == [.drop("a:1")])
@@ -95,7 +96,7 @@ struct NeighbourhoodTests {
         #expect(hood.applyConfiguration(NodeConfiguration(seeds: ["a:1"]), at: time(2)) == [])
         #expect(hood.nextDeadline == nil)
         _ = part(&hood, at: time(5))
-        #expect(hood.passTime(to: time(105)) == [.dial("a:1")])
+        #expect(hood.handleTimers(at: time(105)) == [.dial("a:1")])
     }
 
     @Test("a host's endpoints are dialled in quick succession until either side connects")
@@ -108,8 +109,8 @@ struct NeighbourhoodTests {
         _ = hood.updateOwnAddresses([endpoint(9).address], endpoints: [endpoint(9)], at: time(0))
         _ = hood.updateKnownHosts(
             [host("a", at: [endpoint(1), endpoint(2), endpoint(9), loopback]), own], at: time(0))
-        #expect(hood.passTime(to: time(0)) == [.dial("\(endpoint(1))")])
-        #expect(hood.passTime(to: time(300)) == [.dial("\(endpoint(2))")])
+        #expect(hood.handleTimers(at: time(0)) == [.dial("\(endpoint(1))")])
+        #expect(hood.handleTimers(at: time(300)) == [.dial("\(endpoint(2))")])
         #expect(
             hood.handleConnectionEstablished(
                 one, "a", dialledAddress: "\(endpoint(2))", localAddress: nil, at: time(301)) == [
@@ -124,7 +125,7 @@ struct NeighbourhoodTests {
         _ = part(&hood, one, "\(endpoint(2))", at: time(400))
         #expect(hood.nextDeadline == nil, "it is connected")
         _ = hood.handleConnectionEnded(two, dialledAddress: nil, because: "gone", at: time(500))
-        #expect(hood.passTime(to: time(500)) == [.dial("\(endpoint(1))")])
+        #expect(hood.handleTimers(at: time(500)) == [.dial("\(endpoint(1))")])
     }
 
     @Test(
@@ -136,8 +137,10 @@ struct NeighbourhoodTests {
         let there = endpoint(8).address
         _ = hood.updateOwnAddresses([here], endpoints: [endpoint(9)], at: time(0))
         _ = hood.updateKnownHosts([host("a", at: [])], at: time(0))
-        #expect(hood.passTime(to: time(2_000)) == [.announceOnLAN])
-        #expect(hood.passTime(to: time(5_999)) == [] && hood.passTime(to: time(6_000)) == [.announceOnLAN])
+        #expect(hood.handleTimers(at: time(2_000)) == [.announceOnLAN])
+        #expect(
+            hood.handleTimers(at: time(5_999)) == [] && hood.handleTimers(at: time(6_000)) == [.announceOnLAN]
+        )
         #expect(
             hood.handleConnectionEstablished(
                 one, "a", dialledAddress: nil, localAddress: here, at: time(7_000)) == [])
@@ -150,6 +153,6 @@ struct NeighbourhoodTests {
                 .part(one, because: "this host no longer has the address \(here)")
             ])
         _ = hood.handleConnectionEnded(one, dialledAddress: nil, because: "closed", at: time(8_000))
-        #expect(hood.passTime(to: time(10_000)) == [.announceOnLAN])
+        #expect(hood.handleTimers(at: time(10_000)) == [.announceOnLAN])
     }
 }

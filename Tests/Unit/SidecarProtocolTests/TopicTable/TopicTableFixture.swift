@@ -30,14 +30,16 @@ struct TopicTableFixture {
         return handle(.deadline)
     }
 
-    mutating func connect(_ number: UInt64, userID: UInt32 = 1000) -> TopicTable.Client {
-        let client = TopicTable.Client(number: number)
+    mutating func connect(_ number: UInt64, userID: UInt32 = 1000) -> TopicTable.ClientConnectionID {
+        let client = TopicTable.ClientConnectionID(number: number)
         handle(.connected(client, userID: userID))
         return client
     }
 
     @discardableResult
-    mutating func send(_ message: ClientMessage, from client: TopicTable.Client) -> [TopicTable.Effect] {
+    mutating func send(_ message: ClientMessage, from client: TopicTable.ClientConnectionID) -> [TopicTable
+        .Effect]
+    {
         handle(.message(client, message))
     }
 
@@ -77,7 +79,7 @@ struct TopicTableFixture {
 
 extension [TopicTable.Effect] {
     /// The messages sent to a client, in order.
-    func messages(to client: TopicTable.Client) -> [NodeMessage] {
+    func messages(to client: TopicTable.ClientConnectionID) -> [NodeMessage] {
         compactMap { effect in
             if case .send(client, let message) = effect { return message }
             return nil

@@ -8,7 +8,7 @@ import Testing
     let policies: PolicyFixture
     var here: TopicTableFixture
     var there: TopicTableFixture
-    let neighbour = TopicTable.Neighbour(number: 1)
+    let neighbour = TopicTable.NeighbourConnectionID(number: 1)
 
     init() throws {
         policies = try PolicyFixture()
@@ -20,7 +20,9 @@ import Testing
         effects.compactMap { if case .tell(_, let message) = $0 { message } else { nil } }
     }
 
-    static func sent(_ effects: [TopicTable.Effect], to client: TopicTable.Client) -> [NodeMessage] {
+    static func sent(_ effects: [TopicTable.Effect], to client: TopicTable.ClientConnectionID)
+        -> [NodeMessage]
+    {
         effects.compactMap { if case .send(client, let message) = $0 { message } else { nil } }
     }
 
@@ -40,7 +42,8 @@ import Testing
 
     /// As `mesh policy apply` does it: states the head, and answers what is asked.
     static func apply(
-        _ policy: SignedPolicy, to fixture: inout TopicTableFixture, from client: TopicTable.Client
+        _ policy: SignedPolicy, to fixture: inout TopicTableFixture,
+        from client: TopicTable.ClientConnectionID
     ) -> [TopicTable.Effect] {
         var effects = fixture.send(.policy(.head(policy.head)), from: client)
         guard sent(effects, to: client) == [.policy(.request(policy.head, offset: 0))] else { return effects }
@@ -64,18 +67,18 @@ import Testing
         here.send(.register(try here.registration()), from: client)
         _ = Self.apply(policy, to: &here, from: client)
         there.handle(.neighbourCame(neighbour))
-        var waiting = here.table.removalNoticeMessages(after: nil)
+        var waiting = here.table.policyMessagesForRemovedHost(after: nil)
         var effects: [TopicTable.Effect] = []
         while !waiting.isEmpty {
             let message = waiting.removeFirst()
             guard case .policy = message else { throw CBORError.unexpected(field: "\(message)") }
             let next = there.handle(.neighbourSaid(neighbour, message))
             effects += next
-            for said in Self.told(next) { waiting += here.table.removalNoticeMessages(after: said) }
+            for said in Self.told(next) { waiting += here.table.policyMessagesForRemovedHost(after: said) }
         }
         #expect(effects.contains(.persistPolicy(policy.encoded)))
         for message in [NodeMessage.trust(sequence: 9), .renewal(request: [1]), .policy(.head(policy.head))] {
-            #expect(here.table.removalNoticeMessages(after: message).isEmpty)
+            #expect(here.table.policyMessagesForRemovedHost(after: message).isEmpty)
         }
     }
 

@@ -111,7 +111,7 @@ struct TopicTableRefusalTests {
         }
         // An existing registration can still be renewed.
         let renewal = try fixture.registration("w1", seed: 1, sequence: 2)
-        #expect(fixture.send(.renew(renewal), from: TopicTable.Client(number: 1)).refusals == [])
+        #expect(fixture.send(.renew(renewal), from: TopicTable.ClientConnectionID(number: 1)).refusals == [])
     }
 
     @Test("announcements without certificate wait, up to a limit and for a while")
@@ -121,7 +121,7 @@ struct TopicTableRefusalTests {
         var fixture = try TopicTableFixture(capacity: capacity)
         let client = fixture.connect(9)
         fixture.send(.subscribe(try fixture.topic("w1")), from: client)
-        let neighbour = TopicTable.Neighbour(number: 1)
+        let neighbour = TopicTable.NeighbourConnectionID(number: 1)
         fixture.handle(.neighbourCame(neighbour))
         var registrations: [NodeRegistration] = []
         for seed in 1...3 as ClosedRange<UInt8> {

@@ -11,7 +11,7 @@ import SidecarProtocol
 import SystemIO
 import Transport
 
-extension Neighbours {
+extension NeighbourConnections {
     func sendManagerStatements(of bundle: TrustBundle, to link: NeighbourLink) {
         for statement in bundle.roster.statements { link.send(.manager(statement: statement.encoded)) }
     }
@@ -48,7 +48,7 @@ extension Neighbours {
         scheduleStatementImport()
     }
 
-    func importManagerStatements(fromClosed link: NeighbourLink) {
+    func queueStatementsFromClosedLink(_ link: NeighbourLink) {
         // If no statements arrived over the connection, use those from the handshake. A host whose root was removed completes its
         // side of the handshake, but receives nothing afterwards.
         let offered = link.statements.isEmpty ? link.session.offeredStatements : link.statements
@@ -63,10 +63,10 @@ extension Neighbours {
         guard !learning.isDue else { return }
         learning.isDue = true
         guard !learning.isAsking else { return }
-        eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(2)) { self.importManagerStatements() }
+        eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(2)) { self.passNewStatementsToIssuer() }
     }
 
-    private func importManagerStatements() {
+    private func passNewStatementsToIssuer() {
         learning.isDue = false
         guard let roster = delegate.bundle?.roster else { return }
         var known = Set(roster.statements.map(\.encoded))
@@ -83,18 +83,20 @@ extension Neighbours {
             })
         guard !offered.isEmpty else { return }
         learning.isAsking = true
-        askIssuer(.learn(statements: offered, takeovers: acceptedTakeoverIDs(in: offered, roster))) { _ in
+        sendToLocalIssuer(
+            .learn(statements: offered, takeovers: acceptedManagerTakeoverIDs(in: offered, roster: roster))
+        ) { _ in
             self.learning.isAsking = false
             self.delegate.reloadTrustBundle()
-            if self.learning.isDue { self.importManagerStatements() }
+            if self.learning.isDue { self.passNewStatementsToIssuer() }
         }
     }
 
     /// Returns the IDs of the takeover statements in `offered` that this node accepts. With such a statement, a host makes itself
     /// a manager. A node that has just started accepts none, because it hasn't had time to hear from an existing manager.
-    private func acceptedTakeoverIDs(in offered: [[UInt8]], _ roster: ManagerRoster) -> [[UInt8]] {
+    private func acceptedManagerTakeoverIDs(in offered: [[UInt8]], roster: ManagerRoster) -> [[UInt8]] {
         let now = Now.current()
-        let silence = TestOverridableDurations.takeoverSilence / 2
+        let silence = EnvironmentOverridableDurations.takeoverSilence / 2
         guard now.monotonic - learning.since >= min(silence, .seconds(30)) else { return [] }
         let statements = offered.compactMap { try? ManagerChangeStatement(canonical: $0) }
         guard statements.contains(where: { $0.kind == .takeover }) else { return [] }
@@ -107,23 +109,24 @@ extension Neighbours {
 
     /// Starts a repeating timer that reconsiders whether to accept a standby host's takeover as manager. The timer also requests
     /// certificate renewals if the issuer certificate's lifetime is less than 20 times `Limits.leafLifetime`.
-    func schedulePeriodicTrustCheck(_ credential: Credential) {
+    func scheduleTakeoverAndRenewalChecks(_ credential: Credential) {
         guard let issuer = credential.chain.first else { return }
         let life = CertificateLifetime(of: issuer)
         let step = life.begin.duration(until: life.end) / 20
-        let duration = max(min(step, TestOverridableDurations.takeoverSilence / 20), .milliseconds(250))
+        let duration = max(
+            min(step, EnvironmentOverridableDurations.takeoverSilence / 20), .milliseconds(250))
         learning.timer?.cancel()
         learning.timer = eventLoop.assumeIsolated().scheduleTask(
             in: .nanoseconds(Int64(clamping: duration.nanoseconds))
         ) {
             if step < Limits.leafLifetime { self.renewCertificates() }
             self.scheduleStatementImport()
-            self.schedulePeriodicTrustCheck(credential)
+            self.scheduleTakeoverAndRenewalChecks(credential)
         }
     }
 }
 
-struct StatementImportState {
+struct ManagerStatementImportState {
     let since = MonotonicTime.current()
     var isDue = false
     var isAsking = false

@@ -8,34 +8,34 @@ import Identity
 import Primitives
 import SidecarProtocol
 
-package struct HostTopicFilter: Hashable, Sendable {
+package struct TopicBloomFilter: Hashable, Sendable {
     private var words: [UInt64]
 
-    package init() { words = [UInt64](repeating: 0, count: HostTopicFilter.wordCount) }
+    package init() { words = [UInt64](repeating: 0, count: TopicBloomFilter.wordCount) }
 
     package init(_ topics: some Sequence<TopicID>) {
         self.init()
         for topic in topics {
-            for position in HostTopicFilter.bitPositions(of: topic) {
+            for position in TopicBloomFilter.bitPositions(of: topic) {
                 words[position / 64] |= 1 << UInt64(position % 64)
             }
         }
     }
 
-    package static let everything = HostTopicFilter(words: [UInt64](repeating: .max, count: wordCount))
+    package static let everything = TopicBloomFilter(words: [UInt64](repeating: .max, count: wordCount))
 
     private init(words: [UInt64]) { self.words = words }
 
     package func contains(_ topic: TopicID) -> Bool {
-        HostTopicFilter.bitPositions(of: topic).allSatisfy { words[$0 / 64] >> UInt64($0 % 64) & 1 == 1 }
+        TopicBloomFilter.bitPositions(of: topic).allSatisfy { words[$0 / 64] >> UInt64($0 % 64) & 1 == 1 }
     }
 
-    package func isSuperset(of other: HostTopicFilter) -> Bool {
+    package func isSuperset(of other: TopicBloomFilter) -> Bool {
         zip(words, other.words).allSatisfy { $0 & $1 == $1 }
     }
 
-    package func union(_ other: HostTopicFilter) -> HostTopicFilter {
-        HostTopicFilter(words: zip(words, other.words).map { $0 | $1 })
+    package func union(_ other: TopicBloomFilter) -> TopicBloomFilter {
+        TopicBloomFilter(words: zip(words, other.words).map { $0 | $1 })
     }
 
     private static let wordCount = 16
@@ -48,7 +48,7 @@ package struct HostTopicFilter: Hashable, Sendable {
 
 // MARK: - Encoding in a host's announcement
 
-extension HostTopicFilter {
+extension TopicBloomFilter {
     /// The key in the announcement's extensions.
     package static let key = "topics"
 
@@ -58,7 +58,7 @@ extension HostTopicFilter {
 
     /// Decodes a filter, or returns nil if the length is wrong.
     package init?(_ bytes: [UInt8]) {
-        guard bytes.count == HostTopicFilter.wordCount * 8 else { return nil }
+        guard bytes.count == TopicBloomFilter.wordCount * 8 else { return nil }
         words = stride(from: 0, to: bytes.count, by: 8).map { start in
             bytes[start..<start + 8].reversed().reduce(0) { $0 << 8 | UInt64($1) }
         }
@@ -67,6 +67,6 @@ extension HostTopicFilter {
     /// Reads the filter from a host's announcement. If it is missing or in an unknown format, the host is assumed to subscribe to
     /// all topics.
     package init(of host: Announcement) {
-        self = host.extensions[HostTopicFilter.key].flatMap { HostTopicFilter($0) } ?? .everything
+        self = host.extensions[TopicBloomFilter.key].flatMap { TopicBloomFilter($0) } ?? .everything
     }
 }

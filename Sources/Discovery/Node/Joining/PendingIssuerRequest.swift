@@ -6,7 +6,7 @@ import SidecarProtocol
 import Transport
 
 /// A single request from the node to its issuer. Must be used on one event loop.
-final class IssuerAdminCall {
+final class PendingIssuerRequest {
     private let order: HostAdminRequest
     private let eventLoop: any EventLoop
     private var socket: ReconnectingFrameSocket!
@@ -29,14 +29,16 @@ final class IssuerAdminCall {
             [unowned self] event in
             switch event {
             case .connected: socket.send(self.order.encoded())
-            case .frame(let body): finish(try? HostAdminReply(canonical: body))
+            case .frame(let body): closeAndCallCompletion(with: try? HostAdminReply(canonical: body))
             case .disconnected: break
             }
         }
     }
 
     func send() {
-        timer = eventLoop.assumeIsolated().scheduleTask(in: .seconds(10)) { self.finish(nil) }
+        timer = eventLoop.assumeIsolated().scheduleTask(in: .seconds(10)) {
+            self.closeAndCallCompletion(with: nil)
+        }
         socket.start()
     }
 
@@ -46,7 +48,7 @@ final class IssuerAdminCall {
         socket.close()
     }
 
-    private func finish(_ reply: HostAdminReply?) {
+    private func closeAndCallCompletion(with reply: HostAdminReply?) {
         let completion = completion
         cancel()
         completion?(reply)

@@ -8,13 +8,13 @@ import SystemIO
 import Transport
 import Workloads
 
-extension Neighbours {
+extension NeighbourConnections {
     /// Multicasts this host's encrypted announcement on the local network, for hosts that aren't connected to it.
     func announceOnLAN() {
         guard let lanAnnouncement, let key = discoveryKey, let socket = openDiscoverySocket() else { return }
-        socket.send(
-            lanAnnouncement.sealed(
-                under: key, salt: HostCredentialRenewer.randomBytes(LANAnnouncement.saltBytes)))
+        socket.sendOnAllInterfaces(
+            lanAnnouncement.encryptedDatagram(
+                key: key, salt: HostCredentialRenewer.randomBytes(LANAnnouncement.saltBytes)))
     }
 
     /// Returns the LAN discovery socket, opening it on first use, or nil if it can't be opened. If the config disables LAN
@@ -42,7 +42,7 @@ extension Neighbours {
         guard lanAnnouncements.tryTakeToken(at: MonotonicTime.current()), let key = discoveryKey,
             let lanAnnouncement = LANAnnouncement(opening: datagram, under: key)
         else { return }
-        delegate.handleNeighbourEvent(.discovered(lanAnnouncement))
+        delegate.handleTopicTableInput(.discovered(lanAnnouncement))
     }
 }
 

@@ -9,19 +9,19 @@ import SystemIO
 import Transport
 import Workloads
 
-struct HostRegistrar {
+struct HostAdminRequestHandler {
     private let path: String
     private let invitationsPath: String
     private let certificatePath: String
     private let paths: MeshPaths
     private let keys: OperatorKeyStore
-    private var managers: ManagerRegistrar
+    private var managers: ManagerRosterUpdater
     private var register: HostRegistry?
 
     init(paths: MeshPaths) {
         self.paths = paths
         keys = OperatorKeyStore(paths: paths)
-        managers = ManagerRegistrar(paths: paths)
+        managers = ManagerRosterUpdater(paths: paths)
         path = paths.hostsFile
         invitationsPath = paths.invitationsFile
         certificatePath = paths.issuerCertificateFile
@@ -42,20 +42,22 @@ struct HostRegistrar {
                     + " command as the issuer's user")
         }
         do {
-            return try performAdminRequest(order, domain(), revokes, at: now)
+            return try dispatchAdminRequest(order, keyMaterial: domain(), isRevoked: revokes, at: now)
         } catch let refusal as JoinRefusal {
             return .refused("\(refusal)")
         } catch { return .refused("\(error)") }
     }
 
-    private mutating func performAdminRequest(
-        _ order: HostAdminRequest, _ domain: IssuerKeyMaterial, _ revokes: ([UInt8]) -> Bool, at now: Now
+    private mutating func dispatchAdminRequest(
+        _ order: HostAdminRequest, keyMaterial domain: IssuerKeyMaterial,
+        isRevoked revokes: ([UInt8]) -> Bool, at now: Now
     ) throws -> HostAdminReply {
         switch order {
-        case .renewal: return issuerRenewalRequest(of: domain, at: now.wall)
-        case .operating: return try obtainOperatingCertificates(domain, revokes, isUrgent: false, at: now)
+        case .renewal: return makeIssuerRenewalRequestIfDue(of: domain, at: now.wall)
+        case .operating:
+            return try obtainOperatorAndPolicyCertificates(domain, revokes, isUrgent: false, at: now)
         case .offer:
-            try managers.recordOwnRootIfNeeded(domain)
+            try managers.addOwnRootStatementIfNeeded(domain)
             return try managers.signedRootOffer(of: domain).map { .request($0) } ?? .done
         case .take(let bytes):
             let certificate = try Certificate(canonical: bytes)
@@ -65,14 +67,16 @@ struct HostRegistrar {
                 try keys.installCertificate(certificate, domain)
             }
         case .learn(let statements, let takeovers):
-            try managers.applyStatements(statements, takeovers: takeovers)
-        case .confirm(let code): managers.confirmTakeover(code)
+            try managers.verifyAndAddStatements(statements, takeovers: takeovers)
+        case .confirm(let code): managers.recordTakeoverConfirmation(code: code)
         case .takeOver:
-            try managers.takeOverAsManager(domain)
-            return try obtainOperatingCertificates(
-                try TrustDomainStorage.loadIssuerDomain(in: paths, at: now), revokes, isUrgent: true, at: now)
+            try managers.addOwnTakeoverStatement(domain: domain)
+            return try obtainOperatorAndPolicyCertificates(
+                try TrustDomainStorage.loadOrCreateIssuerKeyMaterial(in: paths, at: now), revokes,
+                isUrgent: true, at: now)
         case .end(let roots, let host, let keys):
-            try managers.removeRoots(roots, of: host, keeping: keys, domain)
+            try managers.signRootRemovals(
+                rootKeyIDs: roots, of: host, keepingCertificatesOf: keys, domain: domain)
         case .renew(let request, let shown):
             // A host that isn't a manager ignores the renewal request. The requesting host sends it to all its neighbours,
             // because it doesn't know which of them will answer.
@@ -81,14 +85,15 @@ struct HostRegistrar {
                 request, presented: shown.flatMap { try? Certificate(canonical: $0) }, signer, revokes,
                 at: now)
         case .shareGuestToken(let id, let verifier, let addresses):
-            let token = try makeGuestRegistrar(domain, at: now).signSharedToken(
+            let token = try makeGuestRegistrar(keyMaterial: domain, at: now).signSharedToken(
                 id, verifier: verifier, addresses: addresses, at: now.wall)
             return .guestToken(token.encoded)
         case .certifyGuest(let token, let request):
-            let certificate: Certificate = try makeGuestRegistrar(domain, at: now).signGuestCertificate(
-                GuestJoinRequest(canonical: request), token: SharedGuestToken(canonical: token),
-                isRevoked: revokes,
-                at: now.wall)
+            let certificate: Certificate = try makeGuestRegistrar(keyMaterial: domain, at: now)
+                .signGuestCertificate(
+                    GuestJoinRequest(canonical: request), token: SharedGuestToken(canonical: token),
+                    isRevoked: revokes,
+                    at: now.wall)
             return .certificate(certificate.encoded)
         case .invite, .admit, .remove, .promote, .endInvitations, .inviteGuests, .cancelGuests:
             guard let signer = HostCertificateSigner(domain, at: now.wall) else {
@@ -99,7 +104,7 @@ struct HostRegistrar {
         return .done
     }
 
-    private func makeGuestRegistrar(_ domain: IssuerKeyMaterial, at now: Now) throws(JoinRefusal)
+    private func makeGuestRegistrar(keyMaterial domain: IssuerKeyMaterial, at now: Now) throws(JoinRefusal)
         -> GuestRegistrar
     {
         guard let signer = HostCertificateSigner(domain, at: now.wall) else { throw .noManagerForGuests }
@@ -110,7 +115,7 @@ struct HostRegistrar {
         _ order: HostAdminRequest, _ signer: HostCertificateSigner, _ revokes: ([UInt8]) -> Bool, at now: Now
     ) throws -> HostAdminReply {
         let domain = signer.domain
-        var register = try register ?? readRegister(at: now)
+        var register = try register ?? loadHostRegistry(at: now)
         defer { self.register = register }
         let guests = GuestRegistrar(paths: paths, signer: signer)
         switch order {
@@ -119,19 +124,19 @@ struct HostRegistrar {
                 proof, allowedWorkloads: names, hostLimit: hosts, for: duration, grantsManagerRole: manages,
                 bundle: domain.bundle.encoded,
                 at: now.monotonic)
-            try saveInvitations(of: register, at: now)
+            try saveInvitationsFile(of: register, at: now)
         case .inviteGuests(let proof, let names, let life):
             try guests.createToken(
                 proof, allowedWorkloads: names, lifetime: life, isRevoked: revokes, at: now.wall)
         case .cancelGuests(let id): try guests.cancelToken(id)
         case .endInvitations:
             register.expireAllInvitations(at: now.monotonic)
-            try saveInvitations(of: register, at: now)
+            try saveInvitationsFile(of: register, at: now)
         case .admit(let proof, let spec):
             if let refusal = JoinRefusal.forClockSkew(spec.time, at: now.wall) { throw refusal }
             let request = try IssuerCertificateRequest(canonical: spec.request)
             if !register.hasInvitation(proof),
-                let answer = try guests.admitLegacyGuest(request, proof: proof, isRevoked: revokes)
+                let answer = try guests.admitGuestUsingTokenSecret(request, proof: proof, isRevoked: revokes)
             {
                 return .admitted(answer)
             }
@@ -144,7 +149,7 @@ struct HostRegistrar {
                 try HostRegistry.RegisteredHost(renewing: $0, request, domain.bundle, isRevoked: revokes(key))
             }
             let taken =
-                knownHostNames(domain) { $0 == key || revokes($0) }
+                readKnownHostNames(domain) { $0 == key || revokes($0) }
                 + roster.managers.filter { $0.hostKeyID != key }.map(\.host)
             let host = try register.admitHost(
                 request, proof: proof, ownName: own, otherNames: taken,
@@ -153,7 +158,7 @@ struct HostRegistrar {
             let grant = IssuerCertificateGrant(
                 bundle: register.trustBundle(forInvitationProof: proof) ?? domain.bundle,
                 discoveryKey: domain.discoveryKey,
-                issuer: try signer.signIssuerCertificate(host))
+                issuer: try signer.signIssuerCertificate(for: host))
             // Save the register before responding, so that the issuer still knows every host that has a certificate after a restart.
             try save(register, at: now)
             return .admitted(
@@ -167,7 +172,7 @@ struct HostRegistrar {
             else { break }
             guard admitted.count < Limits.managersMaximum else { throw JoinRefusal.tooManyManagers }
             if let offer = managers.offers[name], !revokes(offer.issuer.signingKey.keyID) {
-                try managers.signAndAddStatement(.admission, offer, domain)
+                try managers.signAndAddManagerStatement(.admission, about: offer, domain: domain)
             } else {
                 try register.promoteToManager(name)
                 try save(register, at: now)
@@ -181,7 +186,7 @@ struct HostRegistrar {
     /// array if the file can't be read.
     ///
     /// - Parameter isLeftOut: takes the key ID of a host's issuer, and returns whether to omit that host.
-    private func knownHostNames(_ domain: IssuerKeyMaterial, excluding isLeftOut: ([UInt8]) -> Bool)
+    private func readKnownHostNames(_ domain: IssuerKeyMaterial, excluding isLeftOut: ([UInt8]) -> Bool)
         -> [String]
     {
         guard
@@ -197,33 +202,36 @@ struct HostRegistrar {
         _ bytes: [UInt8], presented shown: Certificate?, _ signer: HostCertificateSigner,
         _ revokes: ([UInt8]) -> Bool, at now: Now
     ) throws -> HostAdminReply {
-        let register = try register ?? readRegister(at: now)
+        let register = try register ?? loadHostRegistry(at: now)
         self.register = register
         guard let request = try? PolicyOrOperatorKeyRequest(canonical: bytes) else {
             let request = try IssuerCertificateRequest(canonical: bytes)
-            try HostRegistrar.checkNotRevoked([request.issuerKey], revokes)
-            let shown = signer.trustedIssuerCertificate(shown, forKey: request.issuerKey)
-            let host = try signer.registerEntry(from: shown) ?? register.registeredHost(for: request)
-            return signer.mayRenewNow(replacing: shown)
-                ? .certificate(try signer.signIssuerCertificate(host).encoded) : .done
+            try HostAdminRequestHandler.checkNotRevoked([request.issuerKey], revokes)
+            let shown = signer.issuerCertificateIfTrusted(shown, forKey: request.issuerKey)
+            let host = try signer.makeRegistryEntry(from: shown) ?? register.registeredHost(for: request)
+            return signer.isThisManagersTurnToRenew(shown)
+                ? .certificate(try signer.signIssuerCertificate(for: host).encoded) : .done
         }
         guard request.domain == signer.domain.bundle.id, let host = request.host else {
             return .refused("the request is for another trust domain, or has no host name")
         }
-        try HostRegistrar.checkNotRevoked([request.key, host], revokes)
+        try HostAdminRequestHandler.checkNotRevoked([request.key, host], revokes)
         if request.kind == .root {
-            guard let issuer = signer.trustedIssuerCertificate(shown, forKey: host),
+            guard let issuer = signer.issuerCertificateIfTrusted(shown, forKey: host),
                 let root = request.former,
                 root.kind == .root,
                 root.signingKey == request.key
             else { return .refused("the offered root certificate doesn't belong to the requesting host") }
             let isInvited = register.hosts.contains { $0.key == host && $0.mayManage }
-            try managers.handleRootOffer(
-                ManagerRegistrar.OfferedRoot(root: root, issuer: issuer), isInvited: isInvited, signer.domain)
+            try managers.admitAsManagerOrStandby(
+                ManagerRosterUpdater.OfferedRoot(root: root, issuer: issuer), isInvitedAsManager: isInvited,
+                domain: signer.domain)
             return .done
         }
-        if !signer.mayHoldOperatingKey(request) { _ = try register.authorizedOperatorHost(for: request) }
-        return signer.mayRenewNow(replacing: request.former)
+        if !signer.mayHoldOperatorOrPolicyKey(request) {
+            _ = try register.authorizedOperatorHost(for: request)
+        }
+        return signer.isThisManagersTurnToRenew(request.former)
             ? .certificate(try signer.signOperatingCertificate(request).encoded) : .done
     }
 
@@ -242,22 +250,24 @@ struct HostRegistrar {
     /// them, because hosts of earlier releases know only the first host's root.
     ///
     /// - Parameter isUrgent: whether a manager signs its own certificates immediately instead of waiting for another manager.
-    private mutating func obtainOperatingCertificates(
+    private mutating func obtainOperatorAndPolicyCertificates(
         _ domain: IssuerKeyMaterial, _ revokes: ([UInt8]) -> Bool, isUrgent: Bool, at now: Now
     ) throws -> HostAdminReply {
         if domain.rootKey != nil, !isUrgent {
-            let register = try register ?? readRegister(at: now)
+            let register = try register ?? loadHostRegistry(at: now)
             self.register = register
             guard !register.hosts.isEmpty || !domain.bundle.roster.statements.isEmpty else { return .done }
         }
         for _ in 0..<2 {
-            guard let bytes = try keys.certificateRequest(for: domain, revokes: revokes, at: now.wall) else {
+            guard
+                let bytes = try keys.nextDueCertificateRequest(for: domain, isRevoked: revokes, at: now.wall)
+            else {
                 break
             }
             let request = try PolicyOrOperatorKeyRequest(canonical: bytes)
             guard let signer = HostCertificateSigner(domain, at: now.wall),
                 isUrgent || domain.rootKey != nil
-                    || request.former != nil && signer.mayRenewNow(replacing: request.former)
+                    || request.former != nil && signer.isThisManagersTurnToRenew(request.former)
             else { return .request(bytes) }
             try keys.installCertificate(try signer.signOperatingCertificate(request), domain)
         }
@@ -267,7 +277,9 @@ struct HostRegistrar {
     /// Returns a renewal request if the issuer certificate is due for renewal. Returns `.done` if it isn't, or if this is a guest
     /// or the domain's first host. A manager whose request gets no response renews the certificate itself
     /// (`IssuerKeyMaterial.shouldSelfRenewIssuer`).
-    private func issuerRenewalRequest(of domain: IssuerKeyMaterial, at now: WallTime) -> HostAdminReply {
+    private func makeIssuerRenewalRequestIfDue(of domain: IssuerKeyMaterial, at now: WallTime)
+        -> HostAdminReply
+    {
         let certificate = domain.issuerCertificate
         guard domain.rootKey == nil, !certificate.isGuest,
             domain.bundle.isDueForRenewal(certificate, at: now), let name = certificate.hostName
@@ -296,7 +308,7 @@ struct HostRegistrar {
         NodeProgram.writeLogLine("renewed the issuer certificate")
     }
 
-    private func readRegister(at now: Now) throws -> HostRegistry {
+    private func loadHostRegistry(at now: Now) throws -> HostRegistry {
         var register = HostRegistry()
         if let bytes = try FileBytes.readPrivate(path, limit: Limits.hostsFileBytesMaximum) {
             do { register = try HostRegistry(canonical: bytes) } catch {
@@ -319,11 +331,11 @@ struct HostRegistrar {
     /// Saves the register. The invitations are written first, so that a power failure between the two writes can't make a used
     /// join token valid again.
     private func save(_ register: HostRegistry, at now: Now) throws(FileError) {
-        try saveInvitations(of: register, at: now)
+        try saveInvitationsFile(of: register, at: now)
         try FileBytes.replace(path, with: register.encoded())
     }
 
-    private func saveInvitations(of register: HostRegistry, at now: Now) throws(FileError) {
+    private func saveInvitationsFile(of register: HostRegistry, at now: Now) throws(FileError) {
         guard let bytes = register.encodedInvitations(bootID: Now.boot, at: now) else {
             return try FileBytes.remove(invitationsPath)
         }

@@ -5,7 +5,7 @@ import Identity
 import Primitives
 import SidecarProtocol
 
-enum TestOverridableDurations {
+enum EnvironmentOverridableDurations {
     static var leafLifetime: MonotonicTime.Duration {
         durationFromEnvironment("MESH_LEAF_SECONDS", default: Limits.leafLifetime)
     }

@@ -10,7 +10,7 @@ import SystemIO
 import Transport
 
 /// The process that connected, as the kernel reports it.
-struct PeerProcess: Hashable, Sendable {
+struct PeerProcessCredentials: Hashable, Sendable {
     let userID: UInt32
     let processID: Int32
 }
@@ -36,12 +36,12 @@ enum ProcessWatchError: Error, Equatable, CustomStringConvertible {
 }
 
 /// An accepted client connection. Must be used on the server's event loop.
-final class ServerConnection {
+final class AcceptedConnection {
     let number: UInt64
-    let peer: PeerProcess
+    let peer: PeerProcessCredentials
     private let channel: any Channel
 
-    fileprivate init(number: UInt64, peer: PeerProcess, channel: any Channel) {
+    fileprivate init(number: UInt64, peer: PeerProcessCredentials, channel: any Channel) {
         self.number = number
         self.peer = peer
         self.channel = channel
@@ -79,14 +79,14 @@ final class ServerConnection {
 
 /// Handles a server's connections; called on its event loop.
 protocol ServerConnectionDelegate: AnyObject {
-    func connected(_ connection: ServerConnection)
-    func received(_ frame: [UInt8], from connection: ServerConnection)
-    /// Called once for each connection that was reported to `connected`, with a reason for the log.
-    func disconnected(_ connection: ServerConnection, reason: String)
+    func clientDidConnect(_ connection: AcceptedConnection)
+    func didReceiveFrame(_ frame: [UInt8], from connection: AcceptedConnection)
+    /// Called once for each connection that was reported to `clientDidConnect`, with a reason for the log.
+    func clientDidDisconnect(_ connection: AcceptedConnection, reason: String)
 }
 
 /// Accepts connections on a socket that is already listening. Connections beyond the concurrency limit are closed.
-final class ServerSocket {
+final class UnixSocketServer {
     private let eventLoop: any EventLoop
     private let connectionCountMaximum: Int
     private unowned let delegate: any ServerConnectionDelegate
@@ -107,7 +107,7 @@ final class ServerSocket {
     /// Starts accepting connections.
     ///
     /// - Parameter listener: the listening socket. The channel takes ownership of this descriptor and closes it.
-    func serve(_ listener: Int32) -> EventLoopFuture<any Channel> {
+    func startAccepting(on listener: Int32) -> EventLoopFuture<any Channel> {
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
         return ServerBootstrap(group: eventLoop)
             .childChannelOption(.maxMessagesPerRead, value: 1)
@@ -122,17 +122,17 @@ final class ServerSocket {
     }
 
     private func accept(_ channel: any Channel) throws {
-        guard connectionCount < connectionCountMaximum else { throw ConnectionRefusal.tooMany }
+        guard connectionCount < connectionCountMaximum else { throw ConnectionRefusalError.tooMany }
         let pipeline = channel.pipeline.syncOperations
         let peer = try pipeline.withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) { socket in
             guard let (processID, userID) = Socket.peerCredentials(of: socket) else {
-                throw ConnectionRefusal.unknownPeer
+                throw ConnectionRefusalError.unknownPeer
             }
-            return PeerProcess(userID: userID, processID: processID)
+            return PeerProcessCredentials(userID: userID, processID: processID)
         }
-        guard let peer else { throw ConnectionRefusal.unknownPeer }
+        guard let peer else { throw ConnectionRefusalError.unknownPeer }
         lastNumber += 1
-        let connection = ServerConnection(number: lastNumber, peer: peer, channel: channel)
+        let connection = AcceptedConnection(number: lastNumber, peer: peer, channel: channel)
         let decoder = LengthPrefixedDecoder(byteCountMaximum: Limits.nodeFrameBytesMaximum)
         try pipeline.addHandlers(
             ByteToMessageHandler(decoder),
@@ -140,11 +140,11 @@ final class ServerSocket {
     }
 
     fileprivate func recordConnectionOpened() { connectionCount += 1 }
-    fileprivate func recordActivity() { idleMemory.recordActivity() }
+    fileprivate func scheduleIdleMemoryRelease() { idleMemory.recordActivity() }
     fileprivate func recordConnectionClosed() { connectionCount -= 1 }
 }
 
-private enum ConnectionRefusal: Error {
+private enum ConnectionRefusalError: Error {
     case tooMany
     case unknownPeer
 }
@@ -152,13 +152,13 @@ private enum ConnectionRefusal: Error {
 private final class ServerConnectionHandler: ChannelInboundHandler {
     typealias InboundIn = [UInt8]
 
-    private let connection: ServerConnection
-    private let server: ServerSocket
+    private let connection: AcceptedConnection
+    private let server: UnixSocketServer
     private let delegate: any ServerConnectionDelegate
     private var isOpen = false
     private var reason = "closed by the client"
 
-    init(connection: ServerConnection, server: ServerSocket, delegate: any ServerConnectionDelegate) {
+    init(connection: AcceptedConnection, server: UnixSocketServer, delegate: any ServerConnectionDelegate) {
         self.connection = connection
         self.server = server
         self.delegate = delegate
@@ -167,12 +167,12 @@ private final class ServerConnectionHandler: ChannelInboundHandler {
     func channelActive(context: ChannelHandlerContext) {
         isOpen = true
         server.recordConnectionOpened()
-        delegate.connected(connection)
+        delegate.clientDidConnect(connection)
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        server.recordActivity()
-        delegate.received(unwrapInboundIn(data), from: connection)
+        server.scheduleIdleMemoryRelease()
+        delegate.didReceiveFrame(unwrapInboundIn(data), from: connection)
     }
 
     /// Closes the connection of a client that doesn't read its responses, before its queue grows past the limit.
@@ -191,6 +191,6 @@ private final class ServerConnectionHandler: ChannelInboundHandler {
         guard isOpen else { return }
         isOpen = false
         server.recordConnectionClosed()
-        delegate.disconnected(connection, reason: reason)
+        delegate.clientDidDisconnect(connection, reason: reason)
     }
 }

@@ -25,8 +25,8 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-package struct NeighbourDialPlanner: Sendable {
-    package typealias Link = TopicTable.Neighbour
+package struct NodeConnectionPlanner: Sendable {
+    package typealias Link = TopicTable.NeighbourConnectionID
 
     package enum Effect: Equatable, Sendable {
         case dial(String)
@@ -96,14 +96,14 @@ package struct NeighbourDialPlanner: Sendable {
         guest = GuestHostSelector(name: name)
     }
 
-    /// The time at which `passTime` should next be called.
+    /// The time at which `handleTimers` should next be called.
     package var nextDeadline: MonotonicTime? { mutating get { timers.next } }
 
     package func isDialTarget(_ address: String) -> Bool { candidates[address]?.sources.isEmpty == false }
 
     /// Closes all connections to the host behind `link`, and temporarily excludes that host from being a neighbour.
     package mutating func disconnectAndExcludeHost(
-        _ link: Link, because reason: String, at now: MonotonicTime
+        ofConnection link: Link, because reason: String, at now: MonotonicTime
     ) -> [Effect] {
         guard let host = links[link]?.host else { return [] }
         // A guest container excludes a host for a different duration than a host does. A guest excludes a host for being full,
@@ -121,7 +121,7 @@ package struct NeighbourDialPlanner: Sendable {
 
     /// Reconnects after this guest container has received a certificate under a different root key or token. The host that the
     /// guest connects to learns of the new certificate only from a new handshake.
-    package mutating func reconnectAfterGuestRenewal(at now: MonotonicTime) -> [Effect] {
+    package mutating func reconnectWithNewGuestCertificate(at now: MonotonicTime) -> [Effect] {
         guest?.resumeDialling()
         let parting: [Effect] = links.keys.sorted { $0.number < $1.number }.map {
             .part($0, because: "this guest has a new certificate")
@@ -177,10 +177,10 @@ package struct NeighbourDialPlanner: Sendable {
         for link in links.values {
             if let host = link.host { linked[host, default: []] += [link.address].compactMap { $0 } }
         }
-        if guest != nil { return updateGuestDialTargets(connectedAddresses: linked, at: now) }
+        if guest != nil { return updateAddressesToDialAsGuest(connectedAddresses: linked, at: now) }
         // Don't count a connection to a seed address as a chosen neighbour. Every host dials the host that invited it. In a large
         // domain, the inviting host would keep all those connections if they counted.
-        let chosen = few.chooseNeighbours(
+        let chosen = few.chooseHostsToConnectTo(
             from: hosts, connected: linked.mapValues { !$0.allSatisfy(seeds.contains) }, ownName: ownName,
             at: now)
         if let due = few.nextDeadline { timers.set(.review, at: max(due, now + .milliseconds(100))) }
@@ -196,15 +196,16 @@ package struct NeighbourDialPlanner: Sendable {
                 addresses.append((address, now + Limits.nextPlaceDelay * (UInt64(index) + turn)))
             }
         }
-        updateMissingHosts((chosen ?? Set(hosts.map(\.name))).subtracting(linked.keys), at: now)
+        scheduleLANAnnouncement(
+            forMissingHosts: (chosen ?? Set(hosts.map(\.name))).subtracting(linked.keys), at: now)
         // Update the known hosts' addresses before the seed addresses. A former seed address then stays connected if it is also a
         // known host's endpoint.
         let effects = setDialCandidates(Array(addresses.prefix(Limits.neighboursMaximum / 2)), from: .hosts)
-        updateNeedForSeeds(isLargeDomain: chosen != nil)
+        updateWhetherToDialSeeds(isLargeDomain: chosen != nil)
         return effects + setDialCandidates(needsNoSeeds ? [] : seeds.map { ($0, now) }, from: .configuration)
     }
 
-    private mutating func updateGuestDialTargets(
+    private mutating func updateAddressesToDialAsGuest(
         connectedAddresses linked: [String: [String]], at now: MonotonicTime
     )
         -> [Effect]
@@ -217,14 +218,14 @@ package struct NeighbourDialPlanner: Sendable {
             addresses.enumerated().map { ($1, now + Limits.nextPlaceDelay * UInt64($0)) }, from: .hosts)
     }
 
-    private mutating func updateNeedForSeeds(isLargeDomain isLarge: Bool) {
+    private mutating func updateWhetherToDialSeeds(isLargeDomain isLarge: Bool) {
         let others = Set(
             links.values.filter { link in link.address.map { !seeds.contains($0) } ?? true }.map(\.host))
         let least = Limits.overlayLinksMinimum
         needsNoSeeds = isLarge && seeksHosts && others.count >= (needsNoSeeds ? least / 2 : least - 1)
     }
 
-    private mutating func updateMissingHosts(_ names: Set<String>, at now: MonotonicTime) {
+    private mutating func scheduleLANAnnouncement(forMissingHosts names: Set<String>, at now: MonotonicTime) {
         if !names.isSubset(of: missing) {
             lanDiscoveryPause = Limits.lanDiscoveryPause
             timers.remove(.lanAnnouncement)
@@ -326,7 +327,7 @@ package struct NeighbourDialPlanner: Sendable {
         few.recordDialFailure(host.name, at: now)
     }
 
-    package mutating func passTime(to now: MonotonicTime) -> [Effect] {
+    package mutating func handleTimers(at now: MonotonicTime) -> [Effect] {
         var effects: [Effect] = []
         while let timer = timers.popDue(at: now) {
             switch timer {

@@ -18,7 +18,7 @@ import SystemIO
 import Transport
 import Workloads
 
-struct ManagerRegistrar {
+struct ManagerRosterUpdater {
     /// A root that a neighbour has offered, with the certificate of that host's issuer.
     struct OfferedRoot {
         let root: Certificate
@@ -41,7 +41,7 @@ struct ManagerRegistrar {
         guard domain.activeRoot == nil, domain.bundle.isLocal,
             domain.issuerCertificate.names.contains(.everything)
         else { return nil }
-        let (key, root) = try loadOrCreateOwnRoot(domain)
+        let (key, root) = try loadOrCreateOwnRootKey(domain: domain)
         return PolicyOrOperatorKeyRequest(
             domain: domain.bundle.id, key: key.publicKey, host: domain.issuerKey.publicKey, kind: .root,
             former: root
@@ -50,24 +50,27 @@ struct ManagerRegistrar {
 
     /// Adds a statement that admits this host's own root, if the manager roster has statements but none for that root. The
     /// domain's first host is in this situation after a root rotation.
-    func recordOwnRootIfNeeded(_ domain: IssuerKeyMaterial) throws {
-        guard !domain.bundle.roster.statements.isEmpty, let own = try selfAdmissionStatement(domain) else {
+    func addOwnRootStatementIfNeeded(_ domain: IssuerKeyMaterial) throws {
+        guard !domain.bundle.roster.statements.isEmpty,
+            let own = try ownRootAdmissionIfMissing(domain: domain)
+        else {
             return
         }
-        try addToBundle([own], isOwn: true)
+        try addToTrustBundle([own], isSignedByThisHost: true)
     }
 
     /// Returns a statement in which the domain's first host admits its own root, so that another manager can remove that root.
     /// Returns nil if such a statement exists, or if this host holds no active root of the trust bundle.
-    private func selfAdmissionStatement(_ domain: IssuerKeyMaterial) throws -> ManagerChangeStatement? {
+    private func ownRootAdmissionIfMissing(domain: IssuerKeyMaterial) throws -> ManagerChangeStatement? {
         guard let key = domain.activeRoot,
             !domain.bundle.roster.managers.contains(where: { $0.root.signingKey == key.publicKey }),
             let own = domain.bundle.roots.first(where: { $0.signingKey == key.publicKey })
         else { return nil }
-        return try ManagerRegistrar.makeStatement(.admission, own, domain.issuerCertificate, by: key)
+        return try ManagerRosterUpdater.makeSignedStatement(
+            .admission, root: own, issuer: domain.issuerCertificate, signedBy: key)
     }
 
-    private func loadOrCreateOwnRoot(_ domain: IssuerKeyMaterial) throws -> (
+    private func loadOrCreateOwnRootKey(domain: IssuerKeyMaterial) throws -> (
         key: SigningKeyPair, root: Certificate
     ) {
         let key =
@@ -83,12 +86,15 @@ struct ManagerRegistrar {
         return (key, try contents.signed(by: key))
     }
 
-    func takeOverAsManager(_ domain: IssuerKeyMaterial) throws {
+    func addOwnTakeoverStatement(domain: IssuerKeyMaterial) throws {
         guard domain.activeRoot == nil else { return }
-        let (key, root) = try loadOrCreateOwnRoot(domain)
-        try addToBundle(
-            [try ManagerRegistrar.makeStatement(.takeover, root, domain.issuerCertificate, by: key)],
-            isOwn: true)
+        let (key, root) = try loadOrCreateOwnRootKey(domain: domain)
+        try addToTrustBundle(
+            [
+                try ManagerRosterUpdater.makeSignedStatement(
+                    .takeover, root: root, issuer: domain.issuerCertificate, signedBy: key)
+            ],
+            isSignedByThisHost: true)
     }
 
     // MARK: Other hosts' roots
@@ -97,7 +103,9 @@ struct ManagerRegistrar {
     /// standby (a possible future manager) if there is room.
     ///
     /// - Parameter isInvited: whether the host was invited as a manager.
-    mutating func handleRootOffer(_ offer: OfferedRoot, isInvited: Bool, _ domain: IssuerKeyMaterial) throws {
+    mutating func admitAsManagerOrStandby(
+        _ offer: OfferedRoot, isInvitedAsManager isInvited: Bool, domain: IssuerKeyMaterial
+    ) throws {
         let roster = domain.bundle.roster
         let id = offer.root.signingKey.keyID
         guard let name = offer.issuer.hostName, offer.issuer.names.contains(.everything),
@@ -107,29 +115,33 @@ struct ManagerRegistrar {
         if offers.count < Limits.registeredHostsMaximum || offers[name] != nil { offers[name] = offer }
         let count = max(roster.managers.count, 1)
         if isInvited, count < Limits.managersMaximum {
-            return try signAndAddStatement(.admission, offer, domain)
+            return try signAndAddManagerStatement(.admission, about: offer, domain: domain)
         }
         guard count + roster.standbys.count < Limits.managersByInvitation,
             !roster.standbys.contains(where: { $0.hostKeyID == offer.issuer.signingKey.keyID })
         else { return }
-        try signAndAddStatement(.standby, offer, domain)
+        try signAndAddManagerStatement(.standby, about: offer, domain: domain)
     }
 
-    func signAndAddStatement(
-        _ kind: ManagerChangeStatement.Kind, _ offer: OfferedRoot, _ domain: IssuerKeyMaterial
+    func signAndAddManagerStatement(
+        _ kind: ManagerChangeStatement.Kind, about offer: OfferedRoot, domain: IssuerKeyMaterial
     )
         throws
     {
         guard let key = domain.activeRoot else { return }
-        let statement = try ManagerRegistrar.makeStatement(kind, offer.root, offer.issuer, by: key)
-        try addToBundle([try selfAdmissionStatement(domain), statement].compactMap { $0 }, isOwn: true)
+        let statement = try ManagerRosterUpdater.makeSignedStatement(
+            kind, root: offer.root, issuer: offer.issuer, signedBy: key)
+        try addToTrustBundle(
+            [try ownRootAdmissionIfMissing(domain: domain), statement].compactMap { $0 },
+            isSignedByThisHost: true)
     }
 
     /// Signs the removal of `roots`, given as key IDs. The statements that these roots have signed so far stay valid.
     ///
     /// - Parameter keys: key IDs. Certificates that the removed roots have issued for these keys also stay valid.
-    func removeRoots(
-        _ roots: [[UInt8]], of name: String, keeping keys: [[UInt8]], _ domain: IssuerKeyMaterial
+    func signRootRemovals(
+        rootKeyIDs roots: [[UInt8]], of name: String, keepingCertificatesOf keys: [[UInt8]],
+        domain: IssuerKeyMaterial
     )
         throws
     {
@@ -149,17 +161,17 @@ struct ManagerRegistrar {
                 .removal, root: root, host: named?.host ?? name,
                 hostKeyID: named?.hostKeyID ?? [UInt8](repeating: 0, count: 16), kept: kept, signedBy: key)
         }
-        try addToBundle(statements, isOwn: true)
+        try addToTrustBundle(statements, isSignedByThisHost: true)
     }
 
-    mutating func confirmTakeover(_ code: String) { confirmed.insert(code) }
+    mutating func recordTakeoverConfirmation(code: String) { confirmed.insert(code) }
 
     /// Verifies the manager statements that a neighbour has sent, and adds the valid ones to the trust bundle.
     ///
     /// - Parameter takeovers: the IDs of takeover statements, in which a standby makes itself a manager. The node accepts these
     ///   statements because no manager is reachable.
-    func applyStatements(_ offered: [[UInt8]], takeovers: [[UInt8]]) throws {
-        try addToBundle(offered.compactMap { try? ManagerChangeStatement(canonical: $0) }) {
+    func verifyAndAddStatements(_ offered: [[UInt8]], takeovers: [[UInt8]]) throws {
+        try addToTrustBundle(offered.compactMap { try? ManagerChangeStatement(canonical: $0) }) {
             statement, roster in
             confirmed.contains(statement.confirmationCode)
                 || takeovers.contains(statement.id)
@@ -167,9 +179,9 @@ struct ManagerRegistrar {
         }
     }
 
-    private static func makeStatement(
-        _ kind: ManagerChangeStatement.Kind, _ root: Certificate, _ issuer: Certificate,
-        by key: SigningKeyPair
+    private static func makeSignedStatement(
+        _ kind: ManagerChangeStatement.Kind, root: Certificate, issuer: Certificate,
+        signedBy key: SigningKeyPair
     ) throws -> ManagerChangeStatement {
         try ManagerChangeStatement(
             kind, root: root, host: issuer.hostName ?? "", hostKeyID: issuer.signingKey.keyID, signedBy: key)
@@ -178,9 +190,9 @@ struct ManagerRegistrar {
     /// Adds statements to the trust bundle on disk.
     ///
     /// - Parameter isOwn: whether this host signed them, in which case it is an error if any can't be added.
-    private func addToBundle(
-        _ statements: [ManagerChangeStatement], isOwn: Bool = false,
-        accepts: (ManagerChangeStatement, ManagerRoster) -> Bool = { _, _ in true }
+    private func addToTrustBundle(
+        _ statements: [ManagerChangeStatement], isSignedByThisHost isOwn: Bool = false,
+        acceptsTakeover accepts: (ManagerChangeStatement, ManagerRoster) -> Bool = { _, _ in true }
     ) throws {
         let lock = try TrustDomainStorage.acquireExclusiveLock(paths)
         defer { close(lock) }

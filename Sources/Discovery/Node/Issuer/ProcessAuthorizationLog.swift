@@ -6,7 +6,7 @@ import Primitives
 import SystemIO
 
 /// An append-only log of the rights that the issuer has granted. Only one issuer writes it at a time.
-struct ProcessRightsLog {
+struct ProcessAuthorizationLog {
     private let path: String
     private var descriptor: Int32 = -1
     private var byteCount = 0
@@ -54,8 +54,8 @@ struct ProcessRightsLog {
     /// Appends those of a process's rights that aren't in the log yet.
     ///
     /// - Parameter all: returns the current rights of all processes, in case the log must be rewritten.
-    mutating func appendNewRights(
-        _ rights: SavedProcessAuthorizations, allRights all: () -> [SavedProcessAuthorizations]
+    mutating func appendUnloggedRights(
+        _ rights: SavedProcessAuthorizations, allRightsForRewrite all: () -> [SavedProcessAuthorizations]
     ) {
         let before = known[rights.processID].flatMap { $0.startTime == rights.startTime ? $0 : nil }
         var lines: [UInt8] = []
@@ -70,8 +70,8 @@ struct ProcessRightsLog {
         appendOrCompact(lines, allRights: all)
     }
 
-    mutating func recordExit(
-        _ processID: Int32, startTime: UInt64, allRights all: () -> [SavedProcessAuthorizations]
+    mutating func appendProcessExit(
+        _ processID: Int32, startTime: UInt64, allRightsForRewrite all: () -> [SavedProcessAuthorizations]
     ) {
         guard let rights = known[processID], rights.startTime == startTime else { return }
         known[processID] = nil
@@ -80,7 +80,9 @@ struct ProcessRightsLog {
 
     private mutating func appendOrCompact(_ lines: [UInt8], allRights all: () -> [SavedProcessAuthorizations])
     {
-        guard descriptor >= 0, byteCount < ProcessRightsLog.compactionBytes else { return rewrite(all()) }
+        guard descriptor >= 0, byteCount < ProcessAuthorizationLog.compactionBytes else {
+            return rewrite(all())
+        }
         let count = lines.withUnsafeBytes { write(descriptor, $0.baseAddress, $0.count) }
         // Rewrite the log after a partial write, because an incomplete line would corrupt the next one.
         guard count == lines.count else { return rewrite(all()) }

@@ -5,28 +5,28 @@
 
 import Primitives
 
-package struct UpdateInventory: Sendable {
+package struct GossipUpdateInventory: Sendable {
     package private(set) var sums = [UInt64](repeating: 0, count: Limits.inventoryParts)
     private var ids: [UpdateID] = []
 
     package init(_ ids: some Sequence<UpdateID>) {
         for id in ids {
-            sums[UpdateInventory.partIndex(of: id)] &+= id
+            sums[GossipUpdateInventory.bucketIndex(of: id)] &+= id
             self.ids.append(id)
         }
     }
 
-    package static func partIndex(of id: UpdateID) -> Int { Int(id % UInt64(Limits.inventoryParts)) }
+    package static func bucketIndex(of id: UpdateID) -> Int { Int(id % UInt64(Limits.inventoryParts)) }
 
     /// Compares the other node's checksums with this node's.
     ///
     /// - Returns: a reply with the local ids in the parts that differ, or nil if both nodes hold the same updates.
-    package func replyToChecksums(_ sums: [UInt64]) -> GossipControlMessage? {
+    package func replyListingIDsOfDifferingParts(peerChecksums sums: [UInt64]) -> GossipControlMessage? {
         guard sums.count == self.sums.count else { return nil }
         var parts: UInt64 = 0
         var held: [UpdateID] = []
         for part in sums.indices where sums[part] != self.sums[part] {
-            let some = ids.filter { UpdateInventory.partIndex(of: $0) == part }
+            let some = ids.filter { GossipUpdateInventory.bucketIndex(of: $0) == part }
             // Stop when the message is full. The remaining parts (buckets of ids) are compared in a later round, once the parts
             // in this message match.
             guard held.isEmpty || held.count + some.count <= Limits.gossipIDsInMessage else { break }
@@ -39,10 +39,10 @@ package struct UpdateInventory: Sendable {
     /// Compares the other node's update ids (`held`) with this node's, in the buckets that the bit mask `parts` selects.
     ///
     /// - Returns: the ids that only the other node has (`missing`), and those that only this node has (`surplus`).
-    package func difference(
-        from held: [UpdateID], inPartsMask parts: UInt64
+    package func missingAndSurplusIDs(
+        comparedWith held: [UpdateID], inPartsMask parts: UInt64
     ) -> (missing: [UpdateID], surplus: [UpdateID]) {
-        let own = Set(ids.filter { parts >> UInt64(UpdateInventory.partIndex(of: $0)) & 1 == 1 })
+        let own = Set(ids.filter { parts >> UInt64(GossipUpdateInventory.bucketIndex(of: $0)) & 1 == 1 })
         let other = Set(held)
         let isWhole = held.count < Limits.gossipIDsInMessage
         return (held.filter { !own.contains($0) }, isWhole ? own.subtracting(other).sorted() : [])

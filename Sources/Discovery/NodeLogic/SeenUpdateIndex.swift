@@ -4,8 +4,8 @@ import Identity
 import Overlay
 import Primitives
 
-struct UpdateIndex: Sendable {
-    enum UpdateSubject: Sendable {
+struct SeenUpdateIndex: Sendable {
+    enum GossipUpdateSubject: Sendable {
         case announcement(InstanceID, TopicID)
         case end(InstanceID)
     }
@@ -14,31 +14,32 @@ struct UpdateIndex: Sendable {
     var gossip = Gossip(isSparing: false, hurries: true)
     /// All topics that any host subscribes to, as far as this node knows. In a large domain, every host stores the announcements
     /// on these topics.
-    var listened = HostTopicFilter()
+    var listened = TopicBloomFilter()
     /// The subject of each seen update. Superseded updates are included, so that they are recognized if they arrive again.
-    private var subjects: [UpdateID: UpdateSubject] = [:]
+    private var subjects: [UpdateID: GossipUpdateSubject] = [:]
     /// The neighbours that haven't sent anything yet, each with the deadline after which it is assumed not to support update ids.
-    var silent: [TopicTable.Neighbour: MonotonicTime] = [:]
+    var silent: [TopicTable.NeighbourConnectionID: MonotonicTime] = [:]
 
     /// Whether gossip saves traffic by sending only update ids to some neighbours.
     var usesDigests: Bool { gossip.isSparing }
 
-    func supportsUpdateIDs(_ neighbour: TopicTable.Neighbour) -> Bool {
+    func supportsUpdateIDs(_ neighbour: TopicTable.NeighbourConnectionID) -> Bool {
         gossip.hasNeighbour(neighbour.number)
     }
 
-    mutating func removeNeighbour(_ neighbour: TopicTable.Neighbour) {
+    mutating func removeGossipNeighbour(_ neighbour: TopicTable.NeighbourConnectionID) {
         silent[neighbour] = nil
         gossip.removeNeighbour(neighbour.number)
     }
 
-    func subject(ofUpdate id: UpdateID) -> UpdateSubject? { subjects[id] }
+    func subject(ofUpdate id: UpdateID) -> GossipUpdateSubject? { subjects[id] }
 
     /// Records what a seen update is about (its subject).
     ///
     /// - Parameter held: returns the updates that the node currently stores. A full index is rebuilt from just these updates.
-    mutating func record(
-        _ id: UpdateID, _ subject: UpdateSubject, storedUpdates held: () -> [(UpdateID, UpdateSubject)]
+    mutating func recordSeenUpdate(
+        _ id: UpdateID, subject: GossipUpdateSubject,
+        storedUpdates held: () -> [(UpdateID, GossipUpdateSubject)]
     ) {
         if subjects.count >= Limits.updateSubjectsMaximum {
             subjects = Dictionary(held(), uniquingKeysWith: { first, _ in first })

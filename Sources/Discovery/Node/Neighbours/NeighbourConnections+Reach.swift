@@ -20,8 +20,8 @@ import Transport
 /// Neighbours' reports of whether this host is reachable.
 struct HostReachability {
     /// Whether each neighbour could connect to this host's port.
-    private(set) var probes: [TopicTable.Neighbour: Bool] = [:]
-    private(set) var willing: Set<TopicTable.Neighbour> = []
+    private(set) var probes: [TopicTable.NeighbourConnectionID: Bool] = [:]
+    private(set) var willing: Set<TopicTable.NeighbourConnectionID> = []
     /// This host's endpoint as a neighbour last saw it. Nil if the neighbour saw the connection's own local address, which is the
     /// case without NAT.
     var seenAt: Endpoint?
@@ -33,24 +33,28 @@ struct HostReachability {
     /// false, because other hosts outside the local network would probably fail too.
     var isReachable: Bool? { probes.isEmpty ? nil : !probes.values.contains(false) }
 
-    mutating func recordProbe(by neighbour: TopicTable.Neighbour, isReached: Bool) {
+    mutating func recordReachabilityProbe(
+        by neighbour: TopicTable.NeighbourConnectionID, didReachThisHost isReached: Bool
+    ) {
         probes[neighbour] = isReached
     }
 
-    mutating func setWillingToRelay(_ neighbour: TopicTable.Neighbour, _ isWilling: Bool) {
+    mutating func setWillingToRelay(_ neighbour: TopicTable.NeighbourConnectionID, _ isWilling: Bool) {
         if isWilling { willing.insert(neighbour) } else { willing.remove(neighbour) }
     }
 
-    mutating func removeNeighbour(_ neighbour: TopicTable.Neighbour) {
+    mutating func removeNeighbour(_ neighbour: TopicTable.NeighbourConnectionID) {
         probes[neighbour] = nil
         willing.remove(neighbour)
     }
 }
 
-extension Neighbours {
-    func handleProbeResult(from neighbour: TopicTable.Neighbour, isReached: Bool, seenAt: Endpoint?) {
+extension NeighbourConnections {
+    func handleProbeResult(
+        from neighbour: TopicTable.NeighbourConnectionID, isReached: Bool, seenAt: Endpoint?
+    ) {
         let before = reach.isReachable
-        reach.recordProbe(by: neighbour, isReached: isReached)
+        reach.recordReachabilityProbe(by: neighbour, didReachThisHost: isReached)
         if let seenAt, let link = links[neighbour] {
             reach.seenAt = seenAt.address == link.localAddress ? nil : seenAt
         }
@@ -61,11 +65,11 @@ extension Neighbours {
         // Probe again later after a failure, because a firewall or router may have been reconfigured.
         guard !isReached else { return }
         eventLoop.assumeIsolated().scheduleTask(in: .seconds(60)) {
-            if let link = self.links[neighbour] { self.requestReachabilityProbe(link) }
+            if let link = self.links[neighbour] { self.askNeighbourToConnectBack(over: link) }
         }
     }
 
-    func fillReachabilityStatus(in status: inout NodeStatus) {
+    func fillReachabilityFields(of status: inout NodeStatus) {
         status.isReachable = reach.isReachable
         status.relays = reach.relays
         status.relayed = UInt64(relays.count)
@@ -76,7 +80,7 @@ extension Neighbours {
 
     /// Returns the endpoint at which a neighbour accepts connections. For an outbound link, this is the dialled endpoint. For an
     /// inbound link, it is the neighbour's announced endpoint with the link's source address, if any.
-    func listeningEndpoint(of neighbour: TopicTable.Neighbour) -> Endpoint? {
+    func listeningEndpoint(of neighbour: TopicTable.NeighbourConnectionID) -> Endpoint? {
         guard let link = links[neighbour] else { return nil }
         if link.seed != nil { return link.endpoint }
         let host = delegate.hosts.first { $0.name == link.hostName }
@@ -86,22 +90,27 @@ extension Neighbours {
     // MARK: Using relays
 
     /// Tells the neighbour on `link` how to recognize handshakes for this host's sidecars, so that the neighbour can relay them.
-    func askToRelay(_ link: NeighbourLink) { sendRelayedCallees(link, calls.relayedCallees, isAll: true) }
+    func requestRelaying(from link: NeighbourLink) {
+        sendCalleesToRelay(link, calls.relayedCallees, isCompleteList: true)
+    }
 
     /// Registers a sidecar's new static key, and sends it to the neighbours that may relay for it.
     func registerSidecarKey(
         _ process: Int32, _ topic: TopicID, _ key: X25519PublicKey, of instance: InstanceID
     ) {
-        guard let callee = calls.registerKey(process, topic, key, of: instance) else { return }
+        guard
+            let callee = calls.registerStaticKey(process: process, topic: topic, key: key, instance: instance)
+        else { return }
         // Send the new key to all neighbours, not only to those willing to relay. A neighbour may agree to relay later, but
         // receives the full list of keys only when it connects.
         for neighbour in established {
-            if let link = links[neighbour] { sendRelayedCallees(link, [callee], isAll: false) }
+            if let link = links[neighbour] { sendCalleesToRelay(link, [callee], isCompleteList: false) }
         }
     }
 
-    private func sendRelayedCallees(_ link: NeighbourLink, _ callees: [RelayedCalleeIdentifiers], isAll: Bool)
-    {
+    private func sendCalleesToRelay(
+        _ link: NeighbourLink, _ callees: [RelayedCalleeIdentifiers], isCompleteList isAll: Bool
+    ) {
         var (rest, isFirst) = (callees[...], isAll)
         repeat {
             link.send(.reach(.relayMe(Array(rest.prefix(Limits.relayedCalleesInMessage)), isAll: isFirst)))
@@ -110,7 +119,8 @@ extension Neighbours {
         } while !rest.isEmpty
     }
 
-    func handleRelayReply(_ neighbour: TopicTable.Neighbour, _ isWilling: Bool) {
+    func handleRelayReply(from neighbour: TopicTable.NeighbourConnectionID, isWillingToRelay isWilling: Bool)
+    {
         guard established.contains(neighbour) else { return }
         reach.setWillingToRelay(neighbour, isWilling)
         chooseRelays()
@@ -118,13 +128,13 @@ extension Neighbours {
 
     /// Fetches a connection that is waiting at `neighbour`, which acts as a relay. The connection is for `callee`, which runs on
     /// another neighbour's host.
-    func fetchRelayedConnection(
-        _ number: CallbackID, for callee: InstanceID, from neighbour: TopicTable.Neighbour
+    func fetchConnectionWaitingAtRelay(
+        _ number: CallbackID, for callee: InstanceID, from neighbour: TopicTable.NeighbourConnectionID
     ) {
         guard let endpoint = listeningEndpoint(of: neighbour), let domain, let discoveryKey else { return }
-        relays.fetchConnection(
+        relays.fetchWaitingConnection(
             for: callee, fromRelay: endpoint,
-            firstFlight: number.encodeCallbackOpeningMessage(domain: domain, discoveryKey: discoveryKey))
+            firstMessage: number.encodeCallbackOpeningMessage(domain: domain, discoveryKey: discoveryKey))
     }
 
     /// Chooses the relays that this host's sidecars announce (up to two, in case one fails), and the relays through which the
@@ -139,7 +149,7 @@ extension Neighbours {
         let isCalled = reach.isReachable == true && unlinkedHosts.isEmpty
         reach.relays = isCalled ? [] : Array(endpoints.prefix(Limits.relaysMaximum))
         reach.detours = Array(endpoints.prefix(Limits.detoursMaximum))
-        delegate.handleNeighbourEvent(
+        delegate.handleTopicTableInput(
             .relays(reach.relays, detours: reach.detours, isOpen: reach.isReachable == true))
     }
 

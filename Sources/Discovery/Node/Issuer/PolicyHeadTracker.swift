@@ -17,7 +17,7 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-struct IssuerPolicyTracker {
+struct PolicyHeadTracker {
     private let paths: MeshPaths
     private var saved: SavedPolicyHead?
     private var hasRead = false
@@ -37,7 +37,8 @@ struct IssuerPolicyTracker {
         let found = paths.policyFiles.map { TrustDomainStorage.fileVersion($0) }
         if stamp != found {
             stamp = found
-            try applyPolicies(paths.policyFiles.compactMap { readPolicy($0, domain) }, of: id)
+            try applyPolicies(
+                paths.policyFiles.compactMap { readVerifiedPolicy(at: $0, domain: domain) }, of: id)
         }
         return saved?.head ?? .initial(of: id)
     }
@@ -68,7 +69,7 @@ struct IssuerPolicyTracker {
         hasRead = true
     }
 
-    private func readPolicy(_ path: String, _ domain: IssuerKeyMaterial) -> SignedPolicy? {
+    private func readVerifiedPolicy(at path: String, domain: IssuerKeyMaterial) -> SignedPolicy? {
         do {
             guard let bytes = try FileBytes.readPrivate(path, limit: Limits.policyBytesMaximum) else {
                 return nil

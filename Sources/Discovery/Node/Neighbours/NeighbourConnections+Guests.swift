@@ -8,52 +8,57 @@ import Primitives
 import SidecarProtocol
 import SystemIO
 
-extension Neighbours {
+extension NeighbourConnections {
     func handleGuestConnected(_ link: NeighbourLink, issuer: Certificate) {
         guard link.seed == nil else { return link.close("the node at this address is a guest") }
         guests.insert(link.neighbour)
         logger.info("guest \(link.name) is connected")
         if let bundle = delegate.bundle { sendManagerStatements(of: bundle, to: link) }
-        delegate.handleNeighbourEvent(.guestCame(link.neighbour, issuer: issuer))
+        delegate.handleTopicTableInput(.guestCame(link.neighbour, issuer: issuer))
     }
 
     func handleGuestDisconnected(_ link: NeighbourLink, reason: String) {
         logger.info("guest \(link.name) is disconnected: \(reason)")
-        delegate.handleNeighbourEvent(.neighbourLeft(link.neighbour))
+        delegate.handleTopicTableInput(.neighbourLeft(link.neighbour))
         relays.removeNeighbour(link.neighbour)
     }
 
     /// Updates the guest-related state. Called with each new credential of this node.
-    func updateGuestState(_ credential: Credential) {
+    func updateGuestHandling(forOwnCredential credential: Credential) {
         guard let issuer = credential.chain.first, issuer.isGuest else {
-            return guestTokens.start(secrets: joins.guestSecrets.all.values, endpoints: presence.endpoints)
+            return guestTokens.loadAndShareTokens(
+                secrets: joins.guestSecrets.all.values, endpoints: presence.endpoints)
         }
         let former: Certificate? = guestIssuer
         guestIssuer = issuer
-        if isGuestIssuerOutdated(former) { perform(neighbourhood.reconnectAfterGuestRenewal(at: .current())) }
+        if hasGuestRootOrTokenChanged(since: former) {
+            perform(neighbourhood.reconnectWithNewGuestCertificate(at: .current()))
+        }
     }
 
     /// Returns whether the guest's current certificate differs from the certificate `issuer` in the root that signed it or in its
     /// guest token.
-    func isGuestIssuerOutdated(_ issuer: Certificate?) -> Bool {
+    func hasGuestRootOrTokenChanged(since issuer: Certificate?) -> Bool {
         guard let issuer, let guestIssuer else { return false }
         return issuer.issuerKeyID != guestIssuer.issuerKeyID
             || issuer.guestTokenID != guestIssuer.guestTokenID
     }
 
-    func updateGuestTokenExchange(after message: NodeMessage, from neighbour: TopicTable.Neighbour) {
+    func handleGuestTokenOrTrustMessage(
+        _ message: NodeMessage, from neighbour: TopicTable.NeighbourConnectionID
+    ) {
         switch message {
         case .guest(.token(let message)): guestTokens.handle(message, from: neighbour)
         // Offer the guest tokens again after the neighbour's trust bundle changes. The neighbour may have refused the tokens of a
         // manager that it didn't know yet.
-        case .trust: guestTokens.offerTokens(to: neighbour)
+        case .trust: guestTokens.offerActiveTokens(to: neighbour)
         default: break
         }
     }
 
     var ownName: String? { credential.current?.chain.first?.hostName }
 
-    var connectedManagers: [TopicTable.Neighbour] {
+    var connectedManagers: [TopicTable.NeighbourConnectionID] {
         let managers: Set<[UInt8]> = Set(delegate.bundle?.roster.managers.map(\.hostKeyID) ?? [])
         return established.filter { neighbour in
             guard let link = links[neighbour], let host = link.session.peer?.issuerKeyID else { return false }
@@ -63,7 +68,7 @@ extension Neighbours {
         }
     }
 
-    func disconnectGuest(_ guest: TopicTable.Neighbour, because reason: String) {
+    func disconnectGuest(_ guest: TopicTable.NeighbourConnectionID, because reason: String) {
         eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) { self.links[guest]?.close(reason) }
     }
 }

@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   Nothing happens until the issuer has given this node its host certificate. The node then listens, and dials the
-//   peers that the core's `NeighbourDialPlanner` chooses, at the times that it chooses.
+//   peers that the core's `NodeConnectionPlanner` chooses, at the times that it chooses.
 //
 //   Configuration changes apply live: listeners and seed connections that are no longer listed are closed, and new
 //   ones opened. Connections that were accepted on a closed listener stay open.
@@ -26,11 +26,11 @@ import SystemIO
 import Transport
 import Workloads
 
-/// The node's state and callbacks that `Neighbours` depends on. All members are used on the event loop.
+/// The node's state and callbacks that `NeighbourConnections` depends on. All members are used on the event loop.
 protocol NeighboursDelegate: AnyObject {
     /// Called when the domain's trust bundle is available on disk or may have changed. The first call precedes all other callbacks.
     func reloadTrustBundle()
-    func handleNeighbourEvent(_ input: TopicTable.Input)
+    func handleTopicTableInput(_ input: TopicTable.Input)
     var bundle: TrustBundle? { get }
     /// The key IDs that the current policy revokes.
     var revokedKeyIDs: Set<[UInt8]> { get }
@@ -40,21 +40,21 @@ protocol NeighboursDelegate: AnyObject {
     var indirectCallees: [RelayedCalleeIdentifiers] { get }
     /// Whether the policy in force has removed the host of this link.
     func isPeerRemovedFromDomain(_ link: NeighbourLink) -> Bool
-    /// Returns the messages that inform a removed host of its removal. See `TopicTable.removalNoticeMessages`.
-    func removalNoticeMessages(after message: NodeMessage?) -> [NodeMessage]
+    /// Returns the messages that inform a removed host of its removal. See `TopicTable.policyMessagesForRemovedHost`.
+    func messagesForRemovedHost(after message: NodeMessage?) -> [NodeMessage]
     /// Whether the current policy makes all hosts of the domain search for each other on the internet.
     var isSearchedOnInternet: Bool { get }
 }
 
-final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
+final class NeighbourConnections: NeighbourLinkDelegate, NodeListenerDelegate {
     private(set) var configuration: NodeConfiguration
     let eventLoop: any EventLoop
     let logger: Logger
     unowned let delegate: any NeighboursDelegate
     private(set) var credential: HostCredentialRenewer!
-    private(set) var links: [TopicTable.Neighbour: NeighbourLink] = [:]
-    private(set) var established: Set<TopicTable.Neighbour> = []
-    var guests: Set<TopicTable.Neighbour> = []
+    private(set) var links: [TopicTable.NeighbourConnectionID: NeighbourLink] = [:]
+    private(set) var established: Set<TopicTable.NeighbourConnectionID> = []
+    var guests: Set<TopicTable.NeighbourConnectionID> = []
     private var listeners: [String: NodeListener] = [:]
     /// The errors that prevent listening, keyed by the configured endpoint.
     private var listenProblems: [String: String] = [:]
@@ -69,25 +69,25 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     let issuerSocket: String
     let tableNodesFile: String
     /// The pending requests to the issuer.
-    var asked: [Int: IssuerAdminCall] = [:]
+    var asked: [Int: PendingIssuerRequest] = [:]
     var questions = 0
-    var learning = StatementImportState()
+    var learning = ManagerStatementImportState()
     /// The socket for this host's announcements on the local network.
     var discoverySocket: LANDiscoverySocket?
     var lanAnnouncement: LANAnnouncement?
     var discoveryProblem = ""
     var lanAnnouncements = TokenBucket(
         burst: Limits.lanAnnouncementsBurst, perSecond: Limits.lanAnnouncementsPerSecond)
-    var neighbourhood = NeighbourDialPlanner(chance: .random(in: .min ... .max))
+    var neighbourhood = NodeConnectionPlanner(chance: .random(in: .min ... .max))
     /// The search for other hosts on the internet, or nil if it is disabled.
     var internet: DHTHostDiscovery?
     private var timer: Scheduled<Void>?
-    private var handshakes: PendingHandshakeLimiter<TopicTable.Neighbour> = {
+    private var handshakes: PendingHandshakeLimiter<TopicTable.NeighbourConnectionID> = {
         var capacity = PendingHandshakeLimits()
         capacity.handshaking = Limits.neighbourHandshakesMaximum
         return PendingHandshakeLimiter(capacity: capacity)
     }()
-    private var refusals = RefusalLog()
+    private var refusals = RefusedConnectionLogger()
     private var lastNumber: UInt64 = 0
     var replacements = 0
     private(set) var hasBegun = false
@@ -106,11 +106,11 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         presence = HostAnnouncer(
             on: eventLoop,
             tell: { [unowned self] input in
-                self.delegate.handleNeighbourEvent(input)
+                self.delegate.handleTopicTableInput(input)
                 switch input {
                 case .announceHost(let bytes, let chain):
                     lanAnnouncement = LANAnnouncement(announcement: bytes, chain: chain)
-                case .reachable: internet?.searchSoon()
+                case .reachable: internet?.scheduleEarlySearch()
                 default: break
                 }
             },
@@ -128,18 +128,18 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
                     issuerKeyID: issuer, at: Now.current().wall)
             })
         guestTokens = GuestTokenService(self, paths)
-        calls = InboundConnectionDispatcher(on: eventLoop) { [unowned self] in updateListenerKeys() }
+        calls = InboundConnectionDispatcher(on: eventLoop) { [unowned self] in updateListenerHandshakeKeys() }
         relays = RelayServer(
-            logger: logger, on: eventLoop, changed: { [unowned self] in updateListenerKeys() },
+            logger: logger, on: eventLoop, changed: { [unowned self] in updateListenerHandshakeKeys() },
             tell: { [unowned self] in send(.reach($0), to: $1) })
         relays.setRelayingMode(configuration.relaying)
         credential = HostCredentialRenewer(paths, logger: logger, on: eventLoop) { [unowned self] in
-            startNetworking()
-            updateListenerKeys()
+            startNetworkingIfNeeded()
+            updateListenerHandshakeKeys()
             presence.setCredential($0)
-            updateGuestState($0)
+            updateGuestHandling(forOwnCredential: $0)
             renewCertificates()
-            schedulePeriodicTrustCheck($0)
+            scheduleTakeoverAndRenewalChecks($0)
         }
     }
 
@@ -153,14 +153,14 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     /// Whether this node runs in a guest container.
     var isGuest: Bool { credential.current?.chain.first?.isGuest == true }
 
-    private func startNetworking() {
+    private func startNetworkingIfNeeded() {
         guard !hasBegun else { return }
         hasBegun = true
         if isGuest {
-            neighbourhood = NeighbourDialPlanner(guest: credential.current?.chain.first?.hostName ?? "")
+            neighbourhood = NodeConnectionPlanner(guest: credential.current?.chain.first?.hostName ?? "")
         }
         delegate.reloadTrustBundle()
-        applyNetworkConfiguration()
+        startListenersAndDiscovery()
     }
 
     func reconfigure(to new: NodeConfiguration) {
@@ -175,26 +175,27 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             listener.close()
             logger.info("stopped listening for other hosts on \(endpoint)")
         }
-        applyNetworkConfiguration()
+        startListenersAndDiscovery()
     }
 
-    private func applyNetworkConfiguration() {
-        for endpoint in configuration.listen { startListener(at: endpoint) }
+    private func startListenersAndDiscovery() {
+        for endpoint in configuration.listen { startListenerIfNeeded(endpointText: endpoint) }
         monitorAddresses()
         _ = openDiscoverySocket()
         perform(neighbourhood.applyConfiguration(configuration, at: MonotonicTime.current()))
-        updateInternetDiscovery()
+        startOrStopDHTDiscovery()
     }
 
     private func monitorAddresses() {
-        let advertised = configuration.advertise.compactMap { Neighbours.parseEndpoint($0) }
-        presence.monitorAddresses({ [unowned self] in listeners.values.map(\.endpoint) }, advertised)
+        let advertised = configuration.advertise.compactMap { NeighbourConnections.parseEndpoint($0) }
+        presence.monitorAddresses(
+            listening: { [unowned self] in listeners.values.map(\.endpoint) }, advertised: advertised)
     }
 
-    func perform(_ effects: [NeighbourDialPlanner.Effect]) {
+    func perform(_ effects: [NodeConnectionPlanner.Effect]) {
         for effect in effects {
             switch effect {
-            case .dial(let seed): dial(seed)
+            case .dial(let seed): dialSeed(seed)
             case .drop(let seed):
                 for link in links.values where link.seed == seed { link.close(Self.unwanted) }
             case .part(let neighbour, let reason): links[neighbour]?.close(reason)
@@ -207,28 +208,29 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
                 logger.log(level: isFound ? .debug : .notice, "\(seed): \(problem); retrying")
             }
         }
-        internet?.setHostsMissing(isMissing: neighbourhood.isMissingHosts)
+        internet?.setAnyHostMissing(neighbourhood.isMissingHosts)
         timer?.cancel()
         timer = neighbourhood.nextDeadline.map { deadline in
             let duration = deadline - MonotonicTime.current()
             return eventLoop.assumeIsolated().scheduleTask(
                 in: .nanoseconds(Int64(clamping: duration.nanoseconds))
-            ) { [unowned self] in perform(neighbourhood.passTime(to: MonotonicTime.current())) }
+            ) { [unowned self] in perform(neighbourhood.handleTimers(at: MonotonicTime.current())) }
         }
     }
 
     private static let unwanted = "this address is no longer a seed"
 
-    private func reportDisconnection(_ neighbour: TopicTable.Neighbour?, from seed: String?, _ reason: String)
-    {
+    private func notifyDialPlannerOfDisconnect(
+        _ neighbour: TopicTable.NeighbourConnectionID?, seedAddress seed: String?, reason: String
+    ) {
         perform(
             neighbourhood.handleConnectionEnded(
                 neighbour, dialledAddress: seed, because: reason, at: MonotonicTime.current(),
                 jitter: .random(in: 0...255)))
-        if let seed { internet?.recordDisconnection(seed) }
+        if let seed { internet?.recordHostDisconnected(seed) }
     }
 
-    func send(_ message: NodeMessage, to neighbour: TopicTable.Neighbour) {
+    func send(_ message: NodeMessage, to neighbour: TopicTable.NeighbourConnectionID) {
         links[neighbour]?.send(message)
     }
 
@@ -245,9 +247,9 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
 
     // MARK: Connections
 
-    private func startListener(at text: String) {
+    private func startListenerIfNeeded(endpointText text: String) {
         guard configuration.listen.contains(text), listeners[text] == nil else { return }
-        guard let endpoint = Neighbours.parseEndpoint(text) else {
+        guard let endpoint = NeighbourConnections.parseEndpoint(text) else {
             return logger.error("listen: \(text) is not a valid address:port")
         }
         do throws(SystemError) {
@@ -261,7 +263,9 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             if listenProblems.updateValue("\(error)", forKey: text) != "\(error)" {
                 logger.error("\(error); retrying")
             }
-            eventLoop.assumeIsolated().scheduleTask(in: .seconds(1)) { self.startListener(at: text) }
+            eventLoop.assumeIsolated().scheduleTask(in: .seconds(1)) {
+                self.startListenerIfNeeded(endpointText: text)
+            }
         }
     }
 
@@ -283,8 +287,8 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             keys.addTagKeys([secret.tagKey], for: .invitation, of: place)
         }
         if let own = credential.current {
-            calls.addTagKeys(to: &keys, of: own.bundle.id)
-            relays.addTagKeys(to: &keys, of: own.bundle.id)
+            calls.addHandshakeTagKeys(to: &keys, of: own.bundle.id)
+            relays.addHandshakeTagKeys(to: &keys, of: own.bundle.id)
         }
         return keys
     }
@@ -292,7 +296,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     var discoveryKey: DiscoveryKey? { credential.current?.discoveryKey }
     var domain: TrustDomainID? { credential.current?.bundle.id }
 
-    func updateListenerKeys() {
+    func updateListenerHandshakeKeys() {
         for listener in listeners.values {
             do throws(SystemError) { try listener.setKeys(firstFlightKeys) } catch {
                 logger.error("\(error)")
@@ -308,7 +312,9 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         case .xk: if !calls.passToMatchingSidecar(socket, flight) { relays.relay(socket, flight) }
         case .called:
             let number = CallbackID(flight)
-            if !relays.spliceWaitingConnection(socket, number) { calls.passToWaitingSidecar(socket, number) }
+            if !relays.spliceWaitingConnection(toCalleeSocket: socket, callbackID: number) {
+                calls.passToWaitingSidecar(socket, number)
+            }
         case .xx: acceptNodeConnection(socket)
         }
     }
@@ -319,13 +325,13 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         }
         let session = NodeSession(
             accepting: own, makeEphemeral: HostCredentialRenewer.makeEphemeralKey, at: Now.current())
-        let link = addLink(session, seed: nil)
+        let link = addConnection(session, seed: nil)
         if let old = handshakes.addHandshakingConnection(link.neighbour) {
             links[old]?.close("too many pending handshakes")
         }
         let bound = NIOLoopBound(link, eventLoop: eventLoop)
         ClientBootstrap(group: eventLoop)
-            .channelOption(.writeBufferWaterMark, value: Neighbours.waterMark)
+            .channelOption(.writeBufferWaterMark, value: NeighbourConnections.waterMark)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     try channel.pipeline.syncOperations.addHandler(bound.value)
@@ -343,52 +349,54 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     // MARK: Joining
 
     /// Starts accepting join requests from hosts or guests that know `secret`. The issuer decides on each request.
-    func addInvitation(
-        _ secret: InvitationSecret, for duration: MonotonicTime.Duration?, at addresses: [JoinToken.Address]
+    func startAcceptingJoinRequests(
+        secret: InvitationSecret, for duration: MonotonicTime.Duration?, at addresses: [JoinToken.Address]
     )
         throws(FileError)
     {
         try joins.addInvitation(secret, for: duration, at: Now.current())
         if duration == nil { guestTokens.signAndShareToken(secret, addresses: addresses) }
-        updateListenerKeys()
+        updateListenerHandshakeKeys()
     }
 
-    private func dial(_ seed: String) {
+    private func dialSeed(_ seed: String) {
         // This guard shouldn't fail: dialling starts only after the certificate has arrived, and seeds are parsed before they are
         // accepted.
-        guard let own = credential.current, let (host, port) = Neighbours.splitHostAndPort(seed) else {
+        guard let own = credential.current, let (host, port) = NeighbourConnections.splitHostAndPort(seed)
+        else {
             return
         }
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
         ClientBootstrap(group: eventLoop)
             .connectTimeout(.seconds(5))
-            .channelOption(.writeBufferWaterMark, value: Neighbours.waterMark)
+            .channelOption(.writeBufferWaterMark, value: NeighbourConnections.waterMark)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     let session = try NodeSession(
                         dialling: own, makeEphemeral: HostCredentialRenewer.makeEphemeralKey,
                         at: Now.current())
-                    try channel.pipeline.syncOperations.addHandler(bound.value.addLink(session, seed: seed))
+                    try channel.pipeline.syncOperations.addHandler(
+                        bound.value.addConnection(session, seed: seed))
                 }
             }
             .connect(host: host, port: port)
             .assumeIsolated()
             .whenFailure { error in
-                self.removeUnconnectedLinks(seed)
-                self.reportDisconnection(nil, from: seed, "\(error)")
+                self.removeInactiveConnections(toSeed: seed)
+                self.notifyDialPlannerOfDisconnect(nil, seedAddress: seed, reason: "\(error)")
             }
     }
 
-    private func addLink(_ session: NodeSession, seed: String?) -> NeighbourLink {
+    private func addConnection(_ session: NodeSession, seed: String?) -> NeighbourLink {
         lastNumber += 1
-        let neighbour = TopicTable.Neighbour(number: lastNumber)
+        let neighbour = TopicTable.NeighbourConnectionID(number: lastNumber)
         let link = NeighbourLink(neighbour, seed: seed, session: session, delegate: self)
         links[neighbour] = link
         return link
     }
 
     /// Removes the links to `seed` whose channel never became active. Dialling creates a link for each address that it tries.
-    private func removeUnconnectedLinks(_ seed: String) {
+    private func removeInactiveConnections(toSeed seed: String) {
         for link in links.values where link.seed == seed && !link.isConnected {
             links[link.neighbour] = nil
         }
@@ -396,12 +404,12 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
 
     // MARK: Links
 
-    func linkEstablished(_ link: NeighbourLink) {
+    func linkDidCompleteHandshake(_ link: NeighbourLink) {
         // A connection from a host that was removed from the domain still counts as a pending handshake, so that the handshake
         // limit also bounds that host's connections.
-        guard !delegate.isPeerRemovedFromDomain(link) else { return sendRemovalNotice(to: link) }
+        guard !delegate.isPeerRemovedFromDomain(link) else { return notifyRemovedHost(over: link) }
         handshakes.remove(link.neighbour)
-        guard !isGuestIssuerOutdated(link.session.ownIssuer) else {
+        guard !hasGuestRootOrTokenChanged(since: link.session.ownIssuer) else {
             return link.close("this guest has a new certificate")
         }
         if let issuer = link.session.peerIssuer, issuer.isGuest {
@@ -415,7 +423,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             return link.close("the neighbour was recently replaced for misbehaving")
         }
         established.insert(link.neighbour)
-        if let seed = link.seed { removeUnconnectedLinks(seed) }
+        if let seed = link.seed { removeInactiveConnections(toSeed: seed) }
         logger.info("neighbour \(link.name) is connected")
         if let bundle = delegate.bundle { sendManagerStatements(of: bundle, to: link) }
         renewCertificates(via: link.neighbour)
@@ -423,19 +431,19 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             neighbourhood.handleConnectionEstablished(
                 link.neighbour, link.hostName, dialledAddress: link.seed, localAddress: link.localAddress,
                 at: MonotonicTime.current()))
-        if let seed = link.seed { internet?.recordConnection(seed) }
-        delegate.handleNeighbourEvent(.neighbourCame(link.neighbour, host: link.hostName))
+        if let seed = link.seed { internet?.recordHostConnected(seed) }
+        delegate.handleTopicTableInput(.neighbourCame(link.neighbour, host: link.hostName))
         // A connection without a seed address is inbound, which already proves that the neighbour can reach this host.
-        if link.seed == nil { reach.recordProbe(by: link.neighbour, isReached: true) }
-        reportLinkState(link, isLinked: true)
+        if link.seed == nil { reach.recordReachabilityProbe(by: link.neighbour, didReachThisHost: true) }
+        reportConnectionState(link, isConnected: true)
         guestTokens.handleNeighbourConnected(link.neighbour)
-        requestReachabilityProbe(link)
-        askToRelay(link)
+        askNeighbourToConnectBack(over: link)
+        requestRelaying(from: link)
     }
 
-    private func reportLinkState(_ link: NeighbourLink, isLinked: Bool) {
+    private func reportConnectionState(_ link: NeighbourLink, isConnected isLinked: Bool) {
         guard let name = link.hostName, let peer = link.session.peer else { return }
-        delegate.handleNeighbourEvent(.hostIsLinked(name, issuerKeyID: peer.issuerKeyID, isLinked))
+        delegate.handleTopicTableInput(.hostIsLinked(name, issuerKeyID: peer.issuerKeyID, isLinked))
     }
 
     func received(_ message: NodeMessage, from link: NeighbourLink) {
@@ -444,17 +452,17 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             return handleManagerStatement(statement: statement, from: link)
         }
         guard !link.isShownRemoval else {
-            return delegate.removalNoticeMessages(after: message).forEach(link.send)
+            return delegate.messagesForRemovedHost(after: message).forEach(link.send)
         }
         if established.contains(link.neighbour) {
-            updateGuestTokenExchange(after: message, from: link.neighbour)
+            handleGuestTokenOrTrustMessage(message, from: link.neighbour)
         }
-        delegate.handleNeighbourEvent(.neighbourSaid(link.neighbour, message))
+        delegate.handleTopicTableInput(.neighbourSaid(link.neighbour, message))
     }
 
-    func receivedClock(_ time: WallTime, of host: Certificate) {
+    func receivedPeerClockTime(_ time: WallTime, from host: Certificate) {
         guard case .host(let name)? = host.subject else { return }
-        delegate.handleNeighbourEvent(.hostClock(name, issuerKeyID: host.issuerKeyID, time))
+        delegate.handleTopicTableInput(.hostClock(name, issuerKeyID: host.issuerKeyID, time))
     }
 
     func linkClosed(_ link: NeighbourLink, reason: String) {
@@ -463,17 +471,17 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         if guests.remove(link.neighbour) != nil { return handleGuestDisconnected(link, reason: reason) }
         if established.remove(link.neighbour) != nil {
             logger.info("neighbour \(link.name) is disconnected: \(reason)")
-            delegate.handleNeighbourEvent(.neighbourLeft(link.neighbour))
+            delegate.handleTopicTableInput(.neighbourLeft(link.neighbour))
             relays.removeNeighbour(link.neighbour)
             reach.removeNeighbour(link.neighbour)
             guestTokens.handleNeighbourLeft(link.neighbour)
             chooseRelays()
-            reportLinkState(link, isLinked: false)
+            reportConnectionState(link, isConnected: false)
         } else if link.seed == nil {
-            refusals.log("refused a connection from \(link.name): \(reason)", logger)
+            refusals.logRateLimited("refused a connection from \(link.name): \(reason)", to: logger)
         }
-        importManagerStatements(fromClosed: link)
-        reportDisconnection(link.neighbour, from: link.seed, reason)
+        queueStatementsFromClosedLink(link)
+        notifyDialPlannerOfDisconnect(link.neighbour, seedAddress: link.seed, reason: reason)
     }
 
     // MARK: Buffer limits and address parsing

@@ -12,7 +12,7 @@ import SidecarProtocol
 import SystemIO
 import Transport
 
-extension Neighbours {
+extension NeighbourConnections {
     // MARK: Rediscovering hosts
 
     /// Updates the dial targets and relays from the complete list of known hosts.
@@ -20,18 +20,19 @@ extension Neighbours {
         perform(neighbourhood.updateKnownHosts(hosts, at: MonotonicTime.current()))
         guard !established.isEmpty else { return }
         chooseRelays()
-        relays.setIndirectCallees(unlinkedHosts.isEmpty ? [] : delegate.indirectCallees)
+        relays.setCalleesReachedViaNeighbours(unlinkedHosts.isEmpty ? [] : delegate.indirectCallees)
     }
 
     /// Disconnects and replaces a neighbour that has sent data that no honest node would send.
-    func replaceNeighbour(_ neighbour: TopicTable.Neighbour, because fault: String) {
+    func replaceMisbehavingNeighbour(_ neighbour: TopicTable.NeighbourConnectionID, because fault: String) {
         guard let link = links[neighbour] else { return }
         guard !guests.contains(neighbour) else { return link.close(fault) }
         replacements += 1
         logger.warning(
             "replacing neighbour \(link.name): \(fault); \(replacements) replaced since startup")
         perform(
-            neighbourhood.disconnectAndExcludeHost(neighbour, because: fault, at: MonotonicTime.current()))
+            neighbourhood.disconnectAndExcludeHost(
+                ofConnection: neighbour, because: fault, at: MonotonicTime.current()))
     }
 
     // MARK: Removed hosts
@@ -41,20 +42,22 @@ extension Neighbours {
     /// Disconnects the neighbours that the policy has removed, after 2 seconds so that they can learn of their removal.
     func disconnectRevokedNeighbours(keyIDs revoked: Set<[UInt8]>) {
         for link in links.values where link.isCertifiedByAny(revoked) {
-            eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) { link.close(Neighbours.removal) }
+            eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) {
+                link.close(NeighbourConnections.removal)
+            }
         }
     }
 
     /// Tells a host that was removed while offline about its removal, by letting it fetch the managers' signed statements and the
     /// policy. The host doesn't become a neighbour.
-    func sendRemovalNotice(to link: NeighbourLink) {
+    func notifyRemovedHost(over link: NeighbourLink) {
         guard let bundle = delegate.bundle,
             !bundle.roster.wouldRemoveActiveManager(statements: link.session.offeredStatements)
-        else { return link.close(Neighbours.removal) }
+        else { return link.close(NeighbourConnections.removal) }
         link.isShownRemoval = true
         sendManagerStatements(of: bundle, to: link)
-        delegate.removalNoticeMessages(after: nil).forEach(link.send)
-        eventLoop.assumeIsolated().scheduleTask(in: .seconds(5)) { link.close(Neighbours.removal) }
+        delegate.messagesForRemovedHost(after: nil).forEach(link.send)
+        eventLoop.assumeIsolated().scheduleTask(in: .seconds(5)) { link.close(NeighbourConnections.removal) }
     }
 
     // MARK: Probing ports
@@ -62,7 +65,7 @@ extension Neighbours {
     /// Checks whether a disconnected host still accepts connections at any of its endpoints, and reports it as silent if not.
     func probeHost(_ host: String, at endpoints: [Endpoint]) {
         guard let target = endpoints.first?.socketAddress else {
-            return delegate.handleNeighbourEvent(.hostIsSilent(host))
+            return delegate.handleTopicTableInput(.hostIsSilent(host))
         }
         testConnection(target) { isReached in
             if !isReached { self.probeHost(host, at: Array(endpoints.dropFirst())) }
@@ -82,13 +85,13 @@ extension Neighbours {
     }
 
     /// Asks a node that this one has dialled to test whether it can connect back.
-    func requestReachabilityProbe(_ link: NeighbourLink) {
+    func askNeighbourToConnectBack(over link: NeighbourLink) {
         guard link.seed != nil, let port = presence.endpoints.first?.port else { return }
         link.send(.probe(port: port))
     }
 
     /// Tests a port for a neighbour and sends it the result. Only the neighbour's own source address is probed.
-    func probeNeighbourPort(_ neighbour: TopicTable.Neighbour, port: UInt16) {
+    func probeNeighbourPort(_ neighbour: TopicTable.NeighbourConnectionID, port: UInt16) {
         guard let address = links[neighbour]?.address else { return }
         let endpoint = Endpoint(address, port)
         guard let target = endpoint.socketAddress else { return }
@@ -104,12 +107,12 @@ extension Neighbours {
     /// key to the managers, in order to become a manager.
     ///
     /// - Parameter neighbour: the neighbour to ask, or nil to ask all neighbours.
-    func renewCertificates(via neighbour: TopicTable.Neighbour? = nil) {
+    func renewCertificates(via neighbour: TopicTable.NeighbourConnectionID? = nil) {
         // A guest requests nothing here, because its launcher renews the issuer certificate with the guest token.
         guard !isGuest else { return }
         for order in [HostAdminRequest.renewal, .operating, .offer] {
-            askIssuer(order) { reply in
-                if order == .operating { self.presence.announceIfKeysChanged() }
+            sendToLocalIssuer(order) { reply in
+                if order == .operating { self.presence.announceIfKeysChangedOrRenewalDue() }
                 // If the issuer returns no request to forward, reload the trust files: on a manager, the issuer may have signed
                 // the certificate itself.
                 guard case .request(let request)? = reply else { return self.delegate.reloadTrustBundle() }
@@ -121,8 +124,9 @@ extension Neighbours {
     }
 
     /// Passes a neighbour's renewal request to the local issuer, and sends back the certificate if the issuer signs one.
-    func handleRenewalRequest(from neighbour: TopicTable.Neighbour, _ request: [UInt8]) {
-        askIssuer(.renew(request: request, shown: links[neighbour]?.session.peerIssuer?.encoded)) { reply in
+    func handleCertificateRenewalRequest(from neighbour: TopicTable.NeighbourConnectionID, request: [UInt8]) {
+        sendToLocalIssuer(.renew(request: request, shown: links[neighbour]?.session.peerIssuer?.encoded)) {
+            reply in
             switch reply {
             case .certificate(let certificate)?: self.send(.renewed(certificate: certificate), to: neighbour)
             case .refused(let reason)?:
@@ -134,7 +138,7 @@ extension Neighbours {
     }
 
     func installCertificate(_ certificate: [UInt8], then done: @escaping () -> Void) {
-        askIssuer(.take(certificate: certificate)) { reply in
+        sendToLocalIssuer(.take(certificate: certificate)) { reply in
             if case .refused(let reason)? = reply {
                 self.logger.warning("cannot renew this host's issuer certificate: \(reason)")
             } else {
@@ -146,10 +150,10 @@ extension Neighbours {
         }
     }
 
-    func askIssuer(_ order: HostAdminRequest, _ completion: @escaping (HostAdminReply?) -> Void) {
+    func sendToLocalIssuer(_ order: HostAdminRequest, completion: @escaping (HostAdminReply?) -> Void) {
         questions += 1
         let number = questions
-        let question = IssuerAdminCall(order, to: issuerSocket, on: eventLoop) { reply in
+        let question = PendingIssuerRequest(order, to: issuerSocket, on: eventLoop) { reply in
             self.asked[number] = nil
             completion(reply)
         }

@@ -3,11 +3,11 @@ import Primitives
 import SystemIO
 
 /// Logs at most one refused connection a second, so that unauthenticated peers can't flood the log.
-struct RefusalLog {
+struct RefusedConnectionLogger {
     private var last: MonotonicTime?
     private var more = 0
 
-    mutating func log(_ text: @autoclosure () -> String, _ logger: Logger) {
+    mutating func logRateLimited(_ text: @autoclosure () -> String, to logger: Logger) {
         let now = MonotonicTime.current()
         if let last, now - last < .seconds(1) {
             more &+= 1

@@ -15,7 +15,7 @@
 
 import Primitives
 
-package struct PeerLinkSelector: Sendable {
+package struct OverlayPeerSelector: Sendable {
     /// A node, identified by any stable number.
     package typealias Peer = UInt64
 
@@ -52,7 +52,7 @@ package struct PeerLinkSelector: Sendable {
         self.links = links
     }
 
-    /// The time at which `rebalanceLinks` should be called again if no other event occurs.
+    /// The time at which `choosePeersToDialAndDisconnect` should be called again if no other event occurs.
     package var nextDeadline: MonotonicTime? {
         linked.count > links.upperBound && linked.contains(where: desired.contains)
             ? .earlier(nextParting, nextCheck) : nextCheck
@@ -71,7 +71,7 @@ package struct PeerLinkSelector: Sendable {
         }
     }
 
-    package mutating func recordLinkEstablished(_ peer: Peer) {
+    package mutating func recordConnectionEstablished(to peer: Peer) {
         if !linked.contains(peer) { linked.append(peer) }
         if let index = lost.firstIndex(of: peer) { lost.remove(at: index) }
     }
@@ -79,7 +79,7 @@ package struct PeerLinkSelector: Sendable {
     /// Records that a link has closed, or couldn't be established.
     ///
     /// - Parameter isLost: whether the peer may return, and should be retried later.
-    package mutating func recordLinkClosed(_ peer: Peer, shouldRetry isLost: Bool) {
+    package mutating func recordConnectionClosed(to peer: Peer, shouldRetry isLost: Bool) {
         linked.removeAll { $0 == peer }
         desired.removeAll { $0 == peer }
         guard isLost else { return }
@@ -93,7 +93,7 @@ package struct PeerLinkSelector: Sendable {
     }
 
     /// Adds an already connected peer to `desired`, the peers that this node wants connections to.
-    package mutating func markDesired(_ peer: Peer) {
+    package mutating func markConnectionDesired(to peer: Peer) {
         if !desired.contains(peer) { desired.append(peer) }
     }
 
@@ -116,7 +116,9 @@ package struct PeerLinkSelector: Sendable {
     // MARK: Choosing peers
 
     /// Returns the peers to connect to, and the peers to disconnect from.
-    package mutating func rebalanceLinks(at now: MonotonicTime) -> (dial: [Peer], part: [Peer]) {
+    package mutating func choosePeersToDialAndDisconnect(at now: MonotonicTime) -> (
+        dial: [Peer], part: [Peer]
+    ) {
         var dial: [Peer] = []
         let count = linked.count + desired.reduce(0) { $0 + (linked.contains($1) ? 0 : 1) }
         if count < links.lowerBound {
@@ -136,11 +138,11 @@ package struct PeerLinkSelector: Sendable {
             if !free.isEmpty { dial.append(free[randomIndex(free.count)]) }
         }
         desired += dial
-        return (dial, dropSurplusLink(at: now))
+        return (dial, dropSurplusConnection(at: now))
     }
 
     /// Drops one surplus link at a time, since other nodes drop theirs too.
-    private mutating func dropSurplusLink(at now: MonotonicTime) -> [Peer] {
+    private mutating func dropSurplusConnection(at now: MonotonicTime) -> [Peer] {
         guard linked.count > links.upperBound, nextParting <= now else { return [] }
         let own = linked.filter { desired.contains($0) }
         guard !own.isEmpty else { return [] }
