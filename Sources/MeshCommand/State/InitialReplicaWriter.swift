@@ -32,8 +32,8 @@ struct InitialReplicaWriter {
         func take(_ group: UInt64) throws {
             let taken: StateLogContents
             do {
-                taken = try contents.converted(
-                    to: kind, name: name, fileGroup: files, raftGroup: group, at: now, seed: seed,
+                taken = try contents.makeInitialLogForNewReplica(
+                    mode: kind, replicaName: name, fileGroup: files, raftGroup: group, at: now, seed: seed,
                     includesUsers: hasUsers)
             } catch {
                 throw CommandError("cannot read the state: \(error)", fix: "update mesh")

@@ -88,7 +88,9 @@ struct StateImportCommand: Command {
     ) throws(CommandError) -> StateLogContents {
         let seed = UInt64.random(in: .min ... .max)
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime.current())
-        do { return try contents.reimported(asReplica: directory.replicaName(), at: now, seed: seed) } catch {
+        do {
+            return try contents.rewrittenAsNewReplicaLog(named: directory.replicaName(), at: now, seed: seed)
+        } catch {
             throw CommandError(
                 "cannot import \(file) into the replicated state: \(error)",
                 fix: "update mesh, or check the disk")

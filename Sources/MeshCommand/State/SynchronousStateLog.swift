@@ -43,7 +43,7 @@ struct SynchronousStateLog {
     mutating func append(_ payload: [UInt8], type: UInt8) throws(CommandError) {
         do {
             if log.rejectionReason(forPayloadSize: payload.count) != nil { try flush() }
-            _ = try log.append(payload, type: type)
+            _ = try log.appendRecord(payload, type: type)
         } catch let error as StateLogError {
             throw CommandError(
                 "cannot write to the state files in \(directory.path): \(error)", fix: "fix this error first")

@@ -44,7 +44,7 @@ final class BusyScriptHandler {
         }
         guard duration >= Limits.scriptBusyDuration else { return }
         readSidecarRequests()
-        var sockets: [Poll.Source] = loop.acceptPendingAndListIdleSockets(isIdle: clients.isIdle).map(
+        var sockets: [Poll.Source] = loop.acceptPendingAndListIdleSockets(isIdle: clients.isClientIdle).map(
             Poll.Source.input)
         Poll.wait(for: &sockets, milliseconds: 0)
         for socket in sockets where socket.isReady { replyBusy(socket.descriptor) }
@@ -91,7 +91,7 @@ final class BusyScriptHandler {
         var input = [UInt8](repeating: 0, count: StateEventLoop.readBytes)
         let count: Int = recv(socket, &input, input.count, Int32(MSG_PEEK))
         let (requests, bytes) = input.prefix(max(0, count)).withUnsafeBytes(
-            ClientsWaitingForScript.requestsToRejectAsBusy)
+            ClientsWaitingForScript.measureRequestsToRejectAsBusy)
         guard requests > 0 else { return }
         let replies = [UInt8](repeatElement(BusyScriptHandler.reply, count: requests).joined())
         guard recv(socket, &input, bytes, 0) == bytes,

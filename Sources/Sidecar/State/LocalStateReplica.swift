@@ -55,7 +55,8 @@ final class LocalStateReplica {
             let mayFound =
                 access(driver.paths.rootKeyFile, F_OK) == 0
                 || access(driver.paths.nodeConfigurationFile, F_OK) != 0
-            bootstrap = try RaftGroupFile.startupRole(in: directory, of: slot.name, mayCreateGroup: mayFound)
+            bootstrap = try RaftGroupFile.chooseAndRecordStartupRole(
+                inDirectory: directory, replicaName: slot.name, mayCreateGroup: mayFound)
         } catch {
             throw SystemError(
                 "cannot determine the state store's cluster membership: \(error.stage)", code: error.code)

@@ -15,7 +15,7 @@ protocol AnyReplicaIODriver: StateEventLoopDelegate {
 }
 
 /// `@unchecked Sendable`: created and used only on the state thread. Disk results are posted to that thread.
-final class ReplicaIODriver<Replica: SharedState>: AnyReplicaIODriver, @unchecked Sendable {
+final class ReplicaIODriver<Replica: StateStoreReplica>: AnyReplicaIODriver, @unchecked Sendable {
     private let loop: StateEventLoop
     private let reporter: StateProcessReportSender
     private let end: @Sendable () -> Void
@@ -79,7 +79,7 @@ final class ReplicaIODriver<Replica: SharedState>: AnyReplicaIODriver, @unchecke
     }
 
     func start() {
-        replica.open(at: Now.current(), effects: &effects)
+        replica.openLog(at: Now.current(), effects: &effects)
         performEffects()
         // Handle any requests that arrived together with the settings.
         loop.post { self.processRequests() }
@@ -122,7 +122,7 @@ final class ReplicaIODriver<Replica: SharedState>: AnyReplicaIODriver, @unchecke
     // MARK: Clients
 
     func acceptClient(from address: String, to local: String) -> ClientID? {
-        replica.acceptClient(from: address, to: local, at: Now.current())
+        replica.acceptClient(remoteAddress: address, localAddress: local, at: Now.current())
     }
 
     func handleInput(_ bytes: UnsafeRawBufferPointer, from client: ClientID) {
@@ -139,7 +139,7 @@ final class ReplicaIODriver<Replica: SharedState>: AnyReplicaIODriver, @unchecke
     func wantsInput(from client: ClientID) -> Bool { isReady && replica.wantsInput(from: client) }
 
     func handleLoopIterationEnd() {
-        runWithPeerKeepalives { replica.endEventLoopTurn(at: $0, effects: &effects) }
+        runWithPeerKeepalives { replica.runEndOfLoopIterationWork(at: $0, effects: &effects) }
         performEffects()
         reporter.flush()
         replica.takeOutput { client, bytes, closes in
@@ -196,7 +196,8 @@ final class ReplicaIODriver<Replica: SharedState>: AnyReplicaIODriver, @unchecke
             replica.handleReplicaDisconnected(peer, at: Now.current(), effects: &effects)
         case .received(let message, let peer):
             runWithPeerKeepalives { replica.receive(message, from: peer, at: $0, effects: &effects) }
-        case .hear(let channel, let text): replica.deliverPublished(ByteString(text), on: ByteString(channel))
+        case .hear(let channel, let text):
+            replica.deliverPublishedMessage(ByteString(text), on: ByteString(channel))
         case .watch(let isWatched): self.isWatched = isWatched
         case .role: reporter.enqueueReport(.role(replica.role))
         case .leave: replica.beginShutdown(at: Now.current(), effects: &effects)
@@ -250,7 +251,7 @@ extension StateStoreProcessSettings {
             // In the store that all hosts share, retain no change log for absent replicas. The log may contain the plaintext of
             // deployment orders that have since been encrypted, and a new replica would receive that plaintext.
             replica.store.absentLogBytesMaximum = 0
-            replica.enableMessageRouting()
+            replica.enablePublishedMessageRouting()
         }
         return ReplicaIODriver(self, replica, in: around)
     }

@@ -281,7 +281,7 @@ final class StateProcessController: SocketHandler, LoopIterationEndHandler {
         send(.watch(isWatched))
     }
 
-    /// Calls `answer` with the replica's role (`SharedState.role`), once the state process has handled all earlier requests.
+    /// Calls `answer` with the replica's role (`StateStoreReplica.role`), once the state process has handled all earlier requests.
     func queryReplicaRole(completion answer: @escaping (String?) -> Void) {
         guard channel != nil, settings != nil else { return answer("waiting") }
         questions.append(answer)

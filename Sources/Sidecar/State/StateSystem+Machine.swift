@@ -4,10 +4,10 @@ import Primitives
 import ReplicatedState
 import SystemIO
 
-extension StateSystemServices {
-    /// A `StateSystemServices` that uses the real clock, random number generator and process CPU time.
-    static var machine: StateSystemServices {
-        var system = StateSystemServices()
+extension ServerClocksAndRandomness {
+    /// A `ServerClocksAndRandomness` that uses the real clock, random number generator and process CPU time.
+    static var machine: ServerClocksAndRandomness {
+        var system = ServerClocksAndRandomness()
         system.clock = { MonotonicTime.excludingSuspend().nanoseconds }
         system.processorTime = {
             var usage = rusage()

@@ -34,7 +34,7 @@ final class StateThreadKeepalive: @unchecked Sendable {
     func busyNoticesForRunningScript(duration: MonotonicTime.Duration?) -> [(
         to: InstanceID, message: [UInt8]
     )] {
-        lock.withLock { pulse?.busyNotices(scriptDuration: duration) ?? [] }
+        lock.withLock { pulse?.scriptBusyMessages(scriptDuration: duration) ?? [] }
     }
 
     /// Records that the state thread has finished its work and is idle again.

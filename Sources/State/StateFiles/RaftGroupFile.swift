@@ -32,10 +32,10 @@ package enum RaftGroupFile {
     ///   - parent: the directory that contains the replicas' directories.
     ///   - replica: the name of the starting replica.
     ///   - mayFound: whether this host knows no other hosts.
-    package static func startupRole(
-        in parent: String, of replica: [UInt8], mayCreateGroup mayFound: Bool
+    package static func chooseAndRecordStartupRole(
+        inDirectory parent: String, replicaName replica: [UInt8], mayCreateGroup mayFound: Bool
     ) throws(StateDirectoryError) -> StartupRole {
-        try updateGroupFile(parent) { (group, founder) in
+        try updateGroupFileUnderLock(inDirectory: parent) { (group, founder) in
             guard let group else {
                 guard mayFound else { return (.unknown, nil) }
                 let new = randomGroupID()
@@ -52,14 +52,14 @@ package enum RaftGroupFile {
 
     /// Records that the founding replica has stored the Raft group on its disk.
     package static func markGroupCreated(in parent: String) throws(StateDirectoryError) {
-        _ = try updateGroupFile(parent) { (group, founder) in
+        _ = try updateGroupFileUnderLock(inDirectory: parent) { (group, founder) in
             (.unknown, group.flatMap { founder == begun ? nil : ($0, begun) })
         }
     }
 
     /// Allows the next replica that starts on this host to create the Raft group. Returns false if a group exists.
     package static func allowGroupCreation(in parent: String) throws(StateDirectoryError) -> Bool {
-        try updateGroupFile(parent) { (group, _) in
+        try updateGroupFileUnderLock(inDirectory: parent) { (group, _) in
             group == nil ? (.unknown, (randomGroupID(), nobody)) : (.joins, nil)
         } == .unknown
     }
@@ -72,14 +72,14 @@ package enum RaftGroupFile {
     ) throws -> UInt64 {
         let group = randomGroupID()
         try write(group)
-        _ = try updateGroupFile(parent) { (_, _) in (.unknown, (group, begun)) }
+        _ = try updateGroupFileUnderLock(inDirectory: parent) { (_, _) in (.unknown, (group, begun)) }
         return group
     }
 
     // MARK: Reading and writing the file
 
-    private static func updateGroupFile(
-        _ parent: String, _ decide: (UInt64?, String) -> (StartupRole, (UInt64, String)?)
+    private static func updateGroupFileUnderLock(
+        inDirectory parent: String, decide: (UInt64?, String) -> (StartupRole, (UInt64, String)?)
     ) throws(StateDirectoryError) -> StartupRole {
         let path = "\(parent)/\(name)"
         let file = open(path, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0o600)

@@ -13,14 +13,14 @@ extension StateDirectory {
     package func replicaName() throws(DiskFailure) -> [UInt8] {
         let count = StateDirectory.nameBytes + 8
         if case .bytes(let bytes) = try perform(.read(file: StateDirectory.nameFile, offset: 0, count: count)),
-            bytes.count == count, try inode(of: StateDirectory.nameFile) == Array(bytes.suffix(8))
+            bytes.count == count, try inodeNumberBytes(of: StateDirectory.nameFile) == Array(bytes.suffix(8))
         {
             return Array(bytes.prefix(StateDirectory.nameBytes))
         }
         var random = SystemRandomNumberGenerator()
         let name = (0..<StateDirectory.nameBytes).map { _ in UInt8.random(in: .min ... .max, using: &random) }
         _ = try perform(.write(file: StateDirectory.nameFile, offset: 0, name))
-        let inode = try inode(of: StateDirectory.nameFile)
+        let inode = try inodeNumberBytes(of: StateDirectory.nameFile)
         _ = try perform(.write(file: StateDirectory.nameFile, offset: name.count, inode))
         _ = try perform(.sync(file: StateDirectory.nameFile))
         _ = try perform(.syncDirectory)

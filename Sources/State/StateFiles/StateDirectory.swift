@@ -124,29 +124,30 @@ package final class StateDirectory {
         case .preallocate(let file, let size): try preallocate(file, size)
         case .sync(let file):
             let descriptor = try descriptor(of: file, createIfMissing: false)
-            try requireSuccess(fdatasync(descriptor) == 0, call: "fdatasync", file: file)
+            try throwDiskFailure(unless: fdatasync(descriptor) == 0, call: "fdatasync", file: file)
         case .rename(let from, let to):
             closeCachedDescriptor(to)
-            try requireSuccess(renameat(directory, from, directory, to) == 0, call: "rename", file: from)
+            try throwDiskFailure(
+                unless: renameat(directory, from, directory, to) == 0, call: "rename", file: from)
             for index in open.indices where open[index].name == from { open[index].name = to }
         case .remove(let file):
             closeCachedDescriptor(file)
-            try requireSuccess(
-                unlinkat(directory, file, 0) == 0 || errno == ENOENT, call: "unlink", file: file)
-        case .syncDirectory: try requireSuccess(fsync(directory) == 0, call: "fsync", file: ".")
+            try throwDiskFailure(
+                unless: unlinkat(directory, file, 0) == 0 || errno == ENOENT, call: "unlink", file: file)
+        case .syncDirectory: try throwDiskFailure(unless: fsync(directory) == 0, call: "fsync", file: ".")
         }
         return .done
     }
 
     /// Returns the file's inode number as 8 big-endian bytes.
-    func inode(of file: String) throws(DiskFailure) -> [UInt8] {
+    func inodeNumberBytes(of file: String) throws(DiskFailure) -> [UInt8] {
         var status = stat()
-        try requireSuccess(
-            fstatat(directory, file, &status, AT_SYMLINK_NOFOLLOW) == 0, call: "stat", file: file)
+        try throwDiskFailure(
+            unless: fstatat(directory, file, &status, AT_SYMLINK_NOFOLLOW) == 0, call: "stat", file: file)
         return (0..<8).map { UInt8(truncatingIfNeeded: status.st_ino >> (56 - 8 * $0)) }
     }
 
-    private func requireSuccess(_ isDone: Bool, call: String, file: String) throws(DiskFailure) {
+    private func throwDiskFailure(unless isDone: Bool, call: String, file: String) throws(DiskFailure) {
         guard !isDone else { return }
         let code = errno
         let kind: DiskFailure.Kind =
@@ -163,7 +164,7 @@ package final class StateDirectory {
     private func listFiles() throws(DiskFailure) -> [DiskFileInfo] {
         let copy = openat(directory, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard copy >= 0, let entries = fdopendir(copy) else {
-            try requireSuccess(false, call: "opendir", file: ".")
+            try throwDiskFailure(unless: false, call: "opendir", file: ".")
             return []
         }
         defer { closedir(entries) }
@@ -197,7 +198,7 @@ package final class StateDirectory {
             }
         }
         errno = code
-        try requireSuccess(code == 0, call: "pread", file: file)
+        try throwDiskFailure(unless: code == 0, call: "pread", file: file)
         return bytes
     }
 
@@ -214,7 +215,7 @@ package final class StateDirectory {
             }
             return true
         }
-        try requireSuccess(isDone, call: "pwrite", file: file)
+        try throwDiskFailure(unless: isDone, call: "pwrite", file: file)
     }
 
     /// Allocates `size` bytes for a file. On failure, releases the partial allocation, so that the space remains available for a
@@ -222,13 +223,13 @@ package final class StateDirectory {
     private func preallocate(_ file: String, _ size: Int) throws(DiskFailure) {
         let descriptor = try descriptor(of: file, createIfMissing: true)
         var status = stat()
-        try requireSuccess(fstat(descriptor, &status) == 0, call: "stat", file: file)
+        try throwDiskFailure(unless: fstat(descriptor, &status) == 0, call: "stat", file: file)
         var code = EINTR
         while code == EINTR { code = posix_fallocate(descriptor, 0, off_t(size)) }
         guard code != 0 else { return }
         ftruncate(descriptor, status.st_size)
         errno = code
-        try requireSuccess(false, call: "fallocate", file: file)
+        try throwDiskFailure(unless: false, call: "fallocate", file: file)
     }
 
     // MARK: Descriptors
@@ -241,7 +242,7 @@ package final class StateDirectory {
         let access = lock < 0 ? O_RDONLY : O_RDWR | (makes ? O_CREAT : 0)
         let flags = access | O_NOFOLLOW | O_CLOEXEC
         let descriptor = openat(directory, file, flags, 0o600)
-        try requireSuccess(descriptor >= 0, call: "open", file: file)
+        try throwDiskFailure(unless: descriptor >= 0, call: "open", file: file)
         if open.count == StateDirectory.openMaximum { close(open.removeFirst().descriptor) }
         open.append((file, descriptor))
         return descriptor

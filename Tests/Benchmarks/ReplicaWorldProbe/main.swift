@@ -36,8 +36,8 @@ if CommandLine.arguments.dropFirst().first == "strong" {
 }
 // The first world that notices each fault of Raft, for the table of RaftZooTests.
 if CommandLine.arguments.dropFirst().first == "zoo" {
-    DispatchQueue.concurrentPerform(iterations: RaftTestDefect.allCases.count) { index in
-        let mutant = RaftTestDefect.allCases[index]
+    DispatchQueue.concurrentPerform(iterations: InjectedRaftDefect.allCases.count) { index in
+        let mutant = InjectedRaftDefect.allCases[index]
         guard mutant != .none else { return }
         let world = (1...1_000).first { RaftScenario(seed: $0).run(mutant).violation != nil }
         print("\(mutant): \(world.map(String.init) ?? "unnoticed")")

@@ -49,7 +49,7 @@ final class ProbeLoop {
         configuration.port = options.port ?? 0
         server = StateServer(configuration: configuration, seed: options.seed, now: ProbeLoop.now())
         server.keyspace.isRecording = options.records
-        var hooks = StateServerHooks()
+        var hooks = StateServerCallbacks()
         hooks.sleep = { usleep(UInt32(clamping: $0.nanoseconds / 1000)) }
         server.setHooks(hooks)
         listener = options.path.map(ProbeLoop.listen(path:)) ?? ProbeLoop.listen(port: options.port ?? 0)

@@ -66,7 +66,7 @@ package struct SimulatedLog {
     @discardableResult
     package mutating func append(_ payload: [UInt8], isReserved: Bool = false) -> UInt64? {
         do {
-            let sequence = try log.append(payload, type: 1, isReserved: isReserved)
+            let sequence = try log.appendRecord(payload, type: 1, isReserved: isReserved)
             state = SimulatedLog.state(state, payload)
             self.sequence = sequence
             history.append(state)

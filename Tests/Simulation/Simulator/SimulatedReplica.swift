@@ -17,7 +17,7 @@ package final class SimulatedReplica {
     package var effectsLeft: Int?
     package private(set) var isDead = false
     /// A deliberate bug in the core.
-    package var mutant = ReplicatedStore.Mutant.none
+    package var mutant = ReplicatedStore.InjectedDefect.none
     /// Small, so that replicas that were away have to take over a state.
     package var absentLogBytesMaximum = 2_000
 
@@ -66,7 +66,7 @@ package final class SimulatedReplica {
         effectsLeft = nil
         isDead = false
         replica = StateReplica(settings, at: now)
-        turn { $0.open(at: $1, effects: &$2) }
+        turn { $0.openLog(at: $1, effects: &$2) }
     }
 
     package func losePower(random: inout SeededRandom) {
@@ -94,7 +94,9 @@ package final class SimulatedReplica {
 
     // MARK: Clients
 
-    package func connect() -> ClientID { replica.acceptClient(from: "client", to: "state", at: now)! }
+    package func connect() -> ClientID {
+        replica.acceptClient(remoteAddress: "client", localAddress: "state", at: now)!
+    }
 
     package func send(_ words: String..., from client: ClientID) { send(words, from: client) }
 
@@ -162,7 +164,7 @@ package final class SimulatedReplica {
     package var logWeight: Int { replica.store.log.approximateMemorySize }
     package var stateHash: UInt64 { replica.store.stateHash() }
     /// The store's visible contents, and the digest of the keyspace that clients see.
-    package var shown: [Mutation] { replica.store.mutationsForVisibleContents() }
+    package var shown: [Mutation] { replica.store.mutationsToPopulateKeyspace() }
     package var keyspaceDigest: [UInt8] { replica.server.keyspace.hexDigestOfAllData() }
 
     // MARK: Time and the disk
@@ -212,7 +214,7 @@ package final class SimulatedReplica {
         if replica.store.mutant != mutant { replica.store.mutant = mutant }
         replica.store.absentLogBytesMaximum = absentLogBytesMaximum
         input(&replica, now, &effects)
-        replica.endEventLoopTurn(at: now, effects: &effects)
+        replica.runEndOfLoopIterationWork(at: now, effects: &effects)
         jobs += replica.takeBackgroundJobs()
         for effect in effects {
             guard goesOn() else { return }

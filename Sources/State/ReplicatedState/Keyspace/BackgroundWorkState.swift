@@ -7,7 +7,7 @@
 //   turn.
 //
 //   - A removed value is freed by a job.
-//   - RENAME, COPY, MOVE and FLUSHDB record one `LargeChange`, however much data they move.
+//   - RENAME, COPY, MOVE and FLUSHDB record one `LazyMutationBatch`, however much data they move.
 //   - A command that touches many elements runs in a job, on copies of its keys (StateServer+Background.swift).
 //   - An eventually consistent replica hands its store to a job temporarily (StateReplica+Background.swift).
 //
@@ -39,28 +39,28 @@ private final class DeallocationJob: BackgroundJob, @unchecked Sendable {
 /// A single change that represents many mutations, which are generated only on demand.
 ///
 /// `@unchecked Sendable`: `mutations` reads only copies that are never modified.
-package final class LargeChange: Hashable, @unchecked Sendable {
+package final class LazyMutationBatch: Hashable, @unchecked Sendable {
     /// A compact description of a change, which the Raft log stores instead of the individual mutations.
-    enum Summary: Hashable {
+    enum CompactForm: Hashable {
         /// Copies the value, without its expiry, to a new key.
         case copy(ByteString, to: ByteString)
         case flush(database: Int)
     }
 
-    let summary: Summary?
+    let summary: CompactForm?
     /// Generates the individual mutations. Returns an empty array if this change was read from a log that held only its summary.
     let mutations: () -> [Mutation]
 
     /// The only key that the change affects, or nil if it may affect any key.
     let key: ByteString?
 
-    init(_ summary: Summary?, key: ByteString? = nil, _ mutations: @escaping () -> [Mutation] = { [] }) {
+    init(_ summary: CompactForm?, key: ByteString? = nil, _ mutations: @escaping () -> [Mutation] = { [] }) {
         self.summary = summary
         self.mutations = mutations
         if case .copy(_, let target)? = summary { self.key = target } else { self.key = key }
     }
 
-    package static func == (left: LargeChange, right: LargeChange) -> Bool {
+    package static func == (left: LazyMutationBatch, right: LazyMutationBatch) -> Bool {
         left === right || left.summary != nil && left.summary == right.summary
     }
 
@@ -75,7 +75,7 @@ struct KeyLock {
 
     /// Adds a key to the set of locked keys, or locks all keys if `stored` is nil. `stored` is encoded as in a mutation, together
     /// with its database.
-    mutating func addKey(_ stored: ByteString?) {
+    mutating func lockKey(mutationKey stored: ByteString?) {
         guard let stored else {
             keys = nil
             return
@@ -95,9 +95,9 @@ struct KeyLock {
 struct BackgroundWorkState {
     /// Work on at least this many elements runs in the background. `Int.max` disables background jobs.
     var threshold = Int.max
-    /// Whether the code that consumes the recorded mutations supports `LargeChange`.
+    /// Whether the code that consumes the recorded mutations supports `LazyMutationBatch`.
     var isUnderstood = false
-    /// The total number of elements affected by the recorded `LargeChange` mutations.
+    /// The total number of elements affected by the recorded `LazyMutationBatch` mutations.
     var elements = 0
     /// Whether a snapshot is sharing the store's collections, so that the first change to a collection copies it.
     var isSnapshotRunning = false
@@ -109,8 +109,8 @@ struct BackgroundWorkState {
 
     /// The keys locked by the command that is running in a background job. `storeLock`, below, has the keys locked by the
     /// replicated store's job.
-    var commandLock: KeyLock? { didSet { refreshHasLockedKeys() } }
-    var storeLock: KeyLock? { didSet { refreshHasLockedKeys() } }
+    var commandLock: KeyLock? { didSet { updateLocksKeysFlag() } }
+    var storeLock: KeyLock? { didSet { updateLocksKeysFlag() } }
     var holdsWriters = false
     private(set) var locksKeys = false
 
@@ -119,7 +119,7 @@ struct BackgroundWorkState {
 
     var isEnabled: Bool { threshold != .max }
 
-    private mutating func refreshHasLockedKeys() { locksKeys = commandLock != nil || storeLock != nil }
+    private mutating func updateLocksKeysFlag() { locksKeys = commandLock != nil || storeLock != nil }
 
     func blocksAccess(_ key: ByteString?, writes: Bool) -> Bool {
         commandLock?.blocksAccess(key, writes: writes) == true
@@ -150,34 +150,34 @@ extension Keyspace {
         if isRecording { large.elements += elements }
     }
 
-    func shouldRecordAsLargeChange(_ elements: Int) -> Bool {
+    func shouldRecordAsLazyBatch(elementCount elements: Int) -> Bool {
         elements >= large.threshold && large.isUnderstood && isRecording
     }
 
-    mutating func recordLargeChange(_ change: LargeChange, elements: Int) {
+    mutating func recordLazyBatch(_ change: LazyMutationBatch, elements: Int) {
         large.elements += elements
-        record(.large(change))
+        recordMutation(.large(change))
     }
 
     /// Records that `target` has the value that `source` had before this command.
-    mutating func recordCopy(of value: Value, from source: ByteString, to target: ByteString) {
+    mutating func recordKeyCopy(of value: Value, from source: ByteString, to target: ByteString) {
         let frozen = value.copied()
         let settings = settings
-        let change = LargeChange(.copy(source, to: target)) {
+        let change = LazyMutationBatch(.copy(source, to: target)) {
             var scratch = Keyspace(seed: 0)
             scratch.settings = settings
             scratch.mutationBytesMaximum = .max
-            scratch.recordFullValue(frozen, under: target)
+            scratch.recordMutationsCreating(frozen, under: target)
             return scratch.mutations
         }
-        recordLargeChange(change, elements: value.storedElementCount)
+        recordLazyBatch(change, elements: value.storedElementCount)
     }
 
     /// Returns whether the command is large enough to run in a background job. A command calls this before it changes or replies
     /// anything, and must return if the result is true.
     ///
     /// Transactions, scripts and commands under strong consistency are never deferred.
-    mutating func deferIfLarge(touching elements: Int) -> Bool {
+    mutating func deferToBackgroundIfLarge(touching elements: Int) -> Bool {
         large.isDeferred = elements >= large.threshold && mayWait && !isInScript && settings.hasReplicas
         return large.isDeferred
     }

@@ -125,7 +125,7 @@ package struct ByteString: Hashable, Comparable, Sendable {
     /// Compares the bytes eight at a time. If the length isn't a multiple of eight, the last comparison overlaps the previous one.
     func equals(_ right: UnsafeRawBufferPointer) -> Bool {
         withUnsafeBytes { left in
-            func isWordEqual(at offset: Int) -> Bool {
+            func areEightBytesEqual(at offset: Int) -> Bool {
                 left.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
                     == right.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
             }
@@ -137,10 +137,10 @@ package struct ByteString: Hashable, Comparable, Sendable {
             }
             var offset = 0
             while offset &+ 8 <= count {
-                guard isWordEqual(at: offset) else { return false }
+                guard areEightBytesEqual(at: offset) else { return false }
                 offset &+= 8
             }
-            return isWordEqual(at: count &- 8)
+            return areEightBytesEqual(at: count &- 8)
         }
     }
 

@@ -18,14 +18,14 @@ extension Keyspace {
     }
 
     private mutating func apply(_ mutation: Mutation) {
-        if case .large(let change) = mutation { return apply(change) }
+        if case .large(let change) = mutation { return applyLargeChange(change) }
         guard let stored = mutation.key else {
             applyToCatalog(mutation)
             return clearAllDatabases()
         }
         if UserAndFunctionCatalog.isCatalogKey(stored) { return applyToCatalog(mutation) }
         guard let (database, key) = Keyspace.decodeMutationKey(stored) else {
-            return applySharedEvent(mutation)
+            return applyReplicatedKeyspaceEvent(mutation)
         }
         selected = database
         switch mutation {
@@ -36,14 +36,14 @@ extension Keyspace {
             notifyKeyEvent(for: mutation, key: key)
         case .setExpiry(_, let time):
             guard let index = itemIndex(key) else { return }
-            let isOther = setExpiryWithoutRecording(key, at: index, time?.milliseconds ?? Item.never)
-            markChanged(key)
+            let isOther = setExpiryWithoutMutationRecord(key, at: index, time?.milliseconds ?? Item.never)
+            didModifyKey(key)
             if isOther { notifyKeyEvent(for: mutation, key: key) }
         case .setString(_, let value), .editString(_, let value):
-            applyString(key, Value(string: value), mutation)
+            applyStringMutation(key, Value(string: value), mutation)
         case .addToString(_, let amount):
             let old = itemIndex(key).flatMap { value(at: $0).string?.integer } ?? 0
-            applyString(key, .integer(old &+ amount), mutation)
+            applyStringMutation(key, .integer(old &+ amount), mutation)
         case .setField, .addToField, .removeField: applyToHash(key, mutation)
         case .addMember, .removeMember: applyToSet(key, mutation)
         case .setScore, .addToScore, .removeScored: applyToSortedSet(key, mutation)
@@ -52,7 +52,7 @@ extension Keyspace {
         }
     }
 
-    private mutating func apply(_ change: LargeChange) {
+    private mutating func applyLargeChange(_ change: LazyMutationBatch) {
         switch change.summary {
         case nil: for mutation in change.mutations() { apply(mutation) }
         case .flush(let database)?:
@@ -66,7 +66,7 @@ extension Keyspace {
             else { return }
             selected = database
             if let index = itemIndex(key) { removeItem(key, at: index, recording: nil) }
-            insertValue(value, under: key, expiry: Item.never)
+            insertValueAndRecordMutations(value, under: key, expiry: Item.never)
             notifyKeyEvent(for: .large(change), key: key)
         }
     }
@@ -75,7 +75,8 @@ extension Keyspace {
     private func itemIndex(_ key: ByteString) -> Int? { databases[selected].items.index(of: key) }
 
     /// Returns the key's item index if its value has type `kind`. A key of another type is removed.
-    private mutating func itemIndexRemovingOtherType(_ key: ByteString, of kind: Value.Kind) -> Int? {
+    private mutating func itemIndexOrRemoveIfWrongType(_ key: ByteString, expecting kind: Value.Kind) -> Int?
+    {
         guard let index = itemIndex(key) else { return nil }
         if value(at: index).kind == kind { return index }
         removeItem(key, at: index, recording: nil)
@@ -87,7 +88,7 @@ extension Keyspace {
     private mutating func findOrCreateItem(
         _ key: ByteString, for mutation: Mutation, _ kind: Value.Kind, _ make: (SeededHash) -> Value
     ) -> Int? {
-        if let index = itemIndexRemovingOtherType(key, of: kind) { return index }
+        if let index = itemIndexOrRemoveIfWrongType(key, expecting: kind) { return index }
         switch mutation {
         case .removeField, .removeMember, .removeScored, .removeEntry, .removeElements, .setElement:
             return nil
@@ -95,8 +96,8 @@ extension Keyspace {
         }
     }
 
-    private mutating func applyString(_ key: ByteString, _ value: Value, _ mutation: Mutation) {
-        if let index = itemIndexRemovingOtherType(key, of: .string) {
+    private mutating func applyStringMutation(_ key: ByteString, _ value: Value, _ mutation: Mutation) {
+        if let index = itemIndexOrRemoveIfWrongType(key, expecting: .string) {
             replaceValue(at: index, value)
         } else {
             addItem(key, value)
@@ -118,7 +119,7 @@ extension Keyspace {
         default: break
         }
         notifyKeyEvent(for: mutation, key: key)
-        finishCollectionChange(key, at: index, isEmpty: object.table.isEmpty)
+        deleteIfEmptyOrMarkChanged(key, at: index, isEmpty: object.table.isEmpty)
     }
 
     private mutating func applyToSet(_ key: ByteString, _ mutation: Mutation) {
@@ -132,7 +133,7 @@ extension Keyspace {
         default: break
         }
         notifyKeyEvent(for: mutation, key: key)
-        finishCollectionChange(key, at: index, isEmpty: object.count == 0)
+        deleteIfEmptyOrMarkChanged(key, at: index, isEmpty: object.count == 0)
     }
 
     private mutating func applyToSortedSet(_ key: ByteString, _ mutation: Mutation) {
@@ -151,9 +152,9 @@ extension Keyspace {
         case .removeScored(_, let member): _ = object.remove(member)
         default: break
         }
-        if object.count > 0 { markKeyReady(key) }
+        if object.count > 0 { scheduleRetryOfClientsBlocked(on: key) }
         notifyKeyEvent(for: mutation, key: key)
-        finishCollectionChange(key, at: index, isEmpty: object.count == 0)
+        deleteIfEmptyOrMarkChanged(key, at: index, isEmpty: object.count == 0)
     }
 
     private mutating func applyToList(_ key: ByteString, _ mutation: Mutation) {
@@ -175,9 +176,9 @@ extension Keyspace {
             removeListRange(start..<start + min(max(count, 0), object.ring.count - start), of: object)
         default: break
         }
-        if !object.ring.isEmpty { markKeyReady(key) }
+        if !object.ring.isEmpty { scheduleRetryOfClientsBlocked(on: key) }
         notifyKeyEvent(for: mutation, key: key, listLength: object.ring.count)
-        finishCollectionChange(key, at: index, isEmpty: object.ring.isEmpty)
+        deleteIfEmptyOrMarkChanged(key, at: index, isEmpty: object.ring.isEmpty)
     }
 
     private mutating func applyToStream(_ key: ByteString, _ mutation: Mutation) {
@@ -188,23 +189,23 @@ extension Keyspace {
         guard case .stream(let object) = value(at: index) else { return }
         switch mutation {
         case .setEntry(_, let name, let value) where name.count != 16:
-            return applyStreamMetadata(name, value, to: key, at: index, object)
+            return applyStreamMetadataRecord(named: name, value: value, to: key, at: index, stream: object)
         case .removeEntry(_, let name) where name.count != 16:
-            return applyStreamMetadata(name, nil, to: key, at: index, object)
+            return applyStreamMetadataRecord(named: name, value: nil, to: key, at: index, stream: object)
         case .setEntry(_, let name, let value):
             guard let id = EntryID(name) else { break }
             if id == .least {
                 if let last = EntryID(value) { object.setLastID(last) }
             } else if let words = StreamEntryCoding.decodeFields(value) {
                 object.setEntry(id, fieldsAndValues: words)
-                markKeyReady(key)
+                scheduleRetryOfClientsBlocked(on: key)
             }
         case .removeEntry(_, let name):
             if let id = EntryID(name), object.remove(id) { object.recomputeLastID() }
         default: break
         }
         notifyKeyEvent(for: mutation, key: key)
-        markChanged(at: index)
+        didModifyItem(at: index)
     }
 
     mutating func clearAllDatabases() {
@@ -226,15 +227,15 @@ extension Keyspace {
         databases[selected].items.removeAll()
         databases[selected].expiries = ScoreTree()
         changes &+= old.count
-        markAllBlockedKeysReady()
+        scheduleRetryOfAllBlockedClients()
         adjustFootprint(by: -bytes)
         for watched in databases[selected].watched.keys where old.index(of: watched) != nil {
-            markChanged(watched)
+            didModifyKey(watched)
         }
     }
 
     /// Marks all keys of the selected database that have blocked clients as ready, so that those clients are checked again.
-    mutating func markAllBlockedKeysReady() {
+    mutating func scheduleRetryOfAllBlockedClients() {
         for index in 0..<databases[selected].waiting.count {
             ready.append((selected, databases[selected].waiting[index].key))
         }
@@ -242,7 +243,7 @@ extension Keyspace {
 
     /// Marks a key as ready if clients are blocked on it, so that they are checked again after the command. Call this when a key
     /// gets new elements or its stream is deleted.
-    mutating func markKeyReady(_ key: ByteString) {
+    mutating func scheduleRetryOfClientsBlocked(on key: ByteString) {
         guard !databases[selected].waiting.isEmpty, databases[selected].waiting.index(of: key) != nil else {
             return
         }

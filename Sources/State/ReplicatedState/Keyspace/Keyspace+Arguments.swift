@@ -63,5 +63,5 @@ extension Keyspace {
 }
 
 extension ExtendedDouble {
-    var milliseconds: Double { doubleProduct(with: 1000) }
+    var milliseconds: Double { multipliedAsDouble(by: 1000) }
 }

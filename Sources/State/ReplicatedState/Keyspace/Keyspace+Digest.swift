@@ -57,7 +57,7 @@ extension Keyspace {
             sum.add(["stream", stream.last.bytes])
             for index in 0..<stream.count { sum.add([stream[index].id.bytes] + stream[index].words) }
             for group in stream.sortedGroups {
-                for record in group.records() {
+                for record in group.allRecords() {
                     sum.add([
                         ByteString(
                             Mutation.encoded([

@@ -15,42 +15,42 @@
 import Primitives
 
 /// `notify-keyspace-events`: which events are published, and how.
-struct KeyEventClasses: OptionSet, Sendable {
+struct KeyspaceNotificationFlags: OptionSet, Sendable {
     let rawValue: UInt16
 
     /// Publishes on the channel `__keyspace@0__:key`, with the event as the message.
-    static let keyspace = KeyEventClasses(rawValue: 1)
+    static let keyspace = KeyspaceNotificationFlags(rawValue: 1)
     /// Publishes on the channel `__keyevent@0__:event`, with the key as the message.
-    static let keyevent = KeyEventClasses(rawValue: 1 << 1)
-    static let generic = KeyEventClasses(rawValue: 1 << 2)
-    static let string = KeyEventClasses(rawValue: 1 << 3)
-    static let list = KeyEventClasses(rawValue: 1 << 4)
-    static let set = KeyEventClasses(rawValue: 1 << 5)
-    static let hash = KeyEventClasses(rawValue: 1 << 6)
-    static let sorted = KeyEventClasses(rawValue: 1 << 7)
-    static let expired = KeyEventClasses(rawValue: 1 << 8)
+    static let keyevent = KeyspaceNotificationFlags(rawValue: 1 << 1)
+    static let generic = KeyspaceNotificationFlags(rawValue: 1 << 2)
+    static let string = KeyspaceNotificationFlags(rawValue: 1 << 3)
+    static let list = KeyspaceNotificationFlags(rawValue: 1 << 4)
+    static let set = KeyspaceNotificationFlags(rawValue: 1 << 5)
+    static let hash = KeyspaceNotificationFlags(rawValue: 1 << 6)
+    static let sorted = KeyspaceNotificationFlags(rawValue: 1 << 7)
+    static let expired = KeyspaceNotificationFlags(rawValue: 1 << 8)
     /// Accepted for compatibility. This event never occurs, because keys aren't evicted.
-    static let evicted = KeyEventClasses(rawValue: 1 << 9)
-    static let stream = KeyEventClasses(rawValue: 1 << 10)
+    static let evicted = KeyspaceNotificationFlags(rawValue: 1 << 9)
+    static let stream = KeyspaceNotificationFlags(rawValue: 1 << 10)
     /// Accepted for compatibility. This event never occurs, because modules aren't supported.
-    static let module = KeyEventClasses(rawValue: 1 << 11)
-    static let new = KeyEventClasses(rawValue: 1 << 12)
-    static let missed = KeyEventClasses(rawValue: 1 << 13)
+    static let module = KeyspaceNotificationFlags(rawValue: 1 << 11)
+    static let new = KeyspaceNotificationFlags(rawValue: 1 << 12)
+    static let missed = KeyspaceNotificationFlags(rawValue: 1 << 13)
 
     /// The classes that Redis's letter `A` selects: all event types except key misses and new keys.
-    static let most: KeyEventClasses = [
+    static let most: KeyspaceNotificationFlags = [
         .generic, .string, .list, .set, .hash, .sorted, .expired, .evicted, .stream, .module,
     ]
 
     /// The configuration letter of each class, in the order in which CONFIG GET prints them.
-    private static let letters: [(Unicode.Scalar, KeyEventClasses)] = [
+    private static let letters: [(Unicode.Scalar, KeyspaceNotificationFlags)] = [
         ("g", .generic), ("$", .string), ("l", .list), ("s", .set), ("h", .hash), ("z", .sorted),
         ("x", .expired), ("e", .evicted), ("t", .stream), ("d", .module), ("n", .new), ("K", .keyspace),
         ("E", .keyevent), ("m", .missed),
     ]
 }
 
-extension KeyEventClasses {
+extension KeyspaceNotificationFlags {
     /// Parses the letters of `notify-keyspace-events`. Returns nil if a letter is unknown.
     init?(_ text: ByteString) {
         self = []
@@ -58,7 +58,7 @@ extension KeyEventClasses {
             let letter = Unicode.Scalar(byte)
             if letter == "A" {
                 formUnion(.most)
-            } else if let found = KeyEventClasses.letters.first(where: { $0.0 == letter }) {
+            } else if let found = KeyspaceNotificationFlags.letters.first(where: { $0.0 == letter }) {
                 formUnion(found.1)
             } else {
                 return nil
@@ -72,8 +72,8 @@ extension KeyEventClasses {
         // include that class.
         let isMost = isSuperset(of: .most)
         if isMost { text = "A" }
-        for (letter, one) in KeyEventClasses.letters where contains(one) {
-            if isMost, KeyEventClasses.most.union(.new).contains(one) { continue }
+        for (letter, one) in KeyspaceNotificationFlags.letters where contains(one) {
+            if isMost, KeyspaceNotificationFlags.most.union(.new).contains(one) { continue }
             text.unicodeScalars.append(letter)
         }
         return ByteString(text)
@@ -81,7 +81,7 @@ extension KeyEventClasses {
 }
 
 /// A keyspace notification that is waiting to be published.
-struct KeyEvent: Equatable, Sendable {
+struct KeyspaceNotification: Equatable, Sendable {
     let name: String
     let database: Int
     let key: ByteString
@@ -91,21 +91,21 @@ extension Keyspace {
     /// Queues an event for a key of the selected database, if events of this class are enabled.
     @inline(__always)
     mutating func notifyKeyEvent(
-        _ kind: KeyEventClasses, _ name: @autoclosure () -> String, _ key: ByteString
+        _ kind: KeyspaceNotificationFlags, _ name: @autoclosure () -> String, _ key: ByteString
     ) {
         if settings.events.union(strong.sharedEvents).isDisjoint(with: kind) { return }
         queueEvent(kind, name(), key)
     }
 
-    private mutating func queueEvent(_ kind: KeyEventClasses, _ name: String, _ key: ByteString) {
-        if strong.sharedEvents.contains(kind) { recordSharedEvent(kind, name, key) }
+    private mutating func queueEvent(_ kind: KeyspaceNotificationFlags, _ name: String, _ key: ByteString) {
+        if strong.sharedEvents.contains(kind) { recordKeyspaceEventForReplicas(kind, name, key) }
         guard settings.events.subtracting(strong.toldEvents).contains(kind),
             events.count < Limits.stateEventsMaximum
         else { return }
-        events.append(KeyEvent(name: name, database: selected, key: key))
+        events.append(KeyspaceNotification(name: name, database: selected, key: key))
     }
 
-    mutating func takeKeyEvents() -> [KeyEvent] {
+    mutating func takeKeyEvents() -> [KeyspaceNotification] {
         let taken = events
         events = []
         return taken
@@ -119,11 +119,13 @@ extension Keyspace {
     mutating func notifyKeyEvent(for mutation: Mutation, key: ByteString, listLength left: Int = 0) {
         if settings.events.isEmpty { return }
         guard let (kind, name) = Keyspace.keyEvent(for: mutation, listLength: left) else { return }
-        if events.last == KeyEvent(name: name, database: selected, key: key) { return }
+        if events.last == KeyspaceNotification(name: name, database: selected, key: key) { return }
         notifyKeyEvent(kind, name, key)
     }
 
-    private static func keyEvent(for mutation: Mutation, listLength left: Int) -> (KeyEventClasses, String)? {
+    private static func keyEvent(for mutation: Mutation, listLength left: Int) -> (
+        KeyspaceNotificationFlags, String
+    )? {
         switch mutation {
         case .deleteAll: nil
         case .large(let change): change.key == nil ? nil : (.generic, "copy_to")

@@ -14,7 +14,7 @@ extension Keyspace {
         if expiry != Item.never, ends > expiry {
             // Don't remove an expired key while a background job has locked the key. With such a lock, only read commands get here.
             if large.locksKeys, large.blocksAccess(key, writes: true) { return nil }
-            removeItem(key, at: index, recording: .expire(mutationKey(key)))
+            removeItem(key, at: index, recording: .expire(databaseQualifiedKey(key)))
             if !touched.isEmpty { touched[touched.count - 1].hasExpired = true }
             statistics.expired &+= 1
             notifyKeyEvent(.expired, "expired", key)
@@ -62,9 +62,9 @@ extension Keyspace {
     mutating func addItem(_ key: ByteString, _ value: Value, isNew: Bool = true) -> Int {
         var item = Item(value)
         item.lastAccessSecond = now / 1000
-        adjustFootprint(by: item.updateFootprint(under: key, hasReplicas: settings.hasReplicas))
+        adjustFootprint(by: item.recomputeMemoryFootprint(key: key, hasReplicas: settings.hasReplicas))
         let index = databases[selected].items.insert(key, item)
-        markChanged(key)
+        didModifyKey(key)
         if isNew { notifyKeyEvent(.new, "new", key) }
         return index
     }
@@ -72,19 +72,20 @@ extension Keyspace {
     /// Replaces a key's value of any type, without recording a mutation or changing the expiry.
     mutating func replaceValue(at index: Int, _ value: Value) {
         databases[selected].items[index].value.value = value
-        markChanged(at: index)
+        didModifyItem(at: index)
     }
 
     /// Handles a change to the value at `index`: updates its memory footprint and notifies its watchers.
-    mutating func markChanged(at index: Int) { markChanged(updateFootprint(at: index)) }
+    mutating func didModifyItem(at index: Int) { didModifyKey(updateMemoryFootprint(at: index)) }
 
     /// Recomputes the memory footprint of the value at `index`, and returns its key.
     @discardableResult
-    mutating func updateFootprint(at index: Int) -> ByteString {
+    mutating func updateMemoryFootprint(at index: Int) -> ByteString {
         let key = databases[selected].items[index].key
         let hasReplicas = settings.hasReplicas
         adjustFootprint(
-            by: databases[selected].items[index].value.updateFootprint(under: key, hasReplicas: hasReplicas))
+            by: databases[selected].items[index].value.recomputeMemoryFootprint(
+                key: key, hasReplicas: hasReplicas))
         if large.isSnapshotRunning, isRecording, value(at: index).storedElementCount / 8 >= large.threshold {
             large.elements += large.threshold
         }
@@ -92,7 +93,7 @@ extension Keyspace {
     }
 
     /// Counts a change to the key, and records it for the clients that watch or track the key.
-    mutating func markChanged(_ key: ByteString) {
+    mutating func didModifyKey(_ key: ByteString) {
         changes &+= 1
         if isTracked { recordChangedKey(key) }
         if databases[selected].watched.isEmpty { return }
@@ -122,11 +123,11 @@ extension Keyspace {
             databases[selected].expiries.remove(key, score: Double(item.expiry))
             adjustFootprint(by: -MemoryFootprint.expiry)
         }
-        if case .stream = item.value { markKeyReady(key) }
+        if case .stream = item.value { scheduleRetryOfClientsBlocked(on: key) }
         adjustFootprint(by: -item.footprint)
         freeInBackgroundIfLarge(item.value, elements: item.value.storedElementCount)
-        if let mutation { record(mutation) }
-        markChanged(key)
+        if let mutation { recordMutation(mutation) }
+        didModifyKey(key)
         return item.value
     }
 
@@ -134,17 +135,17 @@ extension Keyspace {
     @discardableResult
     mutating func deleteKey(_ key: ByteString) -> Bool {
         guard let index = findItemIndex(key) else { return false }
-        removeItem(key, at: index, recording: .delete(mutationKey(key)))
+        removeItem(key, at: index, recording: .delete(databaseQualifiedKey(key)))
         return true
     }
 
     /// Finishes a change to the collection at `index`: deletes the key if the collection is empty, and otherwise marks it as changed.
-    mutating func finishCollectionChange(_ key: ByteString, at index: Int, isEmpty: Bool) {
+    mutating func deleteIfEmptyOrMarkChanged(_ key: ByteString, at index: Int, isEmpty: Bool) {
         if isEmpty {
             removeItem(key, at: index, recording: nil)
             notifyKeyEvent(.generic, "del", key)
         } else {
-            markChanged(at: index)
+            didModifyItem(at: index)
         }
     }
 
@@ -152,14 +153,14 @@ extension Keyspace {
 
     /// Sets or clears the expiry of the key at `index`, and records a mutation if it changes.
     mutating func setExpiry(_ key: ByteString, at index: Int, _ expiry: Int64) {
-        guard setExpiryWithoutRecording(key, at: index, expiry) else { return }
+        guard setExpiryWithoutMutationRecord(key, at: index, expiry) else { return }
         let time = expiry == Item.never ? nil : WallTime(milliseconds: expiry)
-        record(.setExpiry(mutationKey(key), time))
+        recordMutation(.setExpiry(databaseQualifiedKey(key), time))
     }
 
     /// Sets a key's expiry without recording a mutation. Returns false if the expiry is unchanged.
     @discardableResult
-    mutating func setExpiryWithoutRecording(_ key: ByteString, at index: Int, _ expiry: Int64) -> Bool {
+    mutating func setExpiryWithoutMutationRecord(_ key: ByteString, at index: Int, _ expiry: Int64) -> Bool {
         let old = databases[selected].items[index].value.expiry
         guard old != expiry else { return false }
         if old == Item.never || expiry == Item.never {
@@ -204,7 +205,7 @@ extension Keyspace {
     // MARK: Recording mutations
 
     @inline(__always)
-    mutating func record(_ mutation: consuming Mutation) {
+    mutating func recordMutation(_ mutation: consuming Mutation) {
         guard isRecording else { return }
         mutationBytes &+= mutation.valueBytes
         mutations.append(mutation)
@@ -234,7 +235,7 @@ extension Keyspace {
     }
 
     /// Swaps the recorded mutations for an empty array, so that the same two buffers are reused in every event loop turn.
-    mutating func swapMutations(_ empty: inout [Mutation]) {
+    mutating func swapRecordedMutations(with empty: inout [Mutation]) {
         swap(&mutations, &empty)
         mutationPositions.removeAll(keepingCapacity: mutationPositions.capacity <= Limits.stateArgumentsKept)
         large.elements = 0
@@ -244,10 +245,12 @@ extension Keyspace {
 
     /// Returns `key` as it is written in mutations, where the key also encodes its database (here the selected one).
     @inline(__always)
-    func mutationKey(_ key: ByteString) -> ByteString { Keyspace.mutationKey(key, in: selected) }
+    func databaseQualifiedKey(_ key: ByteString) -> ByteString {
+        Keyspace.databaseQualifiedKey(key, in: selected)
+    }
 
     @inline(__always)
-    static func mutationKey(_ key: ByteString, in database: Int) -> ByteString {
+    static func databaseQualifiedKey(_ key: ByteString, in database: Int) -> ByteString {
         if database == 0, key.first != 0 { return key }
         let isMarked =
             database == UserAndFunctionCatalog.database && key.starts(with: UserAndFunctionCatalog.marker)

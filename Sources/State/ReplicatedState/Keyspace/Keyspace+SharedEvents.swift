@@ -14,29 +14,31 @@ extension Keyspace {
 
     /// Starts recording events for the other replicas. Call this before the leader runs commands, and clear `strong.sharedEvents`
     /// afterwards.
-    mutating func beginSharingEvents() {
+    mutating func beginReplicatingKeyspaceEvents() {
         strong.sharedEvents = strong.wantedEvents
         guard !strong.sharedEvents.isEmpty else { return }
         var out = CompactWriter()
         out.writeVarint(UInt64(strong.sharedEvents.rawValue))
-        record(.removeMember(Keyspace.eventsKey, ByteString(out.bytes)))
+        recordMutation(.removeMember(Keyspace.eventsKey, ByteString(out.bytes)))
     }
 
-    mutating func recordSharedEvent(_ kind: KeyEventClasses, _ name: String, _ key: ByteString) {
+    mutating func recordKeyspaceEventForReplicas(
+        _ kind: KeyspaceNotificationFlags, _ name: String, _ key: ByteString
+    ) {
         var out = CompactWriter()
         out.writeVarint(UInt64(kind.rawValue))
         out.writeString(ByteString(name))
-        out.writeString(mutationKey(key))
-        record(.addMember(Keyspace.eventsKey, ByteString(out.bytes)))
+        out.writeString(databaseQualifiedKey(key))
+        recordMutation(.addMember(Keyspace.eventsKey, ByteString(out.bytes)))
     }
 
     /// Applies a mutation that carries the leader's event classes or one of its events. Other mutations are ignored.
-    mutating func applySharedEvent(_ mutation: Mutation) {
+    mutating func applyReplicatedKeyspaceEvent(_ mutation: Mutation) {
         guard !settings.events.isEmpty else { return }
         switch mutation {
         case .removeMember(Keyspace.eventsKey, let value):
             var reader = CompactReader(value.bytes)
-            strong.toldEvents = KeyEventClasses(
+            strong.toldEvents = KeyspaceNotificationFlags(
                 rawValue: UInt16(truncatingIfNeeded: (try? reader.readVarint()) ?? 0))
         case .addMember(Keyspace.eventsKey, let value):
             var reader = CompactReader(value.bytes)
@@ -45,7 +47,7 @@ extension Keyspace {
                 let (database, key) = Keyspace.decodeMutationKey(stored),
                 events.count < Limits.stateEventsMaximum
             else { return }
-            events.append(KeyEvent(name: name.text, database: database, key: key))
+            events.append(KeyspaceNotification(name: name.text, database: database, key: key))
         default: break
         }
     }

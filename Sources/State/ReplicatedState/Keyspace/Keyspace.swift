@@ -23,7 +23,7 @@ package struct Keyspace {
     /// The estimated memory use of all keys, in bytes; see `MemoryFootprint`.
     var footprint = 0
     var statistics = Statistics()
-    var strong = PeerRequirements()
+    var strong = ReplicaCompatibilityAndEvents()
     var large = BackgroundWorkState()
 
     // MARK: Inputs of the running command
@@ -61,14 +61,14 @@ package struct Keyspace {
     /// The total number of changes, whether or not they were recorded as mutations.
     var changes = 0
     /// The condition that the command has blocked on, or nil if it hasn't blocked.
-    var wait: BlockingCondition?
+    var wait: BlockedCommandCondition?
     /// Keys with blocked clients that may now be served, for example because elements were added.
     var ready: [(database: Int, key: ByteString)] = []
     /// Keyspace events, in order, if they are enabled; see `notify`.
-    var events: [KeyEvent] = []
+    var events: [KeyspaceNotification] = []
     /// Whether any client uses key tracking, in which case changed keys and flushes are recorded; see `ClientTrackingTable`.
     var isTracked = false
-    var touched: [ChangedKey] = []
+    var touched: [TrackedKeyChange] = []
     var isEmptied = false
     /// Clients that watch a key which has changed.
     var disturbed: [ClientID] = []
@@ -106,7 +106,7 @@ package struct Keyspace {
         var footprint: Int { Int(footprintBits) &<< Int(footprintShift) }
 
         /// Recomputes the item's memory footprint, and returns the change in bytes.
-        mutating func updateFootprint(under key: ByteString, hasReplicas: Bool) -> Int {
+        mutating func recomputeMemoryFootprint(key: ByteString, hasReplicas: Bool) -> Int {
             let before = footprint
             let bytes = MemoryFootprint.estimatedBytes(key, value, hasReplicas: hasReplicas)
             let shift = max(0, Int.bitWidth &- 16 &- bytes.leadingZeroBitCount)
@@ -123,7 +123,7 @@ package struct Keyspace {
         /// This database's share of the keyspace's footprint.
         var footprint = 0
         /// The clients that watch each key.
-        var watched: HashTable<[KeyWatcher]>
+        var watched: HashTable<[WatchingClient]>
         /// The clients that are blocked on each key, the longest waiting first.
         var waiting: HashTable<[ClientID]>
 
@@ -135,18 +135,18 @@ package struct Keyspace {
     }
 
     /// The requirements that the other replicas place on this replica under strong consistency.
-    struct PeerRequirements {
+    struct ReplicaCompatibilityAndEvents {
         /// Whether another replica runs release 0.1.0. Such a replica would lose the consumer groups of streams.
         var hasOlder = false
         /// `wantedEvents` are the classes of keyspace events that the replicas publish. `sharedEvents` are the classes being
         /// recorded in the current log entry.
-        var wantedEvents: KeyEventClasses = []
-        var sharedEvents: KeyEventClasses = []
+        var wantedEvents: KeyspaceNotificationFlags = []
+        var sharedEvents: KeyspaceNotificationFlags = []
         /// The classes of keyspace events that are listed explicitly in the log entry being applied.
-        var toldEvents: KeyEventClasses = []
+        var toldEvents: KeyspaceNotificationFlags = []
     }
 
-    struct KeyWatcher {
+    struct WatchingClient {
         let client: ClientID
         /// Whether the key had expired, but wasn't yet removed, when WATCH was called.
         var wasExpired: Bool
@@ -167,7 +167,7 @@ package struct ClientID: Hashable, Comparable, Sendable {
 }
 
 /// The condition that a blocking command waits for.
-struct BlockingCondition {
+struct BlockedCommandCondition {
     enum BlockedCommandKind {
         case pop(from: ListEnd)
         case move(from: ListEnd, to: ListEnd, destination: ByteString)

@@ -123,8 +123,8 @@ extension Mutation {
         switch kind {
         case .deleteAll: .deleteAll
         case .delete: .delete(key)
-        case .copy: .large(LargeChange(.copy(try reader.readString(), to: key)))
-        case .flush: .large(LargeChange(.flush(database: try reader.readListIndex())))
+        case .copy: .large(LazyMutationBatch(.copy(try reader.readString(), to: key)))
+        case .flush: .large(LazyMutationBatch(.flush(database: try reader.readListIndex())))
         case .expire: .expire(key)
         case .persist: .setExpiry(key, nil)
         case .setExpiry: .setExpiry(key, WallTime(milliseconds: try reader.readSignedVarint()))
@@ -142,7 +142,7 @@ extension Mutation {
         case .setEntry, .setGroupRecord: .setEntry(key, id: try reader.readString(), try reader.readString())
         case .removeEntry, .removeGroupRecord: .removeEntry(key, id: try reader.readString())
         case .insertElements:
-            .insertElements(key, index: try reader.readListIndex(), try reader.readStrings())
+            .insertElements(key, index: try reader.readListIndex(), try reader.readStringList())
         case .setElement: .setElement(key, index: try reader.readListIndex(), try reader.readString())
         case .removeElements:
             .removeElements(key, index: try reader.readListIndex(), count: try reader.readListIndex())
@@ -175,7 +175,7 @@ extension CompactReader {
         return Int(position)
     }
 
-    mutating func readStrings() throws(CompactDecodingError) -> [ByteString] {
+    mutating func readStringList() throws(CompactDecodingError) -> [ByteString] {
         var strings: [ByteString] = []
         for _ in 0..<(try readItemCount(of: "strings")) { strings.append(try readString()) }
         return strings

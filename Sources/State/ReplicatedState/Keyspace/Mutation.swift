@@ -65,9 +65,9 @@ package enum Mutation: Hashable, Sendable {
     case setElement(ByteString, index: Int, ByteString)
     case removeElements(ByteString, index: Int, count: Int)
 
-    /// A batch of many mutations. Recorded only if the consumer of the mutations supports `LargeChange`, as the keyspace's
+    /// A batch of many mutations. Recorded only if the consumer of the mutations supports `LazyMutationBatch`, as the keyspace's
     /// `large.isUnderstood` indicates.
-    case large(LargeChange)
+    case large(LazyMutationBatch)
 }
 
 extension Mutation {

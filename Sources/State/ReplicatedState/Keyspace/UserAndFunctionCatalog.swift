@@ -59,33 +59,34 @@ struct UserAndFunctionCatalog {
     /// release appends.
     static func decodeWords(_ value: ByteString) -> [ByteString] {
         var reader = CompactReader(value.bytes)
-        return (try? reader.readStrings()) ?? []
+        return (try? reader.readStringList()) ?? []
     }
 }
 
 extension Keyspace {
     /// Sets a catalog entry, or removes it if `words` is nil, and records the mutation.
-    mutating func setCatalogEntry(
-        _ kind: UserAndFunctionCatalog.Kind, _ name: ByteString, _ words: [ByteString]?
+    mutating func setAndRecordCatalogEntry(
+        kind: UserAndFunctionCatalog.Kind, name: ByteString, words: [ByteString]?
     ) {
         let key = UserAndFunctionCatalog.entryKey(kind: kind, name: name)
         let value = words.map(UserAndFunctionCatalog.encodeValue)
         guard value != nil || catalog.entries[key] != nil else { return }
-        storeCatalogValue(key, value)
-        record(value.map { .setString(key, $0) } ?? .delete(key))
+        storeCatalogValue(forKey: key, value: value)
+        recordMutation(value.map { .setString(key, $0) } ?? .delete(key))
     }
 
     /// Applies a mutation of one catalog entry, or `deleteAll`, which clears the catalog.
     mutating func applyToCatalog(_ mutation: Mutation) {
         switch mutation {
-        case .deleteAll: for key in catalog.entries.keys { storeCatalogValue(key, nil) }
-        case .setString(let key, let value), .editString(let key, let value): storeCatalogValue(key, value)
-        case .delete(let key), .expire(let key): storeCatalogValue(key, nil)
+        case .deleteAll: for key in catalog.entries.keys { storeCatalogValue(forKey: key, value: nil) }
+        case .setString(let key, let value), .editString(let key, let value):
+            storeCatalogValue(forKey: key, value: value)
+        case .delete(let key), .expire(let key): storeCatalogValue(forKey: key, value: nil)
         default: break
         }
     }
 
-    private mutating func storeCatalogValue(_ key: ByteString, _ value: ByteString?) {
+    private mutating func storeCatalogValue(forKey key: ByteString, value: ByteString?) {
         func estimatedEntrySize(_ value: ByteString?) -> Int {
             value.map { MemoryFootprint.estimatedBytes(key, Value(string: $0), hasReplicas: false) } ?? 0
         }
@@ -95,11 +96,11 @@ extension Keyspace {
     }
 
     /// Records the deletion of all keys in all databases, preserving the catalog. Call this before deleting the keys.
-    mutating func recordDeletionOfAllKeys() {
+    mutating func recordFlushAllPreservingCatalog() {
         guard isRecording else { return }
         guard !catalog.isOrdered, !catalog.entries.isEmpty else {
-            record(.deleteAll)
-            for mutation in catalog.snapshot { record(mutation) }
+            recordMutation(.deleteAll)
+            for mutation in catalog.snapshot { recordMutation(mutation) }
             return
         }
         for number in databases.indices { recordFlush(of: number) }

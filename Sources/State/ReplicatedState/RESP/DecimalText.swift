@@ -72,15 +72,17 @@ enum DecimalText {
 
     /// Parses a score as C's `strtod` does. Returns nil for malformed text, NaN, overflow, and underflow to zero.
     static func parseDouble(_ bytes: UnsafeRawBufferPointer) -> Double? {
-        guard let text = textIfNumeric(bytes), let value = Double(text), !value.isNaN else { return nil }
+        guard let text = textIfPossiblyNumeric(bytes), let value = Double(text), !value.isNaN else {
+            return nil
+        }
         if value.isInfinite || value == 0 {
-            return isLiteralInfinityOrZero(bytes, infinite: value.isInfinite) ? value : nil
+            return spellsInfinityOrZero(bytes, checksInfinity: value.isInfinite) ? value : nil
         }
         return value
     }
 
     /// Returns the bytes as text if they could be a number: 1 to 511 printable ASCII characters without spaces. Otherwise returns nil.
-    static func textIfNumeric(_ bytes: UnsafeRawBufferPointer) -> Substring? {
+    static func textIfPossiblyNumeric(_ bytes: UnsafeRawBufferPointer) -> Substring? {
         guard let first = bytes.first, bytes.count < 512, first > 32, first != 127,
             bytes.allSatisfy({ $0 > 32 && $0 < 127 })
         else { return nil }
@@ -88,7 +90,7 @@ enum DecimalText {
     }
 
     /// Returns whether the text really denotes infinity or zero, as opposed to a number that overflowed or underflowed.
-    static func isLiteralInfinityOrZero(_ bytes: UnsafeRawBufferPointer, infinite: Bool) -> Bool {
+    static func spellsInfinityOrZero(_ bytes: UnsafeRawBufferPointer, checksInfinity infinite: Bool) -> Bool {
         if infinite { return bytes.contains { $0 | 32 == UInt8(ascii: "n") } }
         for byte in bytes {
             if byte | 32 == UInt8(ascii: "e") || byte | 32 == UInt8(ascii: "p") { break }

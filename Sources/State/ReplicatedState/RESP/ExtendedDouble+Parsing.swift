@@ -6,13 +6,13 @@ extension ExtendedDouble {
     /// Parses a number or an infinity. Returns nil for malformed text, white space, NaN or a value out of range.
     init?(_ bytes: ByteString) {
         let value: ExtendedDouble? = bytes.withUnsafeBytes { raw in
-            guard let text = DecimalText.textIfNumeric(raw),
+            guard let text = DecimalText.textIfPossiblyNumeric(raw),
                 let value = ExtendedDouble.parse(text.lowercased())
             else {
                 return nil
             }
             guard !value.isFinite || value.significand == 0 else { return value }
-            return DecimalText.isLiteralInfinityOrZero(raw, infinite: !value.isFinite) ? value : nil
+            return DecimalText.spellsInfinityOrZero(raw, checksInfinity: !value.isFinite) ? value : nil
         }
         guard let value else { return nil }
         self = value

@@ -62,7 +62,7 @@ struct ExtendedDouble {
     }
 
     /// Multiplies by `factor` and converts to `Double`. As in C, the product is first rounded to extended precision.
-    func doubleProduct(with factor: UInt32) -> Double {
+    func multipliedAsDouble(by factor: UInt32) -> Double {
         let product = ExtendedDouble(
             UInt128(significand) * UInt128(factor), exponent: exponent, isNegative: isNegative)
         return Double(

@@ -114,7 +114,7 @@ package struct RequestParser {
     /// Parses a complete length line such as `$16`, with one to four digits and no leading zero. This fast path covers nearly all
     /// length lines. Returns nil if the line needs the general parser.
     @inline(__always)
-    private static func parseShortLength(
+    private static func parseLengthLineFastPath(
         _ bytes: UnsafeRawBufferPointer, at start: Int
     ) -> (number: Int, end: Int)? {
         let limit = min(bytes.count &- 1, start &+ 6)
@@ -132,7 +132,7 @@ package struct RequestParser {
     }
 
     private mutating func readArgumentCount(_ bytes: UnsafeRawBufferPointer) -> ParseResult? {
-        if let (count, end) = RequestParser.parseShortLength(bytes, at: position),
+        if let (count, end) = RequestParser.parseLengthLineFastPath(bytes, at: position),
             count <= 10 || !isUnauthenticated
         {
             position = end
@@ -155,7 +155,7 @@ package struct RequestParser {
     }
 
     private mutating func readArguments(_ bytes: UnsafeRawBufferPointer) -> ParseResult? {
-        if length < 0 { readShortArguments(bytes) }
+        if length < 0 { readArgumentsFastPath(bytes) }
         while missing > 0 {
             if length < 0, let step = readArgumentLength(bytes) { return step }
             if long != nil {
@@ -181,12 +181,12 @@ package struct RequestParser {
     }
 
     /// The fast path: reads arguments as long as they are short and complete.
-    private mutating func readShortArguments(_ bytes: UnsafeRawBufferPointer) {
+    private mutating func readArgumentsFastPath(_ bytes: UnsafeRawBufferPointer) {
         var start = position
         var left = missing
         var total = requestBytes
         while left > 0, start < bytes.count, bytes[start] == UInt8(ascii: "$"),
-            let (count, begin) = RequestParser.parseShortLength(bytes, at: start),
+            let (count, begin) = RequestParser.parseLengthLineFastPath(bytes, at: start),
             begin &+ count &+ 2 <= bytes.count, count <= bulkBytesMaximum,
             total &+ count <= requestBytesMaximum
         {

@@ -18,7 +18,7 @@ struct PublishedMessageRoutes: Sendable {
     /// The peers to which this replica has announced its host.
     private var told: Set<InstanceID> = []
 
-    func knowsHost(of peer: InstanceID) -> Bool { hosts[peer] != nil }
+    func hasPeerAnnouncedHost(_ peer: InstanceID) -> Bool { hosts[peer] != nil }
 
     mutating func removePeer(_ peer: InstanceID) {
         hosts[peer] = nil
@@ -27,7 +27,7 @@ struct PublishedMessageRoutes: Sendable {
 
     /// Sets the recipients of the next message. `route` lists host names separated by spaces, starting with this host's name. If
     /// `route` names no other host, the message goes to all peers.
-    mutating func setRouteOfNextMessage(_ route: [UInt8]) {
+    mutating func setRecipientsOfNextMessage(route: [UInt8]) {
         let names: [ArraySlice<UInt8>] = route.split(separator: UInt8(ascii: " "))
         if names.first != own { told = [] }
         own = names.first
@@ -35,13 +35,14 @@ struct PublishedMessageRoutes: Sendable {
     }
 
     /// Records a peer's host. If the host was unknown, the peer may have just started, so this replica's host is announced to it again.
-    mutating func record(host: [UInt8], of peer: InstanceID) {
+    mutating func recordPeerHost(_ host: [UInt8], of peer: InstanceID) {
         if hosts.updateValue(host[...], forKey: peer) == nil { told.remove(peer) }
     }
 
     /// Returns the name of this replica's host, and the peers that haven't been told that name yet. Marks the returned peers as told.
-    mutating func takePendingHostAnnouncement(for peers: [InstanceID]) -> (host: [UInt8], peers: [InstanceID])
-    {
+    mutating func takePeersToAnnounceOwnHostTo(among peers: [InstanceID]) -> (
+        host: [UInt8], peers: [InstanceID]
+    ) {
         guard let own, told.count != peers.count else { return ([], []) }
         defer { told = Set(peers) }
         return (Array(own), peers.filter { !told.contains($0) })

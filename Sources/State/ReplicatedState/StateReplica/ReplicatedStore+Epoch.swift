@@ -2,7 +2,7 @@ import Primitives
 
 extension ReplicatedStore {
     /// Returns the highest epoch of `replica` that this store knows of, or 0 if it knows none.
-    func highestEpoch(of replica: ReplicaID) -> UInt32 {
+    func highestKnownEpoch(of replica: ReplicaID) -> UInt32 {
         let known = replicas.names.lazy.filter { $0.hash == replica.hash }.map(\.epoch).max() ?? 0
         return max(known, forgotten[replica.hash] ?? 0)
     }

@@ -15,12 +15,12 @@ extension StateLogContents {
     ///   - seed: a random seed for hashing keys.
     /// - Returns: A log of that replica's first epoch, without a snapshot.
     /// - Throws: `UnreadableStateError` if these contents can't be decoded.
-    package func reimported(
-        asReplica name: [UInt8], at now: Now, seed: UInt64
+    package func rewrittenAsNewReplicaLog(
+        named name: [UInt8], at now: Now, seed: UInt64
     ) throws(UnreadableStateError) -> StateLogContents {
         let hash = SeededHash(k0: seed, k1: ~seed)
         let shown = try recoveredStore(ReplicaID(naming: name, epoch: 0), hash, at: now)
-            .mutationsForVisibleContents()
+            .mutationsToPopulateKeyspace()
         return StateLogContents(showing: shown, group: group, as: name, at: now, seed: seed)
     }
 
@@ -32,24 +32,24 @@ extension StateLogContents {
         var result = StateLogContents(group: group)
         var epoch: [UInt8] = []
         epoch.appendBigEndian(replica.epoch)
-        result.appendRecord(epoch, type: StateReplica.RecordType.epoch)
+        result.appendRecord(epoch, type: StateReplica.LogRecordType.epoch)
         let then = Now(monotonic: now.monotonic, wall: WallTime(milliseconds: 1))
         var left = shown[...]
         while !left.isEmpty {
             let part = left.prefix(left.countFittingOneDelta)
             left = left.dropFirst(part.count)
             if store.commitMutations(part, at: then) {
-                result.appendRecord(store.committed, type: StateReplica.RecordType.delta)
+                result.appendRecord(store.committed, type: StateReplica.LogRecordType.delta)
             }
         }
         if store.writeNoOp(at: now) != nil {
-            result.appendRecord(store.committed, type: StateReplica.RecordType.delta)
+            result.appendRecord(store.committed, type: StateReplica.LogRecordType.delta)
         }
         self = result
     }
 
     private mutating func appendRecord(_ payload: [UInt8], type: UInt8) {
-        records.append(Record(sequence: UInt64(records.count) + 1, type: type, payload: payload))
+        records.append(LogRecord(sequence: UInt64(records.count) + 1, type: type, payload: payload))
     }
 
     /// Returns the store that a starting replica would recover from these contents.
@@ -63,10 +63,10 @@ extension StateLogContents {
                 for chunk in chunks { try snapshot.append(chunk) }
                 store = try ReplicatedStore(replica: replica, hash: hash, restoring: snapshot)
             }
-            for record in records where record.type == StateReplica.RecordType.delta {
+            for record in records where record.type == StateReplica.LogRecordType.delta {
                 let delta = try Delta(encoded: record.payload)
                 store.clock.restoreTimestamp(delta.time)
-                _ = try store.joinDelta(delta, at: now)
+                _ = try store.mergeDelta(delta, at: now)
                 store.joined.removeAll(keepingCapacity: true)
             }
         } catch {

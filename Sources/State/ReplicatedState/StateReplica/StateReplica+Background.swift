@@ -43,12 +43,12 @@ struct BackgroundJobState {
 }
 
 final class StoreUpdateJob: BackgroundJob, @unchecked Sendable {
-    enum Work {
+    enum StoreOperation {
         case commit([Mutation])
         case join(DeltaDecodingJob)
     }
 
-    private var work: Work?
+    private var work: StoreOperation?
     private let now: Now
     private let partSize: Int
     var store: ReplicatedStore
@@ -59,7 +59,8 @@ final class StoreUpdateJob: BackgroundJob, @unchecked Sendable {
     var checksums: [UInt32] = []
     var mutations: [Mutation] = []
 
-    init(_ work: Work, _ store: ReplicatedStore, _ gossip: StateGossip, partSize: Int, at now: Now) {
+    init(_ work: StoreOperation, _ store: ReplicatedStore, _ gossip: StateGossip, partSize: Int, at now: Now)
+    {
         self.work = work
         self.store = store
         self.gossip = gossip
@@ -75,21 +76,21 @@ final class StoreUpdateJob: BackgroundJob, @unchecked Sendable {
             store.commitInBatches(mutations, at: now) { found.append(.joined($0)) }
             gossip.handle(.committed, store: &store, at: now, effects: &found)
         case .join(let decoded)?:
-            gossip.joinDeferredDeltas(decoded.deltas, from: decoded.peer, &store, now, &found)
+            gossip.mergeDeferredDeltasIntoStore(decoded.deltas, from: decoded.peer, &store, now, &found)
             decoded.deltas = []
         case nil: break
         }
         for effect in found {
             if case .joined(let delta) = effect { checksums.append(CRC32C.checksum(delta)) }
             if case .apply(let some) = effect {
-                some.forEach(appendSplitMutation)
+                some.forEach(appendMutationInParts)
             } else {
                 effects.append(effect)
             }
         }
     }
 
-    private func appendSplitMutation(_ mutation: Mutation) {
+    private func appendMutationInParts(_ mutation: Mutation) {
         guard case .insertElements(let key, let index, let elements) = mutation else {
             return mutations.append(mutation)
         }
@@ -116,8 +117,8 @@ final class DeltaDecodingJob: BackgroundJob, @unchecked Sendable {
         var last: ByteString?
         for bytes in deltas {
             for operation in (try? Delta(encoded: bytes))?.operations ?? [] {
-                if case .deleteAll = operation.action { return lock.addKey(nil) }
-                if operation.key != last { lock.addKey(operation.key) }
+                if case .deleteAll = operation.action { return lock.lockKey(mutationKey: nil) }
+                if operation.key != last { lock.lockKey(mutationKey: operation.key) }
                 last = operation.key
             }
         }
@@ -138,7 +139,7 @@ extension StateReplica {
     mutating func continueBackgroundWork(at now: Now) {
         guard server.keyspace.large.isEnabled else { return }
         let wasLent = background.job != nil
-        if let job = background.job, job.isDone { reclaimStore(from: job, at: now) }
+        if let job = background.job, job.isDone { finishStoreUpdateJob(job, at: now) }
         if let last = background.records?.last, durable >= last || server.writeRefusal != nil {
             background.records = nil
         }
@@ -163,7 +164,7 @@ extension StateReplica {
         updateClientBackpressure()
         if server.keyspace.large.holdsWriters, !mustWritersWait {
             server.keyspace.large.holdsWriters = false
-            server.retryLockedRequests()
+            server.retryRequestsWaitingForLock()
         }
         server.finishCommandJob(now: now)
     }
@@ -183,7 +184,7 @@ extension StateReplica {
     private mutating func releaseStoreLock() {
         guard let lock = server.keyspace.large.storeLock.take() else { return }
         server.keyspace.large.freeInBackground(lock)
-        server.retryLockedRequests()
+        server.retryRequestsWaitingForLock()
     }
 
     /// Updates which clients must wait and which may be answered. This method must not run requests, because it is also called
@@ -230,20 +231,22 @@ extension StateReplica {
         let mutations = server.takeMutations()
         if settings.fsync == .always {
             var lock = KeyLock(holdsReads: true)
-            for mutation in mutations.prefix(Limits.largeElements + 1) { lock.addKey(mutation.key) }
-            if mutations.count > Limits.largeElements { lock.addKey(nil) }
+            for mutation in mutations.prefix(Limits.largeElements + 1) {
+                lock.lockKey(mutationKey: mutation.key)
+            }
+            if mutations.count > Limits.largeElements { lock.lockKey(mutationKey: nil) }
             server.keyspace.large.storeLock = lock
             for id in server.listed { server.clients[id]?.seen = server.keyspace.large.batch }
         }
-        handStoreToJob(for: .commit(mutations), at: now)
+        startStoreUpdateJob(for: .commit(mutations), at: now)
         server.keyspace.large.batch += 1
         return true
     }
 
-    private mutating func handStoreToJob(for work: StoreUpdateJob.Work, at now: Now) {
+    private mutating func startStoreUpdateJob(for work: StoreUpdateJob.StoreOperation, at now: Now) {
         let job = StoreUpdateJob(work, store, gossip, partSize: partSize, at: now)
         store.entries.removeAll()
-        store.log = DeltaLog()
+        store.log = DeltaRetransmissionLog()
         store.open = nil
         store.unsettled = GarbageCollectionQueue()
         background.job = job
@@ -252,7 +255,7 @@ extension StateReplica {
         server.keyspace.large.jobs.append(job)
     }
 
-    mutating func reclaimStore(from job: StoreUpdateJob, at now: Now) {
+    mutating func finishStoreUpdateJob(_ job: StoreUpdateJob, at now: Now) {
         swap(&store, &job.store)
         swap(&gossip, &job.gossip)
         background.job = nil
@@ -261,7 +264,7 @@ extension StateReplica {
         var checksums = job.checksums[...]
         for effect in job.effects {
             guard case .joined(let delta) = effect else {
-                handleGossipEffects([effect], at: now)
+                performGossipEffects([effect], at: now)
                 continue
             }
             persistDelta(delta, checksum: checksums.popFirst())
@@ -292,7 +295,7 @@ extension StateReplica {
         background.inbox.append(input)
     }
 
-    mutating func beginMergingDeltas(_ deltas: [[UInt8]], from peer: InstanceID) {
+    mutating func startDeltaDecodingJob(_ deltas: [[UInt8]], from peer: InstanceID) {
         let job = DeltaDecodingJob(deltas, from: peer)
         background.join = .decoding(job)
         server.keyspace.large.jobs.append(job)
@@ -309,7 +312,7 @@ extension StateReplica {
             server.keyspace.large.storeLock = store.early.count > 0 ? KeyLock(keys: nil) : job.lock
             job.lock = KeyLock()
             background.join = .joining
-            handStoreToJob(for: .join(job), at: now)
+            startStoreUpdateJob(for: .join(job), at: now)
         case .applying(var rest)?:
             var part = [Mutation]()
             var elements = 0
@@ -326,8 +329,8 @@ extension StateReplica {
             if rest.isEmpty {
                 server.keyspace.large.freeInBackground((rest, server.keyspace.large.storeLock.take()))
             }
-            server.applyPartialChange(part, isLast: rest.isEmpty, now: now)
-            if rest.isEmpty { server.retryLockedRequests() }
+            server.applyPartOfReplicatedChange(part, isLastPart: rest.isEmpty, now: now)
+            if rest.isEmpty { server.retryRequestsWaitingForLock() }
         default: break
         }
     }
@@ -336,7 +339,7 @@ extension StateReplica {
 extension ReplicatedStore {
     /// Returns whether a delta removes many elements. While a snapshot is running (`isShared`), any change to a large collection
     /// counts too.
-    func isLargeDelta(_ delta: Delta, threshold: Int, isSnapshotRunning isShared: Bool) -> Bool {
+    func isExpensiveToMerge(_ delta: Delta, threshold: Int, isSnapshotRunning isShared: Bool) -> Bool {
         var elements = 0
         for operation in delta.operations {
             switch operation.action {

@@ -4,7 +4,9 @@ import Primitives
 
 extension StateReplica {
     /// Registers a new client connection. Returns nil if the connection limit is reached.
-    package mutating func acceptClient(from address: String, to local: String, at now: Now) -> ClientID? {
+    package mutating func acceptClient(remoteAddress address: String, localAddress local: String, at now: Now)
+        -> ClientID?
+    {
         server.openConnection(address: address, localAddress: local, now: now)
     }
 
@@ -15,17 +17,18 @@ extension StateReplica {
         if case .left = phase { return }
         server.receive(bytes, from: client, now: now)
         if isServing, background.job == nil {
-            StateReplica.stageStringMutations(from: &server.keyspace, into: &store, at: now)
+            StateReplica.stageLeadingSetStringMutations(from: &server.keyspace, into: &store, at: now)
         }
     }
 
     /// Moves the string assignments at the start of the keyspace's mutations into the delta that this event loop iteration will
-    /// commit. See `ReplicatedStore.stagePlainStrings`.
-    private static func stageStringMutations(
+    /// commit. See `ReplicatedStore.stageLeadingSetStringMutations`.
+    private static func stageLeadingSetStringMutations(
         from keyspace: inout Keyspace, into store: inout ReplicatedStore, at now: Now
     ) {
         let count = keyspace.mutations.count
-        store.stagePlainStrings(&keyspace.mutations, likelyAt: keyspace.mutationPositions, at: now)
+        store.stageLeadingSetStringMutations(
+            &keyspace.mutations, likelyAt: keyspace.mutationPositions, at: now)
         keyspace.mutationPositions.removeAll(keepingCapacity: true)
         if keyspace.mutations.isEmpty {
             keyspace.mutationBytes = 0
@@ -104,10 +107,12 @@ final class ReplicaStatistics {
 }
 
 extension StateReplica {
-    static func makeServerHooks(_ facts: ReplicaStatistics, _ published: PublishedMessageQueue)
-        -> StateServerHooks
+    static func makeServerHooks(
+        statistics facts: ReplicaStatistics, publishQueue published: PublishedMessageQueue
+    )
+        -> StateServerCallbacks
     {
-        var hooks = StateServerHooks()
+        var hooks = StateServerCallbacks()
         hooks.sections = [
             (name: "crdt", heading: "CRDT", fields: { facts.crdtFields }),
             (
@@ -119,14 +124,15 @@ extension StateReplica {
         hooks.beginSnapshot = { facts.wantsSnapshot = true }
         hooks.lastSnapshot = { facts.lastSnapshot }
         hooks.replicas = { facts.replicas }
-        hooks.forget = { facts.scheduleRemovalOrReturnError($0) }
+        hooks.forget = { facts.scheduleReplicaRemovalOrReturnError(replicaHash: $0) }
         hooks.published = { published.messages.append(($0, $1)) }
         return hooks
     }
 
     /// Updates the number of replicas that WAIT reports, after a peer has reported its progress.
     mutating func updateAcknowledgingReplicaCount() {
-        facts.acknowledged = gossip.peerCount(acknowledging: store.version[store.replica], store: store)
+        facts.acknowledged = gossip.countPeersWithOwnChanges(
+            through: store.version[store.replica], store: store)
     }
 
     mutating func refreshStatistics() {

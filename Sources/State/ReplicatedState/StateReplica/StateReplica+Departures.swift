@@ -16,7 +16,9 @@ extension StateReplica {
         for hash in store.removed.subtracting(keptDepartures).sorted() {
             var record: [UInt8] = []
             record.appendBigEndian(hash)
-            do { lastRecord = try log.append(record, type: RecordType.departure, isReserved: true) } catch {
+            do {
+                lastRecord = try log.appendRecord(record, type: LogRecordType.departure, isReserved: true)
+            } catch {
                 return effects.append(.failed("cannot save a replica's departure: \(error)"))
             }
         }
@@ -25,7 +27,7 @@ extension StateReplica {
 
     /// Replays a log record that says that a replica was permanently removed. If the log has no changes from that replica, the
     /// data is unaffected.
-    mutating func replayReplicaRemoval(_ payload: [UInt8]) {
+    mutating func replayReplicaRemovalLogRecord(_ payload: [UInt8]) {
         store.removeReplica(withHash: payload.reduce(0) { $0 << 8 | UInt64($1) })
     }
 
@@ -43,13 +45,13 @@ extension StateReplica {
         guard isLeaving, isServing, server.clients.isEmpty else { return }
         commitPendingMutations(at: now)
         persistRemovedReplicas()
-        announceShutdown(at: now)
+        announceShutdownToPeers(at: now)
         phase = .left
         effects.append(.leads(false))
     }
 
-    mutating func announceShutdown(at now: Now) {
-        if !gossip.peers.isEmpty, let delta = store.writeFinalChange(at: now) {
+    mutating func announceShutdownToPeers(at now: Now) {
+        if !gossip.peers.isEmpty, let delta = store.writeNoOpBeforeShutdown(at: now) {
             persistDelta(delta.encoded())
             passInputToGossip(.committed, at: now)
         }
@@ -71,7 +73,7 @@ extension StateReplica {
 
     mutating func receiveShutdownNotices(_ message: ArraySlice<UInt8>, from peer: InstanceID, at now: Now) {
         guard let speaker = gossip.peers.first(where: { $0.id == peer })?.replica,
-            store.acceptsChanges(from: speaker)
+            store.isKnownLiveReplica(speaker)
         else { return }
         var reader = CompactReader(Array(message))
         do throws(CompactDecodingError) {
@@ -80,18 +82,20 @@ extension StateReplica {
                 store.recordShutdownNotice(of: name, after: try reader.readVarint(), at: now.monotonic)
             }
         } catch {
-            reportRejection(.malformed(error), of: peer, at: now)
+            reportRejectedPeerMessage(.malformed(error), from: peer, at: now)
         }
     }
 
     /// Tells the store which replicas are connected. When the store stops waiting for a replica that has shut down cleanly,
     /// writes a log record of that shutdown.
     mutating func updateAbsentReplicas(at now: Now) {
-        store.updateReplicaPresence(present: gossip.peers.compactMap(\.replica), at: now.monotonic)
-        for name in store.markShutDownReplicasAsLeft(at: now.monotonic) {
+        store.recomputeAbsentReplicas(reachable: gossip.peers.compactMap(\.replica), at: now.monotonic)
+        for name in store.stopWaitingForShutDownReplicas(at: now.monotonic) {
             var record = CompactWriter()
             name.encode(into: &record)
-            do { lastRecord = try log.append(record.bytes, type: RecordType.end, isReserved: true) } catch {
+            do {
+                lastRecord = try log.appendRecord(record.bytes, type: LogRecordType.end, isReserved: true)
+            } catch {
                 return effects.append(.failed("cannot save a replica's shutdown: \(error)"))
             }
             effects.append(
@@ -103,7 +107,7 @@ extension StateReplica {
 
     /// Relays other replicas' shutdown announcements to the peers that missed them. Sends only in gossip rounds 1, 2, 4, 8 and so
     /// on. A peer of an earlier release doesn't understand the announcements, and would otherwise be sent them in every round.
-    mutating func relayShutdownNotices() {
+    mutating func relayMissedShutdownNotices() {
         let ended = store.shutDownReplicas
         let basis = ended.map(\.name) + gossip.peers.compactMap(\.replica)
         if basis != endsTold.basis { endsTold = (basis, 0) }
@@ -117,7 +121,7 @@ extension StateReplica {
     }
 
     /// Collects garbage in a replica without peers, which has no gossip rounds to do so.
-    mutating func collectGarbageWithoutPeers(at now: Now) {
+    mutating func collectGarbageIfNoPeers(at now: Now) {
         let bound = store.absentLogBytesMaximum == 0 ? 1 : loneWeight
         guard gossip.nextDeadline == nil, store.log.approximateMemorySize >= bound else { return }
         updateAbsentReplicas(at: now)
@@ -156,7 +160,7 @@ extension ReplicaStatistics {
 
     /// Schedules a replica's permanent removal for the end of the turn. Returns an error message if that isn't allowed, and
     /// otherwise nil.
-    func scheduleRemovalOrReturnError(_ hash: UInt64) -> String? {
+    func scheduleReplicaRemovalOrReturnError(replicaHash hash: UInt64) -> String? {
         guard let own = names.first, own.hash != hash else {
             return "a replica cannot forget itself: stop it, then run this command on another replica"
         }
@@ -164,7 +168,7 @@ extension ReplicaStatistics {
         if connected.contains(where: { $0.hash == hash }) {
             return "replica \(name) is connected: stop it first, because a forgotten replica cannot rejoin"
         }
-        guard names.contains(where: { $0.hash == hash && $0 != ReplicaTable.nobody }) else {
+        guard names.contains(where: { $0.hash == hash && $0 != ReplicaIndexTable.nobody }) else {
             return "unknown replica \(name): see CRDT.REPLICAS"
         }
         leaving.append(hash)

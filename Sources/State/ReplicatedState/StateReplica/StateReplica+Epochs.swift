@@ -13,7 +13,7 @@ import Primitives
 extension StateReplica {
     /// Returns the lowest epoch that a replica may use if it starts at `time`. The epoch's low bits are random, because two boots
     /// of one disk image on a machine without a clock battery see nearly the same time.
-    static func minimumEpoch(at time: WallTime, seed: UInt64) -> UInt32 {
+    static func clockDerivedMinimumEpoch(at time: WallTime, seed: UInt64) -> UInt32 {
         let steps = max(0, time.seconds - Limits.epochOriginSeconds) / 4
         return UInt32(min(steps * 16, Limits.clockEpochMaximum)) + UInt32(seed % 16)
     }
@@ -24,18 +24,18 @@ extension StateReplica {
         guard settings.takesEpochsFromClock, let begun = epochBegin,
             now.wall > begun.wall + (now.monotonic - begun.monotonic) + Limits.epochClockStep
         else { return }
-        scheduleRestartWithNewEpoch(after: store.replica.epoch)
+        persistUsedEpochBeforeRestart(store.replica.epoch)
     }
 
     /// Writes a log record that marks the epoch `used` as taken. Once that record is durable, the process exits, so that the
     /// replica restarts with a later epoch.
-    mutating func scheduleRestartWithNewEpoch(after used: UInt32) {
+    mutating func persistUsedEpochBeforeRestart(_ used: UInt32) {
         guard restartRecord == nil, persistEpoch(used) else { return }
         restartRecord = lastRecord
         log.requestSync()
     }
 
-    mutating func exitIfEpochRestartIsDue() {
+    mutating func exitOnceUsedEpochIsDurable() {
         guard let record = restartRecord, durable >= record else { return }
         effects.append(
             .failed(

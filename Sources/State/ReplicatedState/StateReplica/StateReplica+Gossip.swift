@@ -6,7 +6,7 @@ extension StateReplica {
     package mutating func handleReplicaConnected(_ peer: InstanceID, at now: Now, effects: inout [Effect]) {
         guard isServing else { return early.append(peer) }
         handleOrQueueGossip(.peerUp(peer), at: now)
-        drainEffects(into: &effects)
+        movePendingEffects(into: &effects)
     }
 
     package mutating func handleReplicaDisconnected(_ peer: InstanceID, at now: Now, effects: inout [Effect])
@@ -14,12 +14,12 @@ extension StateReplica {
         early.removeAll { $0 == peer }
         guard isServing else { return }
         handleOrQueueGossip(.peerDown(peer), at: now)
-        drainEffects(into: &effects)
+        movePendingEffects(into: &effects)
     }
 
     /// Starts gossip with the peers that connected while the log was being read from disk. The store is now fully loaded, and has
     /// its epoch.
-    mutating func addPeersConnectedDuringLoad(at now: Now) {
+    mutating func startGossipWithPeersSeenDuringLoad(at now: Now) {
         for peer in early { passInputToGossip(.peerUp(peer), at: now) }
         early = []
     }
@@ -37,7 +37,7 @@ extension StateReplica {
         case MessageKind.published: receive(published: message.dropFirst(), from: peer, at: now)
         default: effects.append(.log(.info, "unknown message kind \(kind) from replica \(peer)"))
         }
-        drainEffects(into: &effects)
+        movePendingEffects(into: &effects)
     }
 
     /// Processes a gossip input while no background job holds the store. A message still starts with its `MessageKind` byte.
@@ -58,7 +58,7 @@ extension StateReplica {
         commitPendingMutations(at: now)
         gossip.isSnapshotRunning = server.keyspace.large.isSnapshotRunning
         passInputToGossip(.message(from: peer, Array(message.dropFirst())), at: now)
-        if let (deltas, peer) = gossip.deferred.take() { beginMergingDeltas(deltas, from: peer) }
+        if let (deltas, peer) = gossip.deferred.take() { startDeltaDecodingJob(deltas, from: peer) }
     }
 
     /// The kinds of message, as given by the first byte.
@@ -77,17 +77,17 @@ extension StateReplica {
         store.collectGarbage()
         loneWeight = Limits.loneLogBytes
         passInputToGossip(.deadline, at: now)
-        relayShutdownNotices()
+        relayMissedShutdownNotices()
         refreshReplicaList()
     }
 
     mutating func passInputToGossip(_ input: StateGossip.Input, at now: Now) {
         var found: [StateGossip.Effect] = []
         gossip.handle(input, store: &store, at: now, effects: &found)
-        handleGossipEffects(found, at: now)
+        performGossipEffects(found, at: now)
     }
 
-    mutating func handleGossipEffects(_ found: [StateGossip.Effect], at now: Now) {
+    mutating func performGossipEffects(_ found: [StateGossip.Effect], at now: Now) {
         for effect in found {
             switch effect {
             case .send(let peer, let bytes): effects.append(.send([MessageKind.gossip] + bytes, to: peer))
@@ -99,13 +99,13 @@ extension StateReplica {
             case .kept(let values): effects.append(.log(.warning, values.description))
             case .apply(let mutations): applyToKeyspace(mutations, at: now)
             case .acknowledged: updateAcknowledgingReplicaCount()
-            case .refused(let peer, let refusal): reportRejection(refusal, of: peer, at: now)
+            case .refused(let peer, let refusal): reportRejectedPeerMessage(refusal, from: peer, at: now)
             case .refusedBy(let peer, let isPermanent):
-                reportRejectionByPeer(isPermanent: isPermanent, peer: peer, at: now)
+                logRejectionOfOwnChanges(isPermanent: isPermanent, by: peer, at: now)
                 if !isPermanent { restartIfClockJumped(at: now) }
             }
         }
-        if let used = gossip.usedEpoch { scheduleRestartWithNewEpoch(after: used) }
+        if let used = gossip.usedEpoch { persistUsedEpochBeforeRestart(used) }
         // Update the list of connected replicas immediately, because CRDT.FORGET checks it.
         if gossip.peers.count(where: { $0.replica != nil }) != facts.connected.count { refreshReplicaList() }
     }
@@ -125,8 +125,8 @@ extension StateReplica {
                     text.bytes, on: channel, to: routes?.takeNextMessageRecipients(from: peers) ?? peers)
                 continue
             }
-            routes?.setRouteOfNextMessage(text.bytes)
-            guard let (host, peers) = routes?.takePendingHostAnnouncement(for: gossip.peerIDs) else {
+            routes?.setRecipientsOfNextMessage(route: text.bytes)
+            guard let (host, peers) = routes?.takePeersToAnnounceOwnHostTo(among: gossip.peerIDs) else {
                 continue
             }
             sendPublishedMessage(host, on: PublishedMessageRoutes.hostChannel, to: peers)
@@ -134,7 +134,7 @@ extension StateReplica {
     }
 
     /// Enables routing of published messages to selected hosts; see `PublishedMessageRoutes`.
-    package mutating func enableMessageRouting() { routes = PublishedMessageRoutes() }
+    package mutating func enablePublishedMessageRouting() { routes = PublishedMessageRoutes() }
 
     private mutating func sendPublishedMessage(
         _ text: [UInt8], on channel: ByteString, to peers: [InstanceID]
@@ -150,11 +150,13 @@ extension StateReplica {
     private mutating func receive(published message: ArraySlice<UInt8>, from peer: InstanceID, at now: Now) {
         guard let (channel, text) = PublishedMessageQueue.decode(message) else { return }
         if routes != nil, channel == PublishedMessageRoutes.hostChannel {
-            routes?.record(host: text.bytes, of: peer)
+            routes?.recordPeerHost(text.bytes, of: peer)
         } else {
             server.publish(text, to: channel)
         }
-        if routes?.knowsHost(of: peer) == true { gossip.markPeerQuiet(peer, at: now.monotonic) }
+        if routes?.hasPeerAnnouncedHost(peer) == true {
+            gossip.markPeerAliveWithoutDigests(peer, at: now.monotonic)
+        }
     }
 }
 

@@ -7,20 +7,23 @@ extension StateReplica {
         for job in jobs {
             switch job {
             case .perform(let job): effects.append(.perform(job))
-            case .chunk(let piece): recoverSnapshotChunk(piece)
+            case .chunk(let piece): decodeRecoveredSnapshotChunk(piece)
             case .forget: snapshot = nil
             case .record(_, let type, let payload):
                 restoreFromSnapshot(at: now)
                 replayRecord(type: type, payload: payload, at: now)
             case .opened(let opening): beginEpoch(opening, at: now)
             case .refused(let refusal):
-                effects.append(.failed(refusal.description(in: .eventual, other: settings.otherFiles)))
+                effects.append(
+                    .failed(
+                        refusal.descriptionWithConversionAdvice(
+                            configuredMode: .eventual, otherModeGroup: settings.otherFiles)))
             case .durable(let record):
                 durable = record
                 if case .beginning(let awaited) = phase, record >= awaited { startServing(at: now) }
-                exitIfEpochRestartIsDue()
+                exitOnceUsedEpochIsDurable()
             case .snapshotWanted: isSnapshotWanted = true
-            case .snapshotRoom: writeSnapshot()
+            case .snapshotRoom: continueWritingSnapshot()
             case .snapshotDone(let record):
                 facts.lastSnapshot = now.wall
                 if mergeKeeping == .inSnapshot { mergeKeeping = .kept }
@@ -48,7 +51,7 @@ extension StateReplica {
 
     // MARK: Opening
 
-    private mutating func recoverSnapshotChunk(_ piece: [UInt8]) {
+    private mutating func decodeRecoveredSnapshotChunk(_ piece: [UInt8]) {
         var found = snapshot ?? StateStreamDecoder()
         snapshot = nil
         do { try found.append(piece) } catch {
@@ -67,7 +70,7 @@ extension StateReplica {
             store = try ReplicatedStore(
                 replica: store.replica, hash: server.keyspace.hash, restoring: found)
             store.absentLogBytesMaximum = bound
-            server.apply(store.mutationsForVisibleContents(), now: now)
+            server.apply(store.mutationsToPopulateKeyspace(), now: now)
         } catch {
             effects.append(.failed("cannot restore the snapshot: \(error)"))
         }
@@ -75,23 +78,23 @@ extension StateReplica {
 
     private mutating func replayRecord(type: UInt8, payload: [UInt8], at now: Now) {
         switch type {
-        case RecordType.epoch where payload.count == 4:
+        case LogRecordType.epoch where payload.count == 4:
             lastEpoch = max(lastEpoch, payload.reduce(0) { $0 << 8 | UInt32($1) })
-        case RecordType.delta:
+        case LogRecordType.delta:
             do {
                 let delta = try Delta(encoded: payload)
                 // Restore the delta's timestamp, which was accepted before the delta was logged. The timestamp stays valid even
                 // if the clock has since been set back.
                 store.clock.restoreTimestamp(delta.time)
-                server.apply(try store.joinDelta(delta, at: now), now: now)
+                server.apply(try store.mergeDelta(delta, at: now), now: now)
                 store.joined.removeAll(keepingCapacity: true)
             } catch {
                 effects.append(.log(.error, "cannot merge a log record: \(error)"))
             }
-        case RecordType.departure where payload.count == 8: replayReplicaRemoval(payload)
-        case RecordType.end:
+        case LogRecordType.departure where payload.count == 8: replayReplicaRemovalLogRecord(payload)
+        case LogRecordType.end:
             var reader = CompactReader(payload)
-            if let name = try? ReplicaID(from: &reader) { store.replayShutdown(of: name) }
+            if let name = try? ReplicaID(from: &reader) { store.replayLoggedCleanShutdown(of: name) }
         default: effects.append(.log(.warning, "skipping a record of type \(type) from a later version"))
         }
     }
@@ -105,9 +108,9 @@ extension StateReplica {
         }
         restoreFromSnapshot(at: now)
         store.finishRestoring()
-        var epoch = max(lastEpoch, store.highestEpoch(of: store.replica)) &+ 1
+        var epoch = max(lastEpoch, store.highestKnownEpoch(of: store.replica)) &+ 1
         if settings.takesEpochsFromClock {
-            epoch = max(epoch, StateReplica.minimumEpoch(at: now.wall, seed: settings.seed))
+            epoch = max(epoch, StateReplica.clockDerivedMinimumEpoch(at: now.wall, seed: settings.seed))
         }
         epochBegin = now
         store.adoptReplicaID(ReplicaID(hash: store.replica.hash, epoch: epoch))
@@ -126,7 +129,7 @@ extension StateReplica {
         var record: [UInt8] = []
         record.appendBigEndian(lastEpoch)
         do {
-            lastRecord = try log.append(record, type: RecordType.epoch, isReserved: true)
+            lastRecord = try log.appendRecord(record, type: LogRecordType.epoch, isReserved: true)
             return true
         } catch {
             effects.append(.failed("cannot save the epoch: \(error)"))
@@ -137,7 +140,7 @@ extension StateReplica {
     private mutating func startServing(at now: Now) {
         phase = .serving
         // Write any follow-up changes (amendments) that were still pending when the last process exited while merging remote changes.
-        if let amended = store.writePendingAmendments(at: now) {
+        if let amended = store.writePendingConflictAmendments(at: now) {
             persistDelta(store.committed)
             server.apply(amended, now: now)
         }
@@ -146,7 +149,7 @@ extension StateReplica {
         refreshStatistics()
         refreshReplicaList()
         effects.append(.ready)
-        addPeersConnectedDuringLoad(at: now)
+        startGossipWithPeersSeenDuringLoad(at: now)
     }
 }
 
@@ -165,7 +168,7 @@ extension StateReplica {
             facts.wantsSnapshot = false
             isSnapshotWanted = true
         }
-        writeSnapshot()
+        continueWritingSnapshot()
         guard isSnapshotWanted, export == nil, background.job == nil, log.beginSnapshot() != nil else {
             return
         }
@@ -176,10 +179,10 @@ extension StateReplica {
         export = SnapshotJob(store)
         server.keyspace.large.isSnapshotRunning =
             server.keyspace.footprint / Limits.largeElementBytes >= server.keyspace.large.threshold
-        writeSnapshot()
+        continueWritingSnapshot()
     }
 
-    private mutating func writeSnapshot() {
+    private mutating func continueWritingSnapshot() {
         while let job = export, job.isDone {
             while let piece = job.pieces.first {
                 guard log.appendSnapshot(piece) else { return }

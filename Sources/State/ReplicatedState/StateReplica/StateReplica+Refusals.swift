@@ -3,13 +3,13 @@
 import Primitives
 
 extension StateReplica {
-    mutating func reportRejection(_ refusal: GossipRefusal, of peer: InstanceID, at now: Now) {
+    mutating func reportRejectedPeerMessage(_ refusal: GossipRefusal, from peer: InstanceID, at now: Now) {
         facts.refusals &+= 1
         if case .join(.clock(.ahead(let milliseconds, _), let origin)) = refusal {
             clockRefusals[origin] = ClockSkewRejection(
                 counter: store.lastSeenCounter(of: origin), milliseconds: milliseconds)
         }
-        guard let more = refusals.suppressedCountIfLoggable(refusal, of: peer, at: now.monotonic) else {
+        guard let more = refusals.recordRejection(refusal, of: peer, at: now.monotonic) else {
             return
         }
         let times = more > 0 ? " (repeated \(more) more times)" : ""
@@ -20,7 +20,7 @@ extension StateReplica {
     /// Logs the server's notices, and under `conditional: warn` a warning for the first use of each conditional command.
     mutating func logServerWarnings() {
         for text in server.takeLogMessages() { effects.append(.log(.warning, text)) }
-        for name in server.takeConditionalWriteWarnings() {
+        for name in server.takeNonAtomicCommandWarnings() {
             let text =
                 "\(name.uppercased()) is atomic on this replica only, and other replicas may"
                 + " get a different result"
@@ -29,8 +29,8 @@ extension StateReplica {
     }
 
     /// Logs that a peer rejects this replica's changes.
-    mutating func reportRejectionByPeer(isPermanent: Bool, peer: InstanceID, at now: Now) {
-        guard let more = refusals.suppressedCountIfLoggable(.refusedBy, of: peer, at: now.monotonic) else {
+    mutating func logRejectionOfOwnChanges(isPermanent: Bool, by peer: InstanceID, at now: Now) {
+        guard let more = refusals.recordRejection(.refusedBy, of: peer, at: now.monotonic) else {
             return
         }
         let times = more > 0 ? " (repeated \(more) more times)" : ""
@@ -65,7 +65,7 @@ struct ClockSkewRejection: Sendable {
 
 /// Rate-limits log messages about rejections. A rejected message is resent every second, but is logged once a minute.
 package struct RejectionLogLimiter: Sendable {
-    private struct EntryKey: Hashable {
+    private struct PeerRejectionKey: Hashable {
         let peer: InstanceID
         let kind: GossipRefusal.Kind
     }
@@ -75,23 +75,23 @@ package struct RejectionLogLimiter: Sendable {
         var more: UInt64 = 0
     }
 
-    private var notes: [EntryKey: SuppressionState] = [:]
+    private var notes: [PeerRejectionKey: SuppressionState] = [:]
 
     package init() {}
 
     /// Records a rejection. Returns how many were suppressed since the last log message, or nil if this one is suppressed too.
-    package mutating func suppressedCountIfLoggable(
+    package mutating func recordRejection(
         _ refusal: GossipRefusal, of peer: InstanceID, at time: MonotonicTime
     )
         -> UInt64?
     {
-        suppressedCountIfLoggable(refusal.kind, of: peer, at: time)
+        recordRejection(refusal.kind, of: peer, at: time)
     }
 
-    mutating func suppressedCountIfLoggable(
+    mutating func recordRejection(
         _ kind: GossipRefusal.Kind, of peer: InstanceID, at time: MonotonicTime
     ) -> UInt64? {
-        let name = EntryKey(peer: peer, kind: kind)
+        let name = PeerRejectionKey(peer: peer, kind: kind)
         if let last = notes[name]?.time, time - last < Limits.refusalLogInterval {
             notes[name]?.more &+= 1
             return nil

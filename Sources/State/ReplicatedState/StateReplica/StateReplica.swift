@@ -7,7 +7,7 @@
 //                       ▲                            ▲     │
 //                       └──────── mutations ─────────┘     └── delta ──▶ StateGossip ◀──▶ replicas
 //
-//   The I/O shell passes in events and performs the effects, and calls `endEventLoopTurn` after each turn of its loop. The clients'
+//   The I/O shell passes in events and performs the effects, and calls `runEndOfLoopIterationWork` after each turn of its loop. The clients'
 //   changes then become one delta, which goes to the log and to the other replicas. Replies are sent immediately or, under
 //   `fsync: always`, once the delta is on disk. Replies stay in order, so a waiting reply delays later ones.
 //
@@ -72,7 +72,7 @@ package struct StateReplica {
         }
     }
 
-    enum Phase {
+    enum LifecyclePhase {
         case opening
         /// The replica has started a new epoch of its ID, and waits until the log record of that epoch is on disk.
         case beginning(record: UInt64)
@@ -89,7 +89,7 @@ package struct StateReplica {
     /// Peers that connected before the local log had been read.
     var early: [InstanceID] = []
     package internal(set) var log: StateLog
-    var phase = Phase.opening
+    var phase = LifecyclePhase.opening
     let settings: Settings
     /// The highest epoch of this replica's ID that the log contains. Each start of the replica uses a new epoch.
     var lastEpoch: UInt32 = 0
@@ -112,7 +112,7 @@ package struct StateReplica {
     let published = PublishedMessageQueue()
     /// The routing of published messages, or nil if every message goes to all replicas.
     var routes: PublishedMessageRoutes?
-    var hooks: StateServerHooks
+    var hooks: StateServerCallbacks
     /// Whether a snapshot is needed, because the log has outgrown the last one or the store has data that isn't in the log.
     var isSnapshotWanted = false
     var mergeKeeping = TransferredStateSaveStatus.kept
@@ -122,7 +122,7 @@ package struct StateReplica {
     var export: SnapshotJob?
     var background = BackgroundJobState()
     /// Replies that are waiting for their changes to reach the disk, in order.
-    var held: [HeldReply] = []
+    var held: [ReplyAwaitingFsync] = []
     /// `lastRecord` is the number of the last log record that the replies of this event loop turn depend on. `durable` is the
     /// number of the last durable record.
     var lastRecord: UInt64 = 0
@@ -131,14 +131,14 @@ package struct StateReplica {
     /// An empty array whose capacity is reused for the next turn's mutations.
     private var taken: [Mutation] = []
 
-    struct HeldReply {
+    struct ReplyAwaitingFsync {
         let client: ClientID
         let bytes: [UInt8]
         let closes: Bool
         let record: UInt64
     }
 
-    enum RecordType {
+    enum LogRecordType {
         static let delta: UInt8 = 1
         /// The log record that marks the start of a new epoch of this replica's ID. The payload is the epoch: 4 bytes, big-endian.
         static let epoch: UInt8 = 2
@@ -163,7 +163,7 @@ package struct StateReplica {
         log = StateLog(
             configuration: StateLogConfiguration(
                 group: settings.group, segmentBytes: settings.segmentBytes, fsync: settings.fsync))
-        hooks = StateReplica.makeServerHooks(facts, published)
+        hooks = StateReplica.makeServerHooks(statistics: facts, publishQueue: published)
         server.setHooks(hooks)
     }
 
@@ -175,11 +175,11 @@ package struct StateReplica {
     // MARK: Lifecycle
 
     /// Starts reading the log. A `ready` or `failed` effect follows.
-    package mutating func open(at now: Now, effects: inout [Effect]) {
+    package mutating func openLog(at now: Now, effects: inout [Effect]) {
         var jobs: [StateLogEffect] = []
         log.open(effects: &jobs)
         handleLogEffects(jobs, at: now)
-        drainEffects(into: &effects)
+        movePendingEffects(into: &effects)
     }
 
     /// Writes all pending records and a clean shutdown marker. A `closed` effect follows.
@@ -189,28 +189,28 @@ package struct StateReplica {
         if isServing {
             commitPendingMutations(at: now)
             persistRemovedReplicas()
-            announceShutdown(at: now)
+            announceShutdownToPeers(at: now)
         }
         phase = .closing
         var jobs: [StateLogEffect] = []
         log.close(at: now.monotonic, effects: &jobs)
         handleLogEffects(jobs, at: now)
-        drainEffects(into: &effects)
+        movePendingEffects(into: &effects)
     }
 
     package mutating func handle(_ outcome: DiskJobOutcome, at now: Now, effects: inout [Effect]) {
         var jobs: [StateLogEffect] = []
         log.handle(outcome, at: now.monotonic, effects: &jobs)
         handleLogEffects(jobs, at: now)
-        drainEffects(into: &effects)
+        movePendingEffects(into: &effects)
     }
 
     // MARK: Timers and event loop turns
 
     /// Runs due timers, and sends this turn's changes to the log and to the other replicas.
-    package mutating func endEventLoopTurn(at now: Now, effects: inout [Effect]) {
+    package mutating func runEndOfLoopIterationWork(at now: Now, effects: inout [Effect]) {
         if background.closesNext, let job = background.job, job.isDone {
-            reclaimStore(from: job, at: now)
+            finishStoreUpdateJob(job, at: now)
             close(at: now, effects: &effects)
         }
         if isServing {
@@ -219,7 +219,7 @@ package struct StateReplica {
             server.runDueWork(at: now)
             if !commitOrStartCommitJob(at: now), !hasBackgroundWork {
                 runGossipRoundIfDue(at: now)
-                collectGarbageWithoutPeers(at: now)
+                collectGarbageIfNoPeers(at: now)
                 persistRemovedReplicas()
                 finishShutdownIfIdle(at: now)
             }
@@ -237,7 +237,7 @@ package struct StateReplica {
             refreshStatistics()
             updateClientBackpressure()
         }
-        drainEffects(into: &effects)
+        movePendingEffects(into: &effects)
     }
 
     /// Whether the disk backlog exceeds its limit, in which case clients and other replicas must wait.
@@ -250,7 +250,7 @@ package struct StateReplica {
             .earlier(server.nextDeadline, log.nextDeadline), hasBackgroundWork ? nil : gossip.nextDeadline)
     }
 
-    mutating func drainEffects(into out: inout [Effect]) {
+    mutating func movePendingEffects(into out: inout [Effect]) {
         out += effects
         effects.removeAll(keepingCapacity: true)
     }
@@ -263,19 +263,19 @@ extension StateReplica {
     mutating func commitPendingMutations(at now: Now) {
         var mutations: [Mutation] = []
         swap(&mutations, &taken)
-        server.keyspace.swapMutations(&mutations)
+        server.keyspace.swapRecordedMutations(with: &mutations)
         var deltas: [[UInt8]] = []
         store.commitInBatches(mutations, at: now) { deltas.append($0) }
         for delta in deltas { persistDelta(delta) }
         if !deltas.isEmpty { passInputToGossip(.committed, at: now) }
         mutations.removeAll(keepingCapacity: mutations.capacity <= 1 << 11)
         swap(&mutations, &taken)
-        applyStoreCorrections(at: now)
+        syncKeyspaceWithStoreCorrections(at: now)
     }
 
     /// Corrects the keyspace where the replicated store computed a different value, for example a sum that rounds differently or
     /// overflows in the store.
-    private mutating func applyStoreCorrections(at now: Now) {
+    private mutating func syncKeyspaceWithStoreCorrections(at now: Now) {
         // Postpone the corrections while a command runs in a background job, because the command's results would overwrite them.
         guard !store.corrections.isEmpty, server.background.command == nil else { return }
         let corrections = store.corrections
@@ -296,7 +296,8 @@ extension StateReplica {
     /// limited elsewhere: by `isDiskBacklogged`, and by rejecting writes.
     mutating func persistDelta(_ delta: [UInt8], checksum: UInt32? = nil) {
         do {
-            lastRecord = try log.append(delta, type: RecordType.delta, isReserved: true, checksum: checksum)
+            lastRecord = try log.appendRecord(
+                delta, type: LogRecordType.delta, isReserved: true, checksum: checksum)
         } catch {
             // Fail the replica. The store already has the change, so a reply would confirm a write that would be lost on restart.
             effects.append(.failed("cannot save a change: \(error)"))
@@ -313,7 +314,7 @@ extension StateReplica {
     ) {
         let mustWait = settings.fsync == .always
         if mustWait, awaitedRecord > durable || !held.isEmpty || mergeKeeping != .kept {
-            holdReplies(visit)
+            holdRepliesUntilDurable(visit)
             releaseDurableReplies(visit)
         } else {
             server.takeOutput(visit)
@@ -325,14 +326,17 @@ extension StateReplica {
 
     /// Holds the server's replies until their changes are durable. If the disk is full, a new reply is held only if its
     /// connection already has a held reply to an earlier write; other replies go straight to `visit`.
-    private mutating func holdReplies(_ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void) {
+    private mutating func holdRepliesUntilDurable(
+        _ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void
+    ) {
         let record = awaitedRecord
         let isFull = server.writeRefusal != nil
-        var added: [HeldReply] = []
+        var added: [ReplyAwaitingFsync] = []
         let waiting = isFull ? Set(held.map(\.client)) : []
         server.takeOutput { client, bytes, closes in
             if isFull, !waiting.contains(client) { return visit(client, bytes, closes) }
-            added.append(HeldReply(client: client, bytes: Array(bytes), closes: closes, record: record))
+            added.append(
+                ReplyAwaitingFsync(client: client, bytes: Array(bytes), closes: closes, record: record))
         }
         held += added
     }

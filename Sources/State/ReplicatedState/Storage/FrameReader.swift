@@ -42,7 +42,7 @@ struct FrameReader {
     /// Appends the bytes of a completed read to the buffer, and removes the frames that were parsed since the last call.
     ///
     /// - Returns: the raw bytes of the removed frames, and their offset in the file.
-    mutating func appendReadBytes(_ bytes: [UInt8]) -> (offset: Int, bytes: [UInt8]) {
+    mutating func appendAndTakeConsumedBytes(_ bytes: [UInt8]) -> (offset: Int, bytes: [UInt8]) {
         let taken = Array(buffer[..<used])
         let start = offset - used
         if bytes.isEmpty { isAtEnd = true }
@@ -75,7 +75,7 @@ struct FrameReader {
 
 /// Searches for valid frames after an invalid one.
 struct LogTailScanner {
-    enum ScanResult: Equatable {
+    enum TailDiagnosis: Equatable {
         case needsMore
         /// The log is corrupt. This valid frame, found after the invalid one, proves that the missing log record had been durably
         /// written.
@@ -123,7 +123,7 @@ struct LogTailScanner {
         buffer += bytes
     }
 
-    mutating func scanBufferedBytes() -> ScanResult {
+    mutating func scanBufferedBytes() -> TailDiagnosis {
         while start + position + StateFileFrame.headBytes <= end {
             guard let head = buffer.withUnsafeBytes({ StateFileFrame.DecodedFrameHeader($0, at: position) })
             else {
@@ -131,7 +131,7 @@ struct LogTailScanner {
                 needed = StateFileFrame.headBytes
                 return .needsMore
             }
-            guard couldStartLaterRecord(head) else {
+            guard couldStartMissingOrLaterRecord(head) else {
                 position += StateFileFrame.alignment
                 continue
             }
@@ -139,7 +139,7 @@ struct LogTailScanner {
                 needed = head.frameBytes
                 return .needsMore
             }
-            if case .corrupt(let frame, let offset)? = checkCandidateFrame(head) {
+            if case .corrupt(let frame, let offset)? = checkFrameForProofOfCorruption(head) {
                 return .corrupt(frame, offset: offset)
             }
         }
@@ -148,13 +148,15 @@ struct LogTailScanner {
 
     /// Returns whether the frame header `head` could start the missing log record or a later one. This cheap test skips most of
     /// the old data in a reused log segment without computing a checksum.
-    private func couldStartLaterRecord(_ head: StateFileFrame.DecodedFrameHeader) -> Bool {
+    private func couldStartMissingOrLaterRecord(_ head: StateFileFrame.DecodedFrameHeader) -> Bool {
         head.isPlausible && head.sequence >= missing
             && head.sequence - missing <= UInt64(end / StateFileFrame.headBytes)
             && start + position + head.frameBytes <= end
     }
 
-    private mutating func checkCandidateFrame(_ head: StateFileFrame.DecodedFrameHeader) -> ScanResult? {
+    private mutating func checkFrameForProofOfCorruption(_ head: StateFileFrame.DecodedFrameHeader)
+        -> TailDiagnosis?
+    {
         let parsed = buffer.withUnsafeBytes {
             StateFileFrame.parse($0, at: position, seed: seed, sequence: nil)
         }

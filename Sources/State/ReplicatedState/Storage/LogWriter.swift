@@ -228,7 +228,7 @@ struct LogWriter {
     }
 
     /// Returns the remaining operations of the job that failed for lack of space, or nil if no retry is needed.
-    mutating func operationsToRetry() -> [DiskOperation]? {
+    mutating func beginRetryAfterDiskFull() -> [DiskOperation]? {
         guard isStuck, !isRetrying, let flight else { return nil }
         isRetrying = true
         return flight.operations

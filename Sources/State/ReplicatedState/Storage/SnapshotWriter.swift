@@ -45,7 +45,7 @@ struct SnapshotWriter {
     /// Starts the next disk job for the snapshot and returns its operations, or returns nil if no job can start yet.
     ///
     /// - Parameter durable: the number of the log's last durable record, or nil if the log has no open segment file.
-    mutating func nextJob(lastDurableRecord durable: UInt64?) -> [DiskOperation]? {
+    mutating func startNextDiskJob(lastDurableRecord durable: UInt64?) -> [DiskOperation]? {
         guard flight.isEmpty else { return nil }
         let file = StateFileName.unfinishedSnapshot.name
         if unwritten.isEmpty {

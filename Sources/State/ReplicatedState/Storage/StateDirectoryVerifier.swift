@@ -24,7 +24,7 @@ package struct StateVerificationReport: Hashable, Sendable {
 
 /// A log's records, and the snapshot before them.
 package struct StateLogContents: Sendable {
-    package struct Record: Hashable, Sendable {
+    package struct LogRecord: Hashable, Sendable {
         package var sequence: UInt64
         package var type: UInt8
         package var payload: [UInt8]
@@ -38,7 +38,7 @@ package struct StateLogContents: Sendable {
 
     package var group: StateGroupID
     package var chunks: [[UInt8]] = []
-    package var records: [Record] = []
+    package var records: [LogRecord] = []
 
     package init(group: StateGroupID) { self.group = group }
 }
@@ -90,11 +90,11 @@ package struct StateDirectoryVerifier {
     private mutating func verify(_ file: DiskFileInfo) {
         switch StateFileName(name: file.name) {
         case .segment(let number)?:
-            verifyFrames(in: file, from: StateLogSegment.sectorBytes) {
+            verifyHeaderAndFrames(in: file, from: StateLogSegment.sectorBytes) {
                 $0.kind == .segment && $0.number == number
             }
         case .snapshot(let sequence)?:
-            verifyFrames(in: file, from: StateFileHeader.bytes) {
+            verifyHeaderAndFrames(in: file, from: StateFileHeader.bytes) {
                 $0.kind == .snapshot && $0.sequence == sequence
             }
         case .clean?: report.wasClosedInOrder = readHeader(of: file.name)?.kind == .clean
@@ -111,7 +111,7 @@ package struct StateDirectoryVerifier {
         return StateFileHeader(bytes)
     }
 
-    private mutating func verifyFrames(
+    private mutating func verifyHeaderAndFrames(
         in file: DiskFileInfo, from start: Int, isExpectedHeader isOwn: (StateFileHeader) -> Bool
     ) {
         var result = StateVerificationReport.File(name: file.name, bytes: file.size)
@@ -135,7 +135,7 @@ package struct StateDirectoryVerifier {
                 continue
             case .needsMore:
                 if case .bytes(let bytes)? = try? perform(reader.nextReadOperation) {
-                    _ = reader.appendReadBytes(bytes)
+                    _ = reader.appendAndTakeConsumedBytes(bytes)
                     continue
                 }
                 result.fault = "read error at byte \(reader.offset)"
@@ -185,7 +185,7 @@ package struct StateDirectoryVerifier {
         var effects: [StateLogEffect] = []
         var operations = recovery.initialDiskOperations()
         while true {
-            switch recovery.advance(performReadsOnly(operations), &effects) {
+            switch recovery.advance(performOnlyReadOperations(operations), &effects) {
             case .perform(let next): operations = next
             case .opened(_, let opening):
                 effects.forEach(visit)
@@ -200,7 +200,7 @@ package struct StateDirectoryVerifier {
         }
     }
 
-    private func performReadsOnly(_ operations: [DiskOperation]) -> DiskJobOutcome {
+    private func performOnlyReadOperations(_ operations: [DiskOperation]) -> DiskJobOutcome {
         var outcome = DiskJobOutcome(job: DiskJobID(number: 0), answers: [])
         do {
             for operation in operations { outcome.answers.append(try performIfReadOnly(operation)) }

@@ -80,7 +80,7 @@ package struct StateLog {
     ///     causing its rejection. The caller must limit how many such records it appends.
     ///   - checksum: the payload's CRC32C, if another thread has already computed it.
     /// - Returns: the record's sequence number.
-    package mutating func append(
+    package mutating func appendRecord(
         _ payload: [UInt8], type: UInt8, isReserved: Bool = false, checksum: UInt32? = nil
     ) throws(StateLogError) -> UInt64 {
         precondition(1...127 ~= type)
@@ -134,7 +134,7 @@ package struct StateLog {
         let first = outstanding.removeFirst()
         if case .ended = phase { return }
         switch first.purpose {
-        case .recover: continueRecovery(outcome, &effects)
+        case .recover: advanceStartupRecovery(after: outcome, effects: &effects)
         case .commit: handleCommitOutcome(outcome, at: now, &effects)
         case .spare: handleSpareSegmentOutcome(outcome, at: now, &effects)
         case .snapshot: handleSnapshotOutcome(outcome, at: now, &effects)
@@ -155,7 +155,9 @@ package struct StateLog {
     package mutating func handleDeadline(at now: MonotonicTime, effects: inout [StateLogEffect]) {
         if let retryAt, retryAt <= now {
             self.retryAt = nil
-            if let operations = writer.operationsToRetry() { submitDiskJob(operations, .commit, &effects) }
+            if let operations = writer.beginRetryAfterDiskFull() {
+                submitDiskJob(operations, .commit, &effects)
+            }
         }
         if let snapshotRetryAt, snapshotRetryAt <= now { self.snapshotRetryAt = nil }
         submitPendingJobs(at: now, &effects)
@@ -245,7 +247,7 @@ extension StateLog {
         }
         if case .closing = phase { return writeCleanShutdownMarker(&effects) }
         let durable = writer.end == nil ? nil : writer.durable
-        if let operations = snapshot?.nextJob(lastDurableRecord: durable) {
+        if let operations = snapshot?.startNextDiskJob(lastDurableRecord: durable) {
             submitDiskJob(operations, .snapshot, &effects)
         }
         if snapshot == nil, !isSnapshotAsked, snapshotRetryAt == nil,
@@ -256,7 +258,9 @@ extension StateLog {
         }
     }
 
-    private mutating func continueRecovery(_ outcome: DiskJobOutcome, _ effects: inout [StateLogEffect]) {
+    private mutating func advanceStartupRecovery(
+        after outcome: DiskJobOutcome, effects: inout [StateLogEffect]
+    ) {
         guard case .opening(var recovery) = phase else { return }
         switch recovery.advance(outcome, &effects) {
         case .perform(let operations):
@@ -292,7 +296,7 @@ extension StateLog {
             return handleDiskFull(at: now, &effects)
         }
         if writer.durable > durable { effects.append(.durable(through: writer.durable)) }
-        resumeIfSpaceAvailable(&effects)
+        clearDiskFullIfSpaceAvailable(&effects)
     }
 
     // MARK: Disk space
@@ -306,7 +310,7 @@ extension StateLog {
             return handleDiskFull(at: now, &effects)
         }
         writer.isSpareReady = true
-        resumeIfSpaceAvailable(&effects)
+        clearDiskFullIfSpaceAvailable(&effects)
     }
 
     private mutating func handleDiskFull(at now: MonotonicTime, _ effects: inout [StateLogEffect]) {
@@ -316,7 +320,7 @@ extension StateLog {
         effects.append(.full)
     }
 
-    private mutating func resumeIfSpaceAvailable(_ effects: inout [StateLogEffect]) {
+    private mutating func clearDiskFullIfSpaceAvailable(_ effects: inout [StateLogEffect]) {
         guard isFull, writer.isSpareReady, !writer.isStuck else { return }
         isFull = false
         effects.append(.spaceReturned)
@@ -378,7 +382,7 @@ extension StateLog {
             writer.isSpareReady = true
             retryAt = writer.isStuck ? now : nil
         }
-        resumeIfSpaceAvailable(&effects)
+        clearDiskFullIfSpaceAvailable(&effects)
     }
 
     // MARK: Clean shutdown

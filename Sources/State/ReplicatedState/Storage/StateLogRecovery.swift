@@ -82,15 +82,15 @@ struct StateLogRecovery {
             return handleDiskFailure(failure, at: outcome.answers.count, &effects)
         }
         switch step {
-        case .listing: return readFileHeaders(listing: outcome.answers)
+        case .listing: return requestFileHeaderReads(directoryListing: outcome.answers)
         case .headers(let files):
             if let refusal = classifyFiles(files, outcome.answers) { return .refused(refusal) }
             return readSnapshot(&effects)
         case .snapshot(var reader, let chunks):
-            _ = reader.appendReadBytes(outcome.lastBytes)
+            _ = reader.appendAndTakeConsumedBytes(outcome.lastBytes)
             return continueReadingSnapshot(reader, chunks: chunks, &effects)
         case .segment(var reader, let cursor, let limit):
-            let taken = reader.appendReadBytes(outcome.lastBytes)
+            let taken = reader.appendAndTakeConsumedBytes(outcome.lastBytes)
             var writes: [DiskOperation] = []
             if rewritesCurrentSegment, !taken.bytes.isEmpty {
                 writes = [.write(file: reader.file, offset: taken.offset, taken.bytes)]
@@ -118,7 +118,9 @@ struct StateLogRecovery {
 // MARK: - Scanning the directory
 
 extension StateLogRecovery {
-    private mutating func readFileHeaders(listing answers: [DiskOperationResult]) -> NextAction {
+    private mutating func requestFileHeaderReads(directoryListing answers: [DiskOperationResult])
+        -> NextAction
+    {
         if case .files(let files)? = answers.first {
             for file in files { sizes[file.name] = file.size }
         }
@@ -179,7 +181,7 @@ extension StateLogRecovery {
         switch step {
         case .headers(let files) where operation < files.count:
             unreadable.insert(files[operation].name)
-            return readFileHeaders(listing: [])
+            return requestFileHeaderReads(directoryListing: [])
         case .snapshot(let reader, _): return rejectSnapshot(reader.offset, failure.detail, &effects)
         case .segment(let reader, let cursor, _) where !rewritesCurrentSegment:
             return handleDamage(reader.file, reader.offset, cursor, failure.detail)
@@ -314,7 +316,7 @@ extension StateLogRecovery {
                 step = .segment(reader, cursor: cursor, limit: limit)
                 return .perform(writes + [reader.nextReadOperation])
             case .invalid, .end:
-                return handleEndOfValidFrames(reader, cursor: cursor, writes, &effects)
+                return handleEndOfSegmentData(reader, cursor: cursor, writes, &effects)
             }
         }
         index += 1
@@ -323,7 +325,7 @@ extension StateLogRecovery {
 
     /// Handles a segment whose valid frames end at `reader.offset`, before record `cursor`. That is damage if a later segment
     /// exists, and otherwise may be the end of the log.
-    private mutating func handleEndOfValidFrames(
+    private mutating func handleEndOfSegmentData(
         _ reader: FrameReader, cursor: UInt64, _ writes: [DiskOperation], _ effects: inout [StateLogEffect]
     ) -> NextAction {
         guard index == entries.count - 1 else {
@@ -344,7 +346,7 @@ extension StateLogRecovery {
         // The frames from the most recent read must be rewritten in place too. Appending no bytes to the reader returns the raw
         // bytes of those frames.
         var reader = reader
-        let taken = reader.appendReadBytes([])
+        let taken = reader.appendAndTakeConsumedBytes([])
         repairs.append(.write(file: reader.file, offset: taken.offset, taken.bytes))
         let scan = LogTailScanner(
             file: reader.file, seed: reader.seed, from: reader.offset, to: reader.end, missing: cursor)
@@ -367,13 +369,13 @@ extension StateLogRecovery {
             tornBytes = deadEnd - scan.from
             // Also zero the invalid frame's header. If a read error made the frame look invalid, it could otherwise appear valid later.
             let end = min(max(deadEnd, scan.from + StateFileFrame.headBytes), sizes[scan.file] ?? 0)
-            repairs += zeroingWrites(scan.file, from: scan.from, to: end)
+            repairs += zeroFillOperations(scan.file, from: scan.from, to: end)
             repairs.append(.sync(file: scan.file))
             return finishRecovery()
         }
     }
 
-    private func zeroingWrites(_ file: String, from: Int, to end: Int) -> [DiskOperation] {
+    private func zeroFillOperations(_ file: String, from: Int, to end: Int) -> [DiskOperation] {
         stride(from: from, to: end, by: Limits.stateReadBytes).map { offset in
             let count = min(Limits.stateReadBytes, end - offset)
             return .write(file: file, offset: offset, [UInt8](repeating: 0, count: count))
@@ -393,7 +395,7 @@ extension StateLogRecovery {
                     file: file, offset: offset, sequence: max(sequence, found.next), reason: reason))
     }
 
-    /// Fails the recovery or, under `RepairPolicy.keepPrefix`, keeps the records before the damage.
+    /// Fails the recovery or, under `DamageRepairPolicy.keepPrefix`, keeps the records before the damage.
     private mutating func handleDamage(_ damage: StateFileDamage) -> NextAction {
         guard configuration.repair == .keepPrefix else { return .refused(.damaged(damage)) }
         self.damage = damage

@@ -13,7 +13,7 @@ package struct StateLogConfiguration: Hashable, Sendable {
     }
 
     /// The policy for records that were durable and can't be read any more.
-    package enum RepairPolicy: Hashable, Sendable {
+    package enum DamageRepairPolicy: Hashable, Sendable {
         /// Refuse to open the log, and change no file.
         case refuse
         /// Keep the records that precede the damage, and rename later files to `damaged-…`. Used if peers have the remaining
@@ -24,13 +24,13 @@ package struct StateLogConfiguration: Hashable, Sendable {
     package var group: StateGroupID
     package var segmentBytes: Int
     package var fsync: FsyncPolicy
-    package var repair: RepairPolicy
+    package var repair: DamageRepairPolicy
 
     /// Creates a configuration. `segmentBytes` is clamped to the range from `Limits.stateSegmentBytesMinimum` to
     /// `Limits.stateSegmentBytesMaximum`, and rounded down to whole sectors.
     package init(
         group: StateGroupID, segmentBytes: Int = Limits.stateSegmentBytes, fsync: FsyncPolicy = .always,
-        repair: RepairPolicy = .refuse
+        repair: DamageRepairPolicy = .refuse
     ) {
         self.group = group
         let bytes = min(
@@ -87,7 +87,7 @@ package struct StateLogOpenResult: Hashable, Sendable {
     package var last: UInt64
     /// The number of bytes dropped from a write that a crash interrupted.
     package var tornBytes: Int
-    /// The damage that was discarded under `RepairPolicy.keepPrefix`.
+    /// The damage that was discarded under `DamageRepairPolicy.keepPrefix`.
     package var damage: StateFileDamage?
 
     package init(isNew: Bool, isClean: Bool, last: UInt64, tornBytes: Int, damage: StateFileDamage? = nil) {
@@ -157,7 +157,9 @@ package enum StateLogError: Error, Hashable, Sendable, CustomStringConvertible {
 
 extension StateLogError {
     /// Returns `description` or, if the files belong to the workload's other consistency mode, instructions for converting them.
-    func description(in kind: StateLogContents.ConsistencyMode, other: StateGroupID?) -> String {
+    func descriptionWithConversionAdvice(
+        configuredMode kind: StateLogContents.ConsistencyMode, otherModeGroup other: StateGroupID?
+    ) -> String {
         guard case .foreignGroup(_, let group) = self, group == other else { return description }
         let found: StateLogContents.ConsistencyMode = kind == .strong ? .eventual : .strong
         return

@@ -19,12 +19,12 @@ extension Keyspace {
         for (number, database) in databases.enumerated() {
             for index in 0..<database.items.count {
                 let entry = database.items[index]
-                Keyspace.emitMutations(
-                    for: entry.value.value, key: Keyspace.mutationKey(entry.key, in: number), to: add)
+                Keyspace.emitMutationsRecreating(
+                    entry.value.value, key: Keyspace.databaseQualifiedKey(entry.key, in: number), to: add)
                 guard entry.value.expiry != Item.never else { continue }
                 add(
                     .setExpiry(
-                        Keyspace.mutationKey(entry.key, in: number),
+                        Keyspace.databaseQualifiedKey(entry.key, in: number),
                         WallTime(milliseconds: entry.value.expiry)))
             }
         }
@@ -32,7 +32,7 @@ extension Keyspace {
         if !piece.isEmpty { take(piece) }
     }
 
-    private static func emitMutations(for value: Value, key: ByteString, to add: (Mutation) -> Void) {
+    private static func emitMutationsRecreating(_ value: Value, key: ByteString, to add: (Mutation) -> Void) {
         switch value {
         case .integer, .text, .raw: add(.setString(key, value.string ?? .empty))
         case .list(let list):

@@ -55,7 +55,7 @@ extension RaftGroupProblem {
 
 extension StrongReplica {
     /// Diagnoses the Raft group at most once a second, and emits a `troubled` effect when the reported problem changes.
-    mutating func checkGroupHealth(at now: Now) {
+    mutating func diagnoseRaftGroupIfDue(at now: Now) {
         guard now.monotonic >= nextCheck, let core else { return }
         nextCheck = now.monotonic + .seconds(1)
         let found = diagnoseProblem(in: core)
@@ -75,7 +75,7 @@ extension StrongReplica {
             if next == nil { toldTrouble = nil }
         }
         guard let trouble, trouble == found, isProblemPersistent(at: now) else { return }
-        if trouble.isPermanent { failAllPendingRequests(trouble) }
+        if trouble.isPermanent { failAllPendingRequests(dueTo: trouble) }
         guard !settings.isGuest, toldTrouble != trouble.kind else { return }
         toldTrouble = trouble.kind
         effects.append(.told(trouble.messageWithFix))
@@ -148,25 +148,27 @@ extension StrongReplica {
     }
 
     /// Fails all pending requests and reads with an error that describes `trouble`.
-    private mutating func failAllPendingRequests(_ trouble: RaftGroupProblem) {
+    private mutating func failAllPendingRequests(dueTo trouble: RaftGroupProblem) {
         for (number, callers) in asked.sorted(by: { $0.key < $1.key }) {
             core?.abandonRequest(number)
-            failClientRequests(callers, trouble)
+            failPendingRequests(of: callers, dueTo: trouble)
         }
-        for (_, readers) in reading.sorted(by: { $0.key < $1.key }) { failClientRequests(readers, trouble) }
+        for (_, readers) in reading.sorted(by: { $0.key < $1.key }) {
+            failPendingRequests(of: readers, dueTo: trouble)
+        }
         asked = [:]
         reading = [:]
     }
 
-    private mutating func failClientRequests(_ clients: [ClientID], _ trouble: RaftGroupProblem) {
+    private mutating func failPendingRequests(of clients: [ClientID], dueTo trouble: RaftGroupProblem) {
         for client in clients { server.failPendingRequests(client, "NOREPLICAS " + trouble.messageWithFix) }
     }
 
     /// Rejects the client requests in `askings` if the Raft group has a permanent problem, so that they can never be answered.
     /// Returns whether the requests were rejected.
-    mutating func rejectIfUnanswerable(_ askings: [RaftClientRequest], at now: Now) -> Bool {
+    mutating func rejectRequestsIfProblemIsPermanent(_ askings: [RaftClientRequest], at now: Now) -> Bool {
         guard let trouble, trouble.isPermanent, isProblemPersistent(at: now) else { return false }
-        failClientRequests(askings.map(\.client), trouble)
+        failPendingRequests(of: askings.map(\.client), dueTo: trouble)
         return true
     }
 }

@@ -51,13 +51,14 @@ extension StrongReplica {
         let heard = peers.filter { $0.node != nil && (core.isLeader || $0.node == leader) }
         let pulse = RaftKeepalive(
             term: term, isLeading: core.isLeader, peers: leader == nil ? [] : heard.map(\.instance),
-            time: clock.groupTime(now).wall, since: now.monotonic, heartbeat: settings.core.heartbeatInterval)
+            time: clock.leaderAlignedTime(at: now).wall, since: now.monotonic,
+            heartbeat: settings.core.heartbeatInterval)
         self.pulse = pulse
         giveAway(pulse)
     }
 
     /// Tells the registered callback to stop sending keepalives, so that peers no longer count this replica as alive.
-    mutating func withdrawKeepalive() {
+    mutating func stopKeepalives() {
         pulse = nil
         pulseGiven?(nil)
     }

@@ -11,7 +11,7 @@ extension StateLogContents {
     package var kind: ConsistencyMode {
         if let first = records.first, chunks.isEmpty {
             // Under eventual consistency, the log's first record is the replica's 4-byte epoch.
-            return first.type == StateReplica.RecordType.epoch && first.payload.count == 4
+            return first.type == StateReplica.LogRecordType.epoch && first.payload.count == 4
                 ? .eventual : .strong
         }
         return (try? RaftPersistentState(encoded: chunks.flatMap { $0 })) == nil ? .eventual : .strong
@@ -26,13 +26,14 @@ extension StateLogContents {
     ///   - seed: a random seed for hashing keys.
     ///   - hasUsers: false to omit the ACL users.
     /// - Throws: `UnreadableStateError` if these contents can't be decoded.
-    package func converted(
-        to kind: ConsistencyMode, name: [UInt8], fileGroup files: StateGroupID, raftGroup group: UInt64,
+    package func makeInitialLogForNewReplica(
+        mode kind: ConsistencyMode, replicaName name: [UInt8], fileGroup files: StateGroupID,
+        raftGroup group: UInt64,
         at now: Now, seed: UInt64,
         includesUsers hasUsers: Bool = true
     ) throws(UnreadableStateError) -> StateLogContents {
         var keyspace = Keyspace(seed: seed)
-        keyspace.apply(try visibleMutations(at: now, seed: seed))
+        keyspace.apply(try mutationsRecreatingVisibleData(at: now, seed: seed))
         if !hasUsers {
             keyspace.apply(
                 keyspace.catalog.entries.keys.filter { UserAndFunctionCatalog.parseKey($0)?.kind == .user }
@@ -59,11 +60,13 @@ extension StateLogContents {
         return result
     }
 
-    private func visibleMutations(at now: Now, seed: UInt64) throws(UnreadableStateError) -> [Mutation] {
+    private func mutationsRecreatingVisibleData(at now: Now, seed: UInt64) throws(UnreadableStateError)
+        -> [Mutation]
+    {
         let hash = SeededHash(k0: seed, k1: ~seed)
         if kind == .eventual {
             return try recoveredStore(ReplicaID(naming: [0], epoch: 0), hash, at: now)
-                .mutationsForVisibleContents()
+                .mutationsToPopulateKeyspace()
         }
         do {
             let persistentState = try decodeRaftState()

@@ -19,7 +19,7 @@ struct BusyLeaderState {
 extension RaftKeepalive {
     /// Returns the messages with which the leader tells its followers that scripts have been running for `duration`. A nil
     /// `duration` means that the scripts have finished.
-    package func busyNotices(scriptDuration duration: MonotonicTime.Duration?) -> [(
+    package func scriptBusyMessages(scriptDuration duration: MonotonicTime.Duration?) -> [(
         to: InstanceID, message: [UInt8]
     )] {
         guard isLeading else { return [] }
@@ -44,7 +44,7 @@ extension StrongReplica {
     }
 
     /// Returns the requests that may be sent to the leader now. While the leader is busy, requests are held or answered BUSY.
-    mutating func takeSendableRequests(_ askings: [RaftClientRequest], at now: Now) -> [RaftClientRequest] {
+    mutating func holdOrReleaseRequests(_ askings: [RaftClientRequest], at now: Now) -> [RaftClientRequest] {
         guard let busy = busyLeader else { return askings }
         guard now.monotonic < busy.endsAt, busy.node == core?.leader else {
             busyLeader = nil

@@ -20,8 +20,8 @@ final class RaftGroupStatistics {
     var wantsSnapshot = false
     var lastSnapshot: WallTime?
 
-    func makeServerHooks(_ published: PublishedMessageQueue) -> StateServerHooks {
-        var hooks = StateServerHooks()
+    func makeStateServerHooks(publishingTo published: PublishedMessageQueue) -> StateServerCallbacks {
+        var hooks = StateServerCallbacks()
         hooks.sections = [
             (name: "raft", heading: "Raft", fields: { self.groupFields }),
             (name: "storage", heading: "Storage", fields: { self.log?.infoFields(fsync: "always") ?? [] }),
@@ -73,17 +73,19 @@ extension StrongReplica {
     // MARK: Clients
 
     /// Registers a new client connection. Returns nil if the connection limit is reached.
-    package mutating func acceptClient(from address: String, to local: String, at now: Now) -> ClientID? {
-        server.openConnection(address: address, localAddress: local, now: clock.groupTime(now))
+    package mutating func acceptClient(remoteAddress address: String, localAddress local: String, at now: Now)
+        -> ClientID?
+    {
+        server.openConnection(address: address, localAddress: local, now: clock.leaderAlignedTime(at: now))
     }
 
     package mutating func receive(_ bytes: UnsafeRawBufferPointer, from client: ClientID, at now: Now) {
         refreshStatistics()
-        server.receive(bytes, from: client, now: clock.groupTime(now))
+        server.receive(bytes, from: client, now: clock.leaderAlignedTime(at: now))
     }
 
     package mutating func handleClientClosed(_ client: ClientID, at now: Now) {
-        server.handleConnectionClosed(client, now: clock.groupTime(now))
+        server.handleConnectionClosed(client, now: clock.leaderAlignedTime(at: now))
     }
 
     /// Records that the client has stopped reading its replies, or has resumed.

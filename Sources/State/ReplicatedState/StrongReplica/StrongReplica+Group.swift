@@ -27,7 +27,7 @@ struct ConnectedRaftReplica {
     /// Whether the peer accepts large messages in pieces.
     var takesPieces = false
     /// The classes of keyspace events that the peer publishes.
-    var events: KeyEventClasses = []
+    var events: KeyspaceNotificationFlags = []
     var lane = LargeMessageSender()
     var arrival = LargeMessageReceiver()
 }
@@ -138,15 +138,17 @@ extension StrongReplica {
         guard let core, !isOutdated else { return }
         let instance = peers[peerIndex].instance
         if hello.node == core.id {
-            return ignorePeer(
-                peerIndex, "it has the same name as this replica: one directory is a copy of the other"
+            return ignoreReplica(
+                atPeerIndex: peerIndex,
+                reason: "it has the same name as this replica: one directory is a copy of the other"
             )
         }
         if hello.group != 0, core.hardState.group != 0, hello.group != core.hardState.group {
             peers[peerIndex].isForeign = true
-            return ignorePeer(
-                peerIndex,
-                "it belongs to another group of this workload (\(hexadecimal(hello.group)), local group"
+            return ignoreReplica(
+                atPeerIndex: peerIndex,
+                reason:
+                    "it belongs to another group of this workload (\(hexadecimal(hello.group)), local group"
                     + " \(hexadecimal(core.hardState.group))): export the state of either replica, move its"
                     + " directory away and restart it"
             )
@@ -160,7 +162,8 @@ extension StrongReplica {
         }
         if let known = incarnations[hello.node], hello.incarnation < known {
             sendHello(to: instance, knownIncarnation: known)
-            return ignorePeer(peerIndex, "its directory is older than its earlier messages")
+            return ignoreReplica(
+                atPeerIndex: peerIndex, reason: "its directory is older than its earlier messages")
         }
         // Detect a restart by the incarnation, because the peer may have restarted without its session being seen to close.
         let isRestarted =
@@ -173,14 +176,14 @@ extension StrongReplica {
         peers[peerIndex].isGuest = hello.isGuest
         peers[peerIndex].isWitness = hello.isWitness
         peers[peerIndex].takesPieces = hello.takesPieces
-        peers[peerIndex].events = KeyEventClasses(rawValue: hello.events ?? 0)
+        peers[peerIndex].events = KeyspaceNotificationFlags(rawValue: hello.events ?? 0)
         older.removeAll { $0 == hello.node }
         if hello.events == nil, !hello.isWitness { older.append(hello.node) }
         summaries.readers.remove(hello.node)
         if hello.readsSummaries { summaries.readers.insert(hello.node) }
         arePeersNew = true
         if core.hardState.group == 0, hello.group != 0 {
-            self.core?.joinGroup(hello.group)
+            self.core?.setRaftGroupIfUnset(hello.group)
             effects.append(
                 .log(.notice, "this replica joined state group \(hexadecimal(hello.group))"))
             for peer in peers { sendHello(to: peer.instance) }
@@ -191,7 +194,7 @@ extension StrongReplica {
     }
 
     /// Sends a new hello message to every peer if a client has changed which keyspace events this replica publishes.
-    mutating func announceKeyEventsIfChanged() {
+    mutating func resendHellosIfKeyEventsChanged() {
         guard server.keyspace.settings.events != announcedEvents else { return }
         announcedEvents = server.keyspace.settings.events
         for peer in peers { sendHello(to: peer.instance) }
@@ -199,7 +202,7 @@ extension StrongReplica {
 
     /// Records which keyspace events the peers publish, and whether any replica runs release 0.1.0.
     mutating func updatePeerCapabilities() {
-        var (events, hasOlder): (KeyEventClasses, Bool) = ([], false)
+        var (events, hasOlder): (KeyspaceNotificationFlags, Bool) = ([], false)
         for peer in peers where !peer.events.isDisjoint(with: [.keyspace, .keyevent]) {
             events.formUnion(peer.events)
         }
@@ -213,7 +216,7 @@ extension StrongReplica {
 
     private func hexadecimal(_ number: UInt64) -> String { String(number, radix: 16) }
 
-    private mutating func ignorePeer(_ peerIndex: Int, _ why: String) {
+    private mutating func ignoreReplica(atPeerIndex peerIndex: Int, reason why: String) {
         peers[peerIndex].node = nil
         effects.append(.log(.error, "ignoring replica \(peers[peerIndex].instance): \(why)"))
         facts.refused += 1

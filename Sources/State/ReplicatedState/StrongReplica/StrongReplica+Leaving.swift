@@ -23,13 +23,13 @@ extension StrongReplica {
         } else {
             effects.append(.leads(false))
         }
-        releaseDepartingReplicas(at: now)
+        allowDepartingReplicasToExit(at: now)
         processRaftEffects(at: now)
         flushOutgoingMessages(at: now)
         drainEffects(into: &out)
     }
 
-    mutating func handleLeaveNotice(from peerIndex: Int, at now: Now) {
+    mutating func handlePeerLeaveMessage(from peerIndex: Int, at now: Now) {
         guard let node = peers[peerIndex].node, let core else { return }
         guard core.isLeader else {
             // On a follower, this message is the leader's permission to leave.
@@ -38,12 +38,12 @@ extension StrongReplica {
         }
         peers[peerIndex].isLeaving = true
         if !leavers.contains(node) { leavers.append(node) }
-        releaseDepartingReplicas(at: now)
+        allowDepartingReplicasToExit(at: now)
     }
 
     /// On the leader, gives departing replicas permission to exit. Before that, removes departing learners from the Raft group.
     /// Departing voters are removed too if the remaining voters would otherwise lack a quorum.
-    mutating func releaseDepartingReplicas(at now: Now) {
+    mutating func allowDepartingReplicasToExit(at now: Now) {
         guard !leavers.isEmpty, let core else { return }
         guard core.isLeader else {
             leavers = []

@@ -11,7 +11,7 @@ extension StrongReplica {
             guard isServing else { return lateRecords.append(record) }
             withStorage(at: now) { storage, found in storage.append(record, &found) }
         case .send(let node, let message):
-            if !withholdIfPeerCannotDecode(message, to: node) { send(message, to: node, at: now) }
+            if !withholdIfPeerLacksSummarySupport(message, to: node) { send(message, to: node, at: now) }
         case .committed(let index, let entry, let isRepeated):
             guard index > appliedIndex, !hasDiverged else { return }
             if !isRepeated { apply(entry, index, at: now) }
@@ -24,14 +24,15 @@ extension StrongReplica {
         case .truncated(let index):
             guard index <= appliedIndex else { return }
             hasDiverged = true
-            server.disconnectRolledBackClients(from: index, now: clock.groupTime(now))
+            server.disconnectClientsOfDiscardedEntries(
+                fromLogIndex: index, now: clock.leaderAlignedTime(at: now))
         case .execute(let tag, let payload): runOrQueueRequest(tag, payload, at: now)
-        case .answered(let number, let answer): deliverAnswers(forRequest: number, answer, at: now)
+        case .answered(let number, let answer): deliverAnswersToClients(forRequest: number, answer, at: now)
         case .readable(let ids): runReadyReads(ids, at: now)
         case .snapshotWanted: isSnapshotWanted = true
         case .install(let snapshot):
             installing = snapshot
-            storage.install(snapshot)
+            storage.scheduleSnapshotInstallation(snapshot)
         case .fault(let text):
             effects.append(.log(.error, "another replica sent an invalid message: \(text)"))
         }
@@ -41,8 +42,8 @@ extension StrongReplica {
         guard case .changes(_, let bytes, _) = entry.content, !bytes.isEmpty else { return }
         do {
             let changes = try TimedMutationBatch(encoded: bytes)
-            recordLargeChangeIndex(in: changes.mutations, at: index)
-            server.apply(changes.mutations, now: clock.groupTime(now))
+            recordIndexIfLargeChange(in: changes.mutations, at: index)
+            server.apply(changes.mutations, now: clock.leaderAlignedTime(at: now))
         } catch {
             // Fail, because skipping the entry would make this replica diverge from the others.
             effects.append(.failed("cannot read a log entry: \(error); update mesh"))
@@ -86,7 +87,10 @@ extension StrongReplica {
         case .opened(let persistentState, let records):
             handleLogOpened(persistentState, recordCount: records, at: now)
         case .refused(let refusal):
-            effects.append(.failed(refusal.description(in: .strong, other: settings.otherFiles)))
+            effects.append(
+                .failed(
+                    refusal.descriptionWithConversionAdvice(
+                        configuredMode: .strong, otherModeGroup: settings.otherFiles)))
         case .gapped: effects.append(.failed("the log's records are inconsistent: run `mesh state verify`"))
         case .persisted(let record): core?.handlePersisted(throughRecord: record, at: now.monotonic)
         case .saveWanted: isSaveWanted = true
@@ -137,11 +141,13 @@ extension StrongReplica {
 
     /// Replaces the keyspace's contents with a snapshot. Returns false if the snapshot can't be decoded.
     private mutating func loadSnapshot(_ snapshot: RaftSnapshot, at now: Now) -> Bool {
-        server.clearKeyspace(now: clock.groupTime(now))
+        server.clearKeyspace(now: clock.leaderAlignedTime(at: now))
         appliedIndex = snapshot.lastIncluded.index
         guard !snapshot.state.isEmpty else { return true }
         do {
-            server.apply(try TimedMutationBatch(encoded: snapshot.state).mutations, now: clock.groupTime(now))
+            server.apply(
+                try TimedMutationBatch(encoded: snapshot.state).mutations,
+                now: clock.leaderAlignedTime(at: now))
             return true
         } catch {
             effects.append(.failed("cannot read the snapshot: \(error); update mesh"))
@@ -153,7 +159,7 @@ extension StrongReplica {
 
     /// Creates the requested snapshots, and then runs the requests that waited for them. Returns false if nothing is pending, or
     /// if the keyspace doesn't hold exactly the committed state yet.
-    mutating func createPendingSnapshots(at now: Now) -> Bool {
+    mutating func createSnapshotsAndResumeRequests(at now: Now) -> Bool {
         if facts.wantsSnapshot {
             facts.wantsSnapshot = false
             isSaveWanted = true
@@ -166,7 +172,7 @@ extension StrongReplica {
             let time = WallTime(milliseconds: server.keyspace.now)
             let state = TimedMutationBatch.encodeSnapshot(of: server.keyspace, at: time)
             if isSaveWanted { storage.beginSavingSnapshot(core.persistentState(applicationState: state)) }
-            if isSnapshotWanted { self.core?.provideSnapshot(state: state) }
+            if isSnapshotWanted { self.core?.supplyRequestedSnapshot(state: state) }
             isSaveWanted = false
             isSnapshotWanted = false
         }
@@ -191,7 +197,7 @@ extension StrongReplica {
     /// Closes the log in order to reload the keyspace from it. Meanwhile, all messages from peers except hellos are ignored.
     mutating func beginKeyspaceReload(at now: Now) {
         phase = .reopening
-        withdrawKeepalive()
+        stopKeepalives()
         effects.append(
             .log(.notice, "this replica ran requests that its group never received: reloading the log"))
         withStorage(at: now) { storage, found in storage.close(at: now.monotonic, &found) }

@@ -50,7 +50,7 @@ extension StrongReplica {
             peers[peerIndex].lane.handleAcknowledgement(
                 upTo: message[1..<9].reduce(0) { $0 << 8 | UInt64($1) }, at: now.monotonic)
         case MessageKind.busy: handleBusyNotice(message, from: peerIndex, at: now)
-        case MessageKind.leaving: handleLeaveNotice(from: peerIndex, at: now)
+        case MessageKind.leaving: handlePeerLeaveMessage(from: peerIndex, at: now)
         case StateReplica.MessageKind.published:
             if let (channel, text) = PublishedMessageQueue.decode(message.dropFirst()) {
                 server.publish(text, to: channel)
@@ -75,13 +75,13 @@ extension StrongReplica {
         guard let node = peers[peerIndex].node, message.count >= 10 else { return }
         let time = message[2..<10].reduce(0) { $0 << 8 | UInt64($1) }
         if core?.leader == node, core?.isLeader == false {
-            clock.synchronize(WallTime(milliseconds: Int64(bitPattern: time)), at: now)
+            clock.recordLeaderTime(WallTime(milliseconds: Int64(bitPattern: time)), at: now)
         }
         peers[peerIndex].arriving += message[10...]
         guard message[1] == 0 else {
             if peers[peerIndex].arriving.count > Limits.raftMessageBytesMaximum {
                 peers[peerIndex].arriving = []
-                logOversizedMessage(peerIndex)
+                logUnterminatedMessage(fromPeerAt: peerIndex)
             }
             return
         }
@@ -92,7 +92,7 @@ extension StrongReplica {
                 let bytes = try reader.readBytes(try reader.readItemCount(of: "bytes"))
                 core?.receive(try RaftMessage(encoded: bytes), from: node, at: now.monotonic)
             }
-        } catch { logDecodingError(of: error, from: node) }
+        } catch { logMessageDecodingError(error, from: node) }
     }
 
     private mutating func receiveLargeMessagePiece(_ message: [UInt8], from peerIndex: Int, at now: Now) {
@@ -103,19 +103,19 @@ extension StrongReplica {
         guard let node = peers[peerIndex].node else { return }
         switch outcome {
         case .incomplete: break
-        case .endless: logOversizedMessage(peerIndex)
+        case .endless: logUnterminatedMessage(fromPeerAt: peerIndex)
         case .complete(let bytes):
             do {
                 core?.receive(try RaftMessage(encoded: bytes), from: node, at: now.monotonic)
-            } catch { logDecodingError(of: error, from: node) }
+            } catch { logMessageDecodingError(error, from: node) }
         }
     }
 
-    private mutating func logOversizedMessage(_ peerIndex: Int) {
+    private mutating func logUnterminatedMessage(fromPeerAt peerIndex: Int) {
         effects.append(.log(.error, "replica \(peers[peerIndex].instance) sent an unterminated message"))
     }
 
-    private mutating func logDecodingError(of error: CompactDecodingError, from node: RaftNodeID) {
+    private mutating func logMessageDecodingError(_ error: CompactDecodingError, from node: RaftNodeID) {
         let text =
             if case .unknown = error {
                 "cannot parse a message from replica \(node.text): \(error); update mesh"
@@ -145,7 +145,7 @@ extension StrongReplica {
         let time = WallTime(milliseconds: server.keyspace.now)
         var isCrowded = false
         for peerIndex in peers.indices {
-            if !peers[peerIndex].leaving.isEmpty { sendBatchedMessages(to: peerIndex, at: time) }
+            if !peers[peerIndex].leaving.isEmpty { sendQueuedRaftMessages(toPeerAt: peerIndex, at: time) }
             while let piece = peers[peerIndex].lane.nextPiece(at: now.monotonic) {
                 effects.append(.send(piece, to: peers[peerIndex].instance))
             }
@@ -156,7 +156,7 @@ extension StrongReplica {
         }
     }
 
-    private mutating func sendBatchedMessages(to peerIndex: Int, at time: WallTime) {
+    private mutating func sendQueuedRaftMessages(toPeerAt peerIndex: Int, at time: WallTime) {
         var messages: [[UInt8]] = []
         swap(&messages, &peers[peerIndex].leaving)
         let instance = peers[peerIndex].instance
@@ -192,12 +192,12 @@ extension StrongReplica {
 
     // MARK: Published messages
 
-    package mutating func deliverPublished(_ text: ByteString, on channel: ByteString) {
+    package mutating func deliverPublishedMessage(_ text: ByteString, on channel: ByteString) {
         if isServing { server.publish(text, to: channel) }
     }
 
     /// Forwards locally published messages to the other replicas' subscribers. Unreachable replicas miss them.
-    mutating func forwardPublishedMessages() {
+    mutating func broadcastPubSubMessages() {
         guard !published.messages.isEmpty else { return }
         defer { published.messages.removeAll(keepingCapacity: true) }
         for (channel, text) in published.messages {

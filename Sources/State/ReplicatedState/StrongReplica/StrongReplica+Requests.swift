@@ -8,8 +8,8 @@ extension StrongReplica {
     /// Submits the client requests queued since the last turn: the writes as batched requests to the leader, and the reads as one
     /// Raft read.
     mutating func submitClientRequests(at now: Now) {
-        let askings: [RaftClientRequest] = takeSendableRequests(server.takeRaftRequests(), at: now)
-        guard !askings.isEmpty, !rejectIfUnanswerable(askings, at: now) else { return }
+        let askings: [RaftClientRequest] = holdOrReleaseRequests(server.takeRaftRequests(), at: now)
+        guard !askings.isEmpty, !rejectRequestsIfProblemIsPermanent(askings, at: now) else { return }
         var callers: [ClientID] = []
         var readers: [ClientID] = []
         var calls: [ForwardedCalls] = []
@@ -38,22 +38,22 @@ extension StrongReplica {
     }
 
     private mutating func submitToLeader(_ calls: [ForwardedCalls], from callers: [ClientID]) {
-        let request = RaftLeaderRequest(seen: appliedIndex, calls: calls).encoded()
+        let request = ForwardedCallsRequest(seen: appliedIndex, calls: calls).encoded()
         if let number = core?.submitRequest(request) { asked[number] = callers }
     }
 
     /// Delivers the answers to a request whose changes are committed and applied to the keyspace.
-    mutating func deliverAnswers(forRequest number: UInt64, _ answer: [UInt8], at now: Now) {
+    mutating func deliverAnswersToClients(forRequest number: UInt64, _ answer: [UInt8], at now: Now) {
         if number == endsKeys { endsKeys = nil }
         guard let callers = asked.removeValue(forKey: number) else { return }
-        let answers = (try? RaftLeaderRequest.decodeAnswers(answer)) ?? []
-        let time = clock.groupTime(now)
+        let answers = (try? ForwardedCallsRequest.decodeAnswers(answer)) ?? []
+        let time = clock.leaderAlignedTime(at: now)
         for (offset, caller) in callers.enumerated() {
             // If the leader's answer for this client is missing, substitute an answer without replies. The server treats that as
             // an error.
             let answer =
                 offset < answers.count ? answers[offset] : ForwardedCallsReply(database: 0, replies: [])
-            server.handleLeaderAnswer(caller, answer, now: time)
+            server.deliverOrDeferLeaderReply(to: caller, reply: answer, now: time)
         }
     }
 
@@ -64,7 +64,7 @@ extension StrongReplica {
         }
         for id in ids {
             if let readers = reading.removeValue(forKey: id) {
-                server.runPendingReads(readers, now: clock.groupTime(now))
+                server.runPendingReads(readers, now: clock.leaderAlignedTime(at: now))
             }
         }
     }
@@ -82,15 +82,15 @@ extension StrongReplica {
     }
 
     mutating func runRequest(_ tag: RaftRequestID, _ payload: [UInt8], at now: Now) {
-        let time = clock.groupTime(now)
-        clock.synchronize(time.wall, at: now)
+        let time = clock.leaderAlignedTime(at: now)
+        clock.recordLeaderTime(time.wall, at: now)
         // Advance `appliedIndex` now to the index that this request's log entry will get. Clients that are served in the meantime
         // already see the request's changes.
         appliedIndex = (core?.lastPosition.index ?? appliedIndex) + 1
         server.keyspace.large.isUnderstood = allMembersReadSummaries
         var answers: [ForwardedCallsReply] = []
         updatePeerCapabilities()
-        if let request = try? RaftLeaderRequest(encoded: payload) {
+        if let request = try? ForwardedCallsRequest(encoded: payload) {
             // Find the keys changed since the sender's last applied entry. Nil means unknown, which fails every transaction with
             // a WATCH.
             let changed = request.hasWatchedKeys ? core?.keys(changedAfter: request.seen) : []
@@ -102,15 +102,15 @@ extension StrongReplica {
             }
             if request.calls.isEmpty { server.expireKeysAsLeader(now: time) }
         }
-        proposeRequestResult(tag, answers, at: time.wall)
+        proposeChangesAndAnswers(forRequest: tag, answers, at: time.wall)
     }
 
-    private mutating func proposeRequestResult(
-        _ tag: RaftRequestID, _ answers: [ForwardedCallsReply], at time: WallTime
+    private mutating func proposeChangesAndAnswers(
+        forRequest tag: RaftRequestID, _ answers: [ForwardedCallsReply], at time: WallTime
     ) {
-        recordLargeChangeIndex(in: server.keyspace.mutations, at: appliedIndex)
+        recordIndexIfLargeChange(in: server.keyspace.mutations, at: appliedIndex)
         let changes = TimedMutationBatch(time: time, mutations: server.takeMutations()).encoded()
-        var answer = RaftLeaderRequest.encodeAnswers(answers)
+        var answer = ForwardedCallsRequest.encodeLeaderReplies(answers)
         guard changes.count + answer.count <= Limits.groupEntryBytesMaximum else {
             // The oversized changes were applied locally but can't be replicated, so the keyspace must be reloaded.
             hasDiverged = true
@@ -122,7 +122,7 @@ extension StrongReplica {
                     database: answer.database, replies: answer.replies.map { _ in Array("-\(text)\r\n".utf8) }
                 )
             }
-            answer = RaftLeaderRequest.encodeAnswers(refusals)
+            answer = ForwardedCallsRequest.encodeLeaderReplies(refusals)
             core?.proposeEntry(tag, changes: [], answer: answer)
             return
         }
@@ -134,7 +134,7 @@ extension StrongReplica {
     /// Submits a request that removes expired keys, if this replica is the leader and a key is due.
     mutating func expireKeysIfDue(at now: Now) {
         guard endsKeys == nil, let time = nextExpiryDeadline(at: now), time <= now.monotonic else { return }
-        let request = RaftLeaderRequest(seen: appliedIndex, calls: []).encoded()
+        let request = ForwardedCallsRequest(seen: appliedIndex, calls: []).encoded()
         endsKeys = core?.submitRequest(request)
     }
 
@@ -143,7 +143,7 @@ extension StrongReplica {
             return nil
         }
         // A key expires one millisecond after its expiry time.
-        let left = UInt64(clamping: end &+ 1 &- clock.groupTime(now).wall.milliseconds)
+        let left = UInt64(clamping: end &+ 1 &- clock.leaderAlignedTime(at: now).wall.milliseconds)
         return now.monotonic + .milliseconds(min(left, UInt64(Limits.stateExpiryCheckInterval.milliseconds)))
     }
 }

@@ -1,11 +1,11 @@
 // Keeps summary entries away from replicas of release 0.1.0, which can't decode them. A summary entry is a log entry that only
-// summarizes a large change (`LargeChange.Summary`).
+// summarizes a large change (`LazyMutationBatch.CompactForm`).
 //
 // The leader writes summary entries only if every member has announced support for them. If a replica without that support joins
 // later, a snapshot replaces the log up to the last summary entry for that replica.
 import Primitives
 
-struct LargeChangeCompatibility {
+struct ChangeSummaryCompatibility {
     /// The replicas whose last hello announced that they can decode change summaries.
     var readers: Set<RaftNodeID> = []
     /// `last` is the index of the last log entry with a change summary. `saved` is the index of the last entry in the newest
@@ -24,7 +24,7 @@ extension StrongReplica {
     }
 
     /// If `mutations` include a large change, records `index` as the last log entry with a change summary.
-    mutating func recordLargeChangeIndex(in mutations: [Mutation], at index: UInt64) {
+    mutating func recordIndexIfLargeChange(in mutations: [Mutation], at index: UInt64) {
         for case .large in mutations {
             summaries.last = index
             return
@@ -33,7 +33,7 @@ extension StrongReplica {
 
     /// Returns whether a message must be withheld because its receiver may be unable to decode the entries. If so, requests a
     /// snapshot or compacts the log past those entries, so that the receiver is sent the snapshot instead.
-    mutating func withholdIfPeerCannotDecode(_ message: RaftMessage, to node: RaftNodeID) -> Bool {
+    mutating func withholdIfPeerLacksSummarySupport(_ message: RaftMessage, to node: RaftNodeID) -> Bool {
         guard case .appendEntries(let append) = message.body, !append.entries.isEmpty,
             append.previous.index < summaries.last, !summaries.readers.contains(node),
             peers.contains(where: { $0.node == node })

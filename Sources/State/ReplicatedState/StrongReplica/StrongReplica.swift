@@ -7,7 +7,7 @@
 //                       ▲                        │    │
 //                       └── committed changes ───┘    └── records ──▶ RaftStorage ──▶ disk
 //
-//   The I/O shell passes in events and performs the effects, and calls `endEventLoopTurn` after each turn of its loop. The clients'
+//   The I/O shell passes in events and performs the effects, and calls `runEndOfLoopIterationWork` after each turn of its loop. The clients'
 //   commands of one turn go to the leader as one request (`StateServer+Group.swift` decides which commands). The leader runs it
 //   immediately on its own keyspace, and its changes and answers become one log entry. The answers are sent once that entry is
 //   committed. Reads run locally, after the leader has confirmed a read index.
@@ -80,7 +80,7 @@ package struct StrongReplica {
     var storage: RaftStorage
     var phase = Phase.opening
     let settings: Settings
-    var clock = RaftGroupClock()
+    var clock = RaftKeyExpiryClock()
 
     /// The index of the last log entry applied to the keyspace.
     package internal(set) var appliedIndex: UInt64 {
@@ -104,9 +104,9 @@ package struct StrongReplica {
     /// The replicas whose last hello came from release 0.1.0.
     var older: [RaftNodeID] = []
     /// The classes of keyspace events that this replica last announced to its peers.
-    var announcedEvents: KeyEventClasses = []
+    var announcedEvents: KeyspaceNotificationFlags = []
     var installing: RaftSnapshot?
-    var summaries = LargeChangeCompatibility()
+    var summaries = ChangeSummaryCompatibility()
     var isSaveWanted = false
     var isSnapshotWanted = false
     /// Whether the keyspace has changes that aren't in the log, for example after a truncation.
@@ -146,7 +146,7 @@ package struct StrongReplica {
     let facts = RaftGroupStatistics()
     /// Whether a turn has passed since the statistics in `facts` were collected.
     var areFactsOld = true
-    var hooks: StateServerHooks
+    var hooks: StateServerCallbacks
 
     package init(_ settings: Settings, at now: Now) {
         self.settings = settings
@@ -157,7 +157,7 @@ package struct StrongReplica {
         configuration.keyspace.requestBytesMaximum = Limits.groupRequestBytesMaximum
         server = StateServer(configuration: configuration, seed: settings.seed, now: now)
         storage = RaftStorage(group: settings.files, segmentBytes: settings.segmentBytes)
-        hooks = facts.makeServerHooks(published)
+        hooks = facts.makeStateServerHooks(publishingTo: published)
         server.setHooks(hooks)
     }
 
@@ -174,7 +174,7 @@ package struct StrongReplica {
     // MARK: Lifecycle
 
     /// Starts reading the log. A `ready` or `failed` effect follows.
-    package mutating func open(at now: Now, effects out: inout [Effect]) {
+    package mutating func openLog(at now: Now, effects out: inout [Effect]) {
         withStorage(at: now) { storage, found in storage.open(&found) }
         drainEffects(into: &out)
     }
@@ -197,21 +197,21 @@ package struct StrongReplica {
     // MARK: Timers and event loop turns
 
     /// Runs due timers, and submits the clients' requests to the group.
-    package mutating func endEventLoopTurn(at now: Now, effects out: inout [Effect]) {
+    package mutating func runEndOfLoopIterationWork(at now: Now, effects out: inout [Effect]) {
         if isServing {
-            server.runDueWork(at: clock.groupTime(now))
+            server.runDueWork(at: clock.leaderAlignedTime(at: now))
             let hasHeard = shouldCheckPeerTimeouts(at: now)
             if let deadline = core?.nextDeadline, deadline <= now.monotonic, hasHeard {
                 core?.handleDeadline(at: now.monotonic)
                 addNewLearners(at: now)
             }
             // Check the group in every turn rather than at Raft's deadline, which a follower postpones with each heartbeat.
-            checkGroupHealth(at: now)
-            announceKeyEventsIfChanged()
+            diagnoseRaftGroupIfDue(at: now)
+            resendHellosIfKeyEventsChanged()
             submitClientRequests(at: now)
             expireKeysIfDue(at: now)
-            releaseDepartingReplicas(at: now)
-            forwardPublishedMessages()
+            allowDepartingReplicasToExit(at: now)
+            broadcastPubSubMessages()
             processRaftEffects(at: now)
             areFactsOld = true
             for notice in server.takeLogMessages() { effects.append(.log(.warning, notice)) }
@@ -251,7 +251,7 @@ package struct StrongReplica {
             isGoing = !given.isEmpty
             if hasDiverged, prepareForKeyspaceReload(at: now) { return beginKeyspaceReload(at: now) }
             withStorage(at: now) { storage, found in storage.flush(at: now.monotonic, &found) }
-            if createPendingSnapshots(at: now) { isGoing = true }
+            if createSnapshotsAndResumeRequests(at: now) { isGoing = true }
         }
     }
 }

@@ -211,7 +211,7 @@ private struct DiskOwner {
 
     @discardableResult
     mutating func append(_ payload: [UInt8]) -> Bool {
-        guard (try? log.append(payload, type: 1)) != nil else { return false }
+        guard (try? log.appendRecord(payload, type: 1)) != nil else { return false }
         run { $0.flush(at: DiskOwner.now, effects: &$1) }
         return true
     }

@@ -7,13 +7,13 @@ import Testing
 @Suite("Injected Raft faults")
 struct RaftZooTests {
     struct Exhibit: CustomTestStringConvertible, Sendable {
-        let mutant: RaftTestDefect
+        let mutant: InjectedRaftDefect
         /// The real system that had this bug; nil for an invented one.
         let origin: String?
         /// The first world that has noticed it.
         let world: UInt64
 
-        init(_ mutant: RaftTestDefect, _ origin: String? = nil, world: UInt64) {
+        init(_ mutant: InjectedRaftDefect, _ origin: String? = nil, world: UInt64) {
             self.mutant = mutant
             self.origin = origin
             self.world = world
@@ -44,14 +44,14 @@ struct RaftZooTests {
     ]
 
     /// No world has noticed these so far. `RaftLogTests` has the trace of the first.
-    private static let escaped: [RaftTestDefect] = [
+    private static let escaped: [InjectedRaftDefect] = [
         .commitsOldTerm, .keepsConflict, .installsOlder, .leadsForever,
     ]
 
     @Test("every Raft mutant is listed as either detected or known to escape")
     func complete() {
         let known = Self.exhibits.map(\.mutant) + Self.escaped
-        #expect(Set(known) == Set(RaftTestDefect.allCases).subtracting([.none]))
+        #expect(Set(known) == Set(InjectedRaftDefect.allCases).subtracting([.none]))
         print("zoo of Raft: \(Self.exhibits.count) of \(known.count) faults noticed; not \(Self.escaped)")
     }
 

@@ -109,7 +109,7 @@ struct ReplicaMeetingTests {
     }
 
     /// How many are left once all have ended.
-    private func counters(seed: UInt64, _ mutant: ReplicatedStore.Mutant = .none) -> [String] {
+    private func counters(seed: UInt64, _ mutant: ReplicatedStore.InjectedDefect = .none) -> [String] {
         let stage = ReplicaStage()
         for replica in stage.replicas { replica.mutant = mutant }
         var random = SeededRandom(seed: seed)

@@ -50,14 +50,14 @@ struct ReplicaRefusalTests {
         let peers = [1, 2].map { InstanceID([UInt8](repeating: $0, count: 16))! }
         let time = MonotonicTime(nanoseconds: 0)
         let malformed = GossipRefusal.malformed(.truncated(at: 1))
-        #expect(notes.suppressedCountIfLoggable(malformed, of: peers[0], at: time) == 0)
-        #expect(notes.suppressedCountIfLoggable(.malformed(.truncated(at: 2)), of: peers[0], at: time) == nil)
-        #expect(notes.suppressedCountIfLoggable(.unknownPeer, of: peers[0], at: time) == 0)
-        #expect(notes.suppressedCountIfLoggable(malformed, of: peers[1], at: time) == 0)
+        #expect(notes.recordRejection(malformed, of: peers[0], at: time) == 0)
+        #expect(notes.recordRejection(.malformed(.truncated(at: 2)), of: peers[0], at: time) == nil)
+        #expect(notes.recordRejection(.unknownPeer, of: peers[0], at: time) == 0)
+        #expect(notes.recordRejection(malformed, of: peers[1], at: time) == 0)
         let before = MonotonicTime(nanoseconds: Limits.refusalLogInterval.nanoseconds - 1)
-        #expect(notes.suppressedCountIfLoggable(malformed, of: peers[0], at: before) == nil)
+        #expect(notes.recordRejection(malformed, of: peers[0], at: before) == nil)
         #expect(
-            notes.suppressedCountIfLoggable(malformed, of: peers[0], at: time + Limits.refusalLogInterval)
+            notes.recordRejection(malformed, of: peers[0], at: time + Limits.refusalLogInterval)
                 == 2)
     }
 

@@ -9,7 +9,7 @@ struct StateLogTests {
 
     static func configuration(
         _ fsync: StateLogConfiguration.FsyncPolicy = .always,
-        repair: StateLogConfiguration.RepairPolicy = .refuse
+        repair: StateLogConfiguration.DamageRepairPolicy = .refuse
     ) -> StateLogConfiguration {
         StateLogConfiguration(group: group, segmentBytes: 4_096, fsync: fsync, repair: repair)
     }

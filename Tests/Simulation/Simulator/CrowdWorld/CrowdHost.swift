@@ -37,7 +37,9 @@ final class CrowdHost {
         placer = HostPlacer(host: name, begun: 1)
         replica = SimulatedReplica(UInt8(number + 1), group: StateGroupID([UInt8](repeating: 7, count: 16))!)
         replica.absentLogBytesMaximum = 0
-        replica.change { if isGuarded { $0.enableMessageRouting() } else { $0.gossip.fewPeers = .max } }
+        replica.change {
+            if isGuarded { $0.enablePublishedMessageRouting() } else { $0.gossip.fewPeers = .max }
+        }
         replica.settle()
         (writer, listener) = (replica.connect(), replica.connect())
         replica.send("CONFIG", "SET", "notify-keyspace-events", "E$", from: writer)

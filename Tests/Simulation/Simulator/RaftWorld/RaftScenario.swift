@@ -69,10 +69,10 @@ package struct RaftScenario: Sendable {
         package var counts: RaftWorld.Counts
     }
 
-    package func run(_ mutant: RaftTestDefect = .none) -> Outcome { RaftWorld(self, mutant).run() }
+    package func run(_ mutant: InjectedRaftDefect = .none) -> Outcome { RaftWorld(self, mutant).run() }
 
     /// The scenario, reduced to the steps that its failure needs.
-    package func shrunk(_ mutant: RaftTestDefect = .none, runs: Int = 300) -> RaftScenario {
+    package func shrunk(_ mutant: InjectedRaftDefect = .none, runs: Int = 300) -> RaftScenario {
         var small = self
         small.steps = Shrinker.minimal(steps, runsMaximum: runs) { steps in
             var scenario = self

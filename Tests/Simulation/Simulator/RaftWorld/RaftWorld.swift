@@ -73,7 +73,7 @@ package final class RaftWorld {
     /// The replica that is permanently lost.
     var lost: Int?
 
-    package init(_ scenario: RaftScenario, _ mutant: RaftTestDefect = .none) {
+    package init(_ scenario: RaftScenario, _ mutant: InjectedRaftDefect = .none) {
         self.scenario = scenario
         let count = scenario.members + scenario.spares
         let ids = (0..<scenario.members).map { RaftNodeID(UInt64($0 + 1)) }

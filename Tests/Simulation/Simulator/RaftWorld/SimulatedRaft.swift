@@ -12,7 +12,7 @@ final class SimulatedRaft {
 
     let index: Int
     let configuration: RaftConfiguration
-    let mutant: RaftTestDefect
+    let mutant: InjectedRaftDefect
     var clock: SimulatedClock
     var disk = SimulatedDisk()
     private(set) var queue = SimulatedDiskQueue()
@@ -44,7 +44,8 @@ final class SimulatedRaft {
     private static let group = StateGroupID([UInt8](repeating: 9, count: 16))!
 
     init(
-        _ index: Int, isWitness: Bool, members: RaftMembership?, ledger: RaftLedger, mutant: RaftTestDefect,
+        _ index: Int, isWitness: Bool, members: RaftMembership?, ledger: RaftLedger,
+        mutant: InjectedRaftDefect,
         isSparing: Bool
     ) {
         self.index = index
@@ -153,7 +154,7 @@ final class SimulatedRaft {
                     carryOut(effect, &effects)
                 }
             }
-            if isSnapshotWanted { core?.provideSnapshot(state: registers.bytes) }
+            if isSnapshotWanted { core?.supplyRequestedSnapshot(state: registers.bytes) }
             storage.flush(at: now, &effects)
             isGoing = !given.isEmpty || !effects.isEmpty
             carryOut(effects, at: now)
@@ -191,7 +192,7 @@ final class SimulatedRaft {
         case .readable(let ids): outputs.append(.readable(ids))
         case .install(let snapshot):
             installing = snapshot
-            storage.install(snapshot)
+            storage.scheduleSnapshotInstallation(snapshot)
         case .fault(let text): ledger.report("replica \(index): \(text)")
         case .snapshotWanted, .truncated: break
         }

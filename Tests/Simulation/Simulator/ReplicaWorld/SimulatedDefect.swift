@@ -16,5 +16,5 @@ package enum SimulatedDefect: Hashable, Sendable {
     case lonely
     /// Timers never fire.
     case noTimers
-    case core(ReplicatedStore.Mutant)
+    case core(ReplicatedStore.InjectedDefect)
 }

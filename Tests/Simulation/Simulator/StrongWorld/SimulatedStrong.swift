@@ -72,7 +72,7 @@ final class SimulatedStrong {
         wakesAt = nil
         isDiskBusy = false
         effectsLeft = nil
-        turn(at: time) { $0.open(at: $1, effects: &$2) }
+        turn(at: time) { $0.openLog(at: $1, effects: &$2) }
     }
 
     func end(power: UInt64?) {
@@ -98,7 +98,7 @@ final class SimulatedStrong {
 
     /// Sends the notices that the shell sends while scripts run, or after them.
     func tellOfScripts(_ duration: MonotonicTime.Duration?) {
-        outbox += pulse?.busyNotices(scriptDuration: duration) ?? []
+        outbox += pulse?.scriptBusyMessages(scriptDuration: duration) ?? []
     }
 
     private func goesOn() -> Bool {
@@ -115,7 +115,7 @@ final class SimulatedStrong {
     }
 
     func connect(at time: MonotonicTime) -> ClientID? {
-        replica?.acceptClient(from: "client", to: "state", at: clock.now(at: time))
+        replica?.acceptClient(remoteAddress: "client", localAddress: "state", at: clock.now(at: time))
     }
 
     func send(_ requests: [[String]], from client: ClientID, at time: MonotonicTime) {
@@ -140,7 +140,7 @@ final class SimulatedStrong {
         let now = clock.now(at: time)
         var effects: [StrongReplica.Effect] = []
         input(&replica!, now, &effects)
-        replica!.endEventLoopTurn(at: now, effects: &effects)
+        replica!.runEndOfLoopIterationWork(at: now, effects: &effects)
         for job in replica!.takeBackgroundJobs() { job.run() }
         for effect in effects {
             guard goesOn() else { return }

@@ -10,7 +10,7 @@ struct AccessTests {
     private let admin: ClientID
 
     init() {
-        var hooks = StateServerHooks()
+        var hooks = StateServerCallbacks()
         hooks.scriptEngine = LineEngine()
         state.setHooks(hooks)
         admin = state.open()

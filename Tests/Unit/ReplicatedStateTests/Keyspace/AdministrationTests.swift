@@ -16,7 +16,7 @@ struct AdministrationTests {
 
     private static func state() -> TestState {
         let state = TestState()
-        var hooks = StateServerHooks()
+        var hooks = StateServerCallbacks()
         hooks.scriptEngine = LineEngine()
         state.setHooks(hooks)
         return state

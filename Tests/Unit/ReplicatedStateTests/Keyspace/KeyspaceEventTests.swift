@@ -52,7 +52,7 @@ struct KeyspaceEventTests {
             ("An", "A"), ("KEnmdtg", "gtdnKEm"), ("KEg$lshzxetd", "AKE"), ("ggg", "g"),
         ])
     func classes(given: String, told: String) {
-        #expect(KeyEventClasses(ByteString(given))?.text == ByteString(told))
+        #expect(KeyspaceNotificationFlags(ByteString(given))?.text == ByteString(told))
     }
 
     @Test("CONFIG sets and gets notify-keyspace-events, and refuses an unknown class")

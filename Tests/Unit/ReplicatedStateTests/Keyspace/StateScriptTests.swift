@@ -7,7 +7,7 @@ import Testing
 struct StateScriptTests {
     private func state() -> (TestState, ClientID) {
         let state = TestState()
-        var hooks = StateServerHooks()
+        var hooks = StateServerCallbacks()
         hooks.scriptEngine = LineEngine()
         state.setHooks(hooks)
         return (state, state.open())

@@ -48,7 +48,7 @@ final class TestState {
             .replacing("\r\n", with: " ").trimmed
     }
 
-    func setHooks(_ hooks: StateServerHooks) { server.setHooks(hooks) }
+    func setHooks(_ hooks: StateServerCallbacks) { server.setHooks(hooks) }
     func notices() -> [String] { server.takeLogMessages() }
     func setWriteRefusal(_ text: String?) { server.writeRefusal = text }
     func close(_ client: ClientID) { server.handleConnectionClosed(client, now: time) }

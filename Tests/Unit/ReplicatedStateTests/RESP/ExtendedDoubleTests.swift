@@ -9,12 +9,13 @@ import Testing
     struct ExtendedDoubleTests {
         private static func reference(_ text: [UInt8]) -> Float80? {
             text.withUnsafeBytes { raw in
-                guard let spelled = DecimalText.textIfNumeric(raw), let value = Float80(spelled), !value.isNaN
+                guard let spelled = DecimalText.textIfPossiblyNumeric(raw), let value = Float80(spelled),
+                    !value.isNaN
                 else {
                     return nil
                 }
                 guard value.isInfinite || value == 0 else { return value }
-                return DecimalText.isLiteralInfinityOrZero(raw, infinite: value.isInfinite) ? value : nil
+                return DecimalText.spellsInfinityOrZero(raw, checksInfinity: value.isInfinite) ? value : nil
             }
         }
 
@@ -65,7 +66,8 @@ import Testing
                 #expect(number.map(Self.converted) == expected, "\(text)")
                 guard let number, let expected else { continue }
                 #expect(
-                    number.doubleProduct(with: 1_000) == Double(expected * 1_000) || abs(expected) < 1e-300,
+                    number.multipliedAsDouble(by: 1_000) == Double(expected * 1_000)
+                        || abs(expected) < 1e-300,
                     "\(text)")
                 let sum = number + former
                 #expect(sum.isFinite == (expected + expectedFormer).isFinite, "\(text)")

@@ -13,7 +13,7 @@ import Testing
         ])
     func refusable(refused: String, kept: String, count: Int) {
         let found = Array((refused + kept).utf8).withUnsafeBytes(
-            ClientsWaitingForScript.requestsToRejectAsBusy)
+            ClientsWaitingForScript.measureRequestsToRejectAsBusy)
         #expect(found.requests == count && found.bytes == refused.utf8.count)
     }
 }

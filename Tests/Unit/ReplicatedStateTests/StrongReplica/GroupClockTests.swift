@@ -12,18 +12,18 @@ struct GroupClockTests {
 
     @Test("a replica whose clock is an hour off goes on by the leader's time, and steps don't change it")
     func hourOff() {
-        var clock = RaftGroupClock()
-        #expect(clock.groupTime(now(10, 5_000)).wall == WallTime(seconds: 5_000))
-        clock.synchronize(WallTime(seconds: 1_400), at: now(10, 5_000))
-        #expect(clock.groupTime(now(12, 5_002)).wall == WallTime(seconds: 1_402))
+        var clock = RaftKeyExpiryClock()
+        #expect(clock.leaderAlignedTime(at: now(10, 5_000)).wall == WallTime(seconds: 5_000))
+        clock.recordLeaderTime(WallTime(seconds: 1_400), at: now(10, 5_000))
+        #expect(clock.leaderAlignedTime(at: now(12, 5_002)).wall == WallTime(seconds: 1_402))
         // The own clock is put right by half an hour, and that isn't enough.
-        #expect(clock.groupTime(now(12, 3_202)).wall == WallTime(seconds: 1_402))
+        #expect(clock.leaderAlignedTime(at: now(12, 3_202)).wall == WallTime(seconds: 1_402))
     }
 
     @Test("a small difference from the leader's clock is ignored")
     func nearly() {
-        var clock = RaftGroupClock()
-        clock.synchronize(WallTime(seconds: 1_003), at: now(10, 1_000))
-        #expect(clock.groupTime(now(20, 1_010)).wall == WallTime(seconds: 1_010))
+        var clock = RaftKeyExpiryClock()
+        clock.recordLeaderTime(WallTime(seconds: 1_003), at: now(10, 1_000))
+        #expect(clock.leaderAlignedTime(at: now(20, 1_010)).wall == WallTime(seconds: 1_010))
     }
 }

@@ -13,13 +13,13 @@ enum GroupProperties {
 
     /// A parsed value encodes to the same bytes.
     @Sendable static func request(_ bytes: [UInt8]) {
-        guard let request = try? RaftLeaderRequest(encoded: bytes) else { return }
+        guard let request = try? ForwardedCallsRequest(encoded: bytes) else { return }
         precondition(request.encoded() == bytes)
     }
 
     @Sendable static func answers(_ bytes: [UInt8]) {
-        guard let answers = try? RaftLeaderRequest.decodeAnswers(bytes) else { return }
-        precondition(RaftLeaderRequest.encodeAnswers(answers) == bytes)
+        guard let answers = try? ForwardedCallsRequest.decodeAnswers(bytes) else { return }
+        precondition(ForwardedCallsRequest.encodeLeaderReplies(answers) == bytes)
     }
 
     @Sendable static func changes(_ bytes: [UInt8]) {
@@ -73,9 +73,9 @@ enum GroupProperties {
 
     static let seeds: [[UInt8]] = [
         lane,
-        RaftLeaderRequest(seen: 300, calls: [plain, transaction]).encoded(),
-        RaftLeaderRequest(seen: 0, calls: []).encoded(),
-        RaftLeaderRequest.encodeAnswers([done, waiting]),
+        ForwardedCallsRequest(seen: 300, calls: [plain, transaction]).encoded(),
+        ForwardedCallsRequest(seen: 0, calls: []).encoded(),
+        ForwardedCallsRequest.encodeLeaderReplies([done, waiting]),
         TimedMutationBatch(time: WallTime(milliseconds: -5), mutations: mutations).encoded(),
         RaftHelloMessage(group: 9, node: RaftNodeID(7), incarnation: 300, known: 2, isGuest: true).encoded(),
         RaftHelloMessage(group: 9, node: RaftNodeID(8), incarnation: 1, isWitness: true).encoded(),

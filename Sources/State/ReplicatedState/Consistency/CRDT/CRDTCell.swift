@@ -21,16 +21,16 @@ protocol CRDTCellValue: Hashable, Sendable {
 }
 
 struct TimestampedValue<Value: CRDTCellValue>: Sendable {
-    var dot: LocalDot
+    var dot: CompactChangeID
     var time: HybridTimestamp
     var value: Value
 }
 
 struct IncrementSum: Hashable, Sendable {
     /// The dot (id) of the sum's first change, which identifies the sum.
-    var start: LocalDot
+    var start: CompactChangeID
     /// The dot (id) of the written value that the sum adds to, or `none` if there is no such value.
-    var base: LocalDot
+    var base: CompactChangeID
     var last: UInt64
     var total: UInt64
     /// `floor` is the counter of the last increment that has been removed, and `floorTotal` is the sum's total at that increment.
@@ -52,29 +52,29 @@ struct CausalContext {
     var isLocal = false
     /// The state of each increment sum as seen by the replica that made the change. The key is the dot (id) of the sum's first
     /// change. The sum may have grown since.
-    var resets: [LocalDot: (last: UInt64, total: UInt64)] = [:]
+    var resets: [CompactChangeID: (last: UInt64, total: UInt64)] = [:]
 
-    func covers(_ dot: LocalDot) -> Bool {
+    func covers(_ dot: CompactChangeID) -> Bool {
         isLocal || (dot.replica < counters.count && counters[dot.replica] >= dot.counter)
     }
 }
 
 enum CRDTCell<Value: CRDTCellValue>: Sendable {
     case one(TimestampedValue<Value>)
-    case many(ConcurrentState)
+    case many(ValuesAndSums)
 
-    struct ConcurrentState: Sendable {
+    struct ValuesAndSums: Sendable {
         var registers: [TimestampedValue<Value>] = []
         var sums: [IncrementSum] = []
     }
 
-    init(_ parts: ConcurrentState) {
+    init(_ parts: ValuesAndSums) {
         self = parts.sums.isEmpty && parts.registers.count == 1 ? .one(parts.registers[0]) : .many(parts)
     }
 
-    var parts: ConcurrentState {
+    var parts: ValuesAndSums {
         switch self {
-        case .one(let register): ConcurrentState(registers: [register])
+        case .one(let register): ValuesAndSums(registers: [register])
         case .many(let parts): parts
         }
     }
@@ -94,7 +94,7 @@ enum CRDTCell<Value: CRDTCellValue>: Sendable {
     }
 
     /// Returns the concurrently written value that wins and is shown to clients, or nil if the cell has none.
-    func winningRegister(_ replicas: ReplicaTable) -> TimestampedValue<Value>? {
+    func winningValue(replicas: ReplicaIndexTable) -> TimestampedValue<Value>? {
         switch self {
         case .one(let register): return register
         case .many(let parts):
@@ -108,9 +108,9 @@ enum CRDTCell<Value: CRDTCellValue>: Sendable {
 
     /// Returns the increment sums that count toward the value that clients see. A sum counts if its base is the winning value, or
     /// if its base value no longer exists.
-    func contributingSums(_ replicas: ReplicaTable) -> [IncrementSum] {
+    func sumsContributingToValue(replicas: ReplicaIndexTable) -> [IncrementSum] {
         guard case .many(let parts) = self, !parts.sums.isEmpty else { return [] }
-        let shown = winningRegister(replicas)?.dot ?? .none
+        let shown = winningValue(replicas: replicas)?.dot ?? .none
         return parts.sums.filter { sum in
             !sum.isFullyRemoved
                 && (sum.base == shown || !parts.registers.contains { $0.dot == sum.base })
@@ -119,10 +119,10 @@ enum CRDTCell<Value: CRDTCellValue>: Sendable {
 
     /// Returns the current state of each of the cell's increment sums. An operation that removes the cell carries these states,
     /// so that other replicas keep concurrent increments.
-    func observedSums(_ replicas: ReplicaTable) -> [ObservedIncrementSum] {
+    func currentSumStates(replicas: ReplicaIndexTable) -> [ObservedCounterTotal] {
         guard case .many(let parts) = self else { return [] }
         return parts.sums.map {
-            ObservedIncrementSum(start: replicas.globalDot($0.start), last: $0.last, total: $0.total)
+            ObservedCounterTotal(start: replicas.globalDot($0.start), last: $0.last, total: $0.total)
         }
     }
 }
@@ -134,7 +134,7 @@ extension CRDTCell {
     mutating func removeChanges(coveredBy context: CausalContext) {
         guard case .many(var parts) = self else {
             if case .one(let register) = self, context.covers(register.dot) {
-                self = .many(ConcurrentState())
+                self = .many(ValuesAndSums())
             }
             return
         }
@@ -143,7 +143,7 @@ extension CRDTCell {
         self = CRDTCell(parts)
     }
 
-    mutating func write(_ register: TimestampedValue<Value>, context: CausalContext) {
+    mutating func applyWrite(_ register: TimestampedValue<Value>, context: CausalContext) {
         if case .one(let old) = self, context.covers(old.dot) || old.dot == register.dot {
             self = .one(register)
             return
@@ -160,7 +160,7 @@ extension CRDTCell {
     {
         guard context.covers(sum.start) else { return sum }
         var sum = sum
-        if context.covers(LocalDot(sum.start.replica, sum.last)) {
+        if context.covers(CompactChangeID(sum.start.replica, sum.last)) {
             // A fully removed sum can be dropped if its owner is the removing replica or this replica. In both cases the owner
             // knows of the removal, and begins a new sum.
             let begins = sum.start.replica == context.actor || sum.start.replica == context.own
@@ -174,9 +174,9 @@ extension CRDTCell {
     }
 
     /// Applies an increment to its replica's sum. `dot` is the id of the change.
-    mutating func applyIncrement(_ increment: SumIncrement, base: LocalDot, dot: LocalDot) {
+    mutating func applyIncrement(_ increment: SumIncrement, base: CompactChangeID, dot: CompactChangeID) {
         var parts = parts
-        let start = LocalDot(dot.replica, increment.start)
+        let start = CompactChangeID(dot.replica, increment.start)
         let total = Value.addIncrements(increment.before, increment.amount)
         if let index = parts.sums.firstIndex(where: { $0.start == start }) {
             guard parts.sums[index].last < dot.counter else { return }

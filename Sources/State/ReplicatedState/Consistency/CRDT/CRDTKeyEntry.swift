@@ -52,14 +52,14 @@ struct CRDTKeyEntry: Sendable {
     }
 
     mutating func modifyContents<Result>(_ body: (inout Contents) -> Result) -> Result {
-        var box = takeContentsBox()
+        var box = moveOutBoxedContents()
         if !isKnownUniquelyReferenced(&box) { box = Box(box.contents) }
         let result = body(&box.contents)
         storage = box.contents.asPlain.map { .plain($0) } ?? .boxed(box)
         return result
     }
 
-    private mutating func takeContentsBox() -> Box {
+    private mutating func moveOutBoxedContents() -> Box {
         defer { storage = .nothing }
         return box ?? Box(contents)
     }
@@ -108,13 +108,14 @@ extension CRDTKeyEntry.Contents {
         return register
     }
 
-    func visibleExpiry(_ replicas: ReplicaTable) -> KeyExpiry {
-        kind == nil ? .never : expiry?.winningRegister(replicas)?.value ?? .never
+    func visibleExpiry(_ replicas: ReplicaIndexTable) -> KeyExpiry {
+        kind == nil ? .never : expiry?.winningValue(replicas: replicas)?.value ?? .never
     }
 
     /// Returns the current state of all the key's increment sums, for an operation that removes them.
-    func observedSums(_ replicas: ReplicaTable) -> [ObservedIncrementSum] {
-        (string?.observedSums(replicas) ?? []) + hash.observedSums(replicas) + scores.observedSums(replicas)
+    func observedIncrementSums(_ replicas: ReplicaIndexTable) -> [ObservedCounterTotal] {
+        (string?.currentSumStates(replicas: replicas) ?? []) + hash.currentIncrementSums(replicas)
+            + scores.currentIncrementSums(replicas)
     }
 }
 
@@ -122,7 +123,7 @@ extension CRDTKeyEntry.Contents {
 
 extension CRDTKeyEntry {
     /// Calls `body` for every dot (change id) that the entry holds, possibly more than once for the same dot.
-    func forEachDot(_ body: (LocalDot) -> Void) {
+    func forEachDot(_ body: (CompactChangeID) -> Void) {
         if let plainRegister { return body(plainRegister.dot) }
         guard let box else { return }
         box.contents.string?.forEachDot(body)
@@ -139,7 +140,7 @@ extension CRDTKeyEntry {
 }
 
 extension CRDTCell {
-    func forEachDot(_ body: (LocalDot) -> Void) {
+    func forEachDot(_ body: (CompactChangeID) -> Void) {
         switch self {
         case .one(let register): body(register.dot)
         case .many(let parts):

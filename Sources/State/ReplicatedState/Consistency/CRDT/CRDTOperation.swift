@@ -7,7 +7,7 @@
 //   context covers. That makes an observed remove of a million members as short as its key.
 //
 //   The one thing that can't be derived in this way is how much of another replica's sum of increments had been seen, because
-//   sums grow in place. An operation that removes or overwrites counters therefore carries an `ObservedIncrementSum` for each.
+//   sums grow in place. An operation that removes or overwrites counters therefore carries an `ObservedCounterTotal` for each.
 
 package enum RedisDataType: UInt8, CaseIterable, Sendable {
     // If replicas have concurrently given a key several types, the type that comes first in this order is visible.
@@ -16,7 +16,7 @@ package enum RedisDataType: UInt8, CaseIterable, Sendable {
 }
 
 /// The part of one replica's sum of increments that a removal had observed: up to the change `last`, at which the sum was `total`.
-struct ObservedIncrementSum: Hashable, Sendable {
+struct ObservedCounterTotal: Hashable, Sendable {
     /// The dot (id) of the sum's first change, which identifies the sum.
     var start: Dot
     var last: UInt64
@@ -37,22 +37,22 @@ struct SumIncrement: Hashable, Sendable {
 
 struct CRDTOperation: Hashable, Sendable {
     enum Action: Hashable, Sendable {
-        case deleteAll([ObservedIncrementSum])
-        case delete([ObservedIncrementSum])
+        case deleteAll([ObservedCounterTotal])
+        case delete([ObservedCounterTotal])
         /// A deletion because the key has expired.
-        case expire([ObservedIncrementSum])
+        case expire([ObservedCounterTotal])
         /// Sets the key's expiry, in milliseconds since 1970; nil for no expiry.
         case setExpiry(Int64?)
-        case setString(ByteString, [ObservedIncrementSum])
+        case setString(ByteString, [ObservedCounterTotal])
         case addToString(SumIncrement)
-        case setField(ByteString, ByteString, [ObservedIncrementSum])
+        case setField(ByteString, ByteString, [ObservedCounterTotal])
         case addToField(ByteString, SumIncrement)
-        case removeField(ByteString, [ObservedIncrementSum])
+        case removeField(ByteString, [ObservedCounterTotal])
         case addMember(ByteString)
         case removeMember(ByteString)
-        case setScore(ByteString, UInt64, [ObservedIncrementSum])
+        case setScore(ByteString, UInt64, [ObservedCounterTotal])
         case addToScore(ByteString, SumIncrement)
-        case removeScored(ByteString, [ObservedIncrementSum])
+        case removeScored(ByteString, [ObservedCounterTotal])
         /// Sets a stream's entry, given its id and value.
         case setEntry(ByteString, ByteString)
         case removeEntry(ByteString)

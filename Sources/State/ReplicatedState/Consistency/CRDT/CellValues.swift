@@ -61,9 +61,9 @@ struct KeyExpiry: CRDTCellValue {
 extension CRDTCell<ByteString> {
     /// Returns the value that clients see. The base is the value that wins among concurrent writes. If the base is an integer or
     /// absent, the replicas' increments are added, and the total saturates at 64 bits.
-    func visibleValue(_ replicas: ReplicaTable) -> ByteString? {
-        let winner = winningRegister(replicas)
-        let sums = contributingSums(replicas)
+    func visibleValue(_ replicas: ReplicaIndexTable) -> ByteString? {
+        let winner = winningValue(replicas: replicas)
+        let sums = sumsContributingToValue(replicas: replicas)
         if sums.isEmpty { return winner?.value }
         var total: Int128 = 0
         if let winner {
@@ -78,9 +78,9 @@ extension CRDTCell<ByteString> {
 extension CRDTCell<SortedSetScore> {
     /// Returns the score that clients see: the winning score plus each sum of increments. The sums are added in the order of each
     /// sum's first change.
-    func visibleValue(_ replicas: ReplicaTable) -> Double? {
-        let winner = winningRegister(replicas)
-        var sums = contributingSums(replicas)
+    func visibleValue(_ replicas: ReplicaIndexTable) -> Double? {
+        let winner = winningValue(replicas: replicas)
+        var sums = sumsContributingToValue(replicas: replicas)
         if sums.isEmpty { return winner?.value.value }
         sums.sort { replicas.globalDot($0.start) < replicas.globalDot($1.start) }
         var total = winner?.value.value ?? 0

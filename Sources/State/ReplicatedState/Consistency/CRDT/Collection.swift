@@ -19,16 +19,16 @@ struct CRDTCellCollection<Value: CRDTCellValue>: Sendable {
             if !cell.isEmpty { insert(name, cell) }
             return
         }
-        adjustCellCounts(for: cells.values[index], by: -1)
+        adjustCompoundAndInvisibleCounts(for: cells.values[index], by: -1)
         body(&cells.values[index])
         if cells.values[index].isEmpty {
             cells.remove(at: index)
         } else {
-            adjustCellCounts(for: cells.values[index], by: 1)
+            adjustCompoundAndInvisibleCounts(for: cells.values[index], by: 1)
         }
     }
 
-    private mutating func adjustCellCounts(for cell: CRDTCell<Value>, by step: Int) {
+    private mutating func adjustCompoundAndInvisibleCounts(for cell: CRDTCell<Value>, by step: Int) {
         guard case .many = cell else { return }
         compound += step
         if !cell.isVisible { hollow += step }
@@ -37,7 +37,7 @@ struct CRDTCellCollection<Value: CRDTCellValue>: Sendable {
     /// Adds a cell under a name that has none yet.
     mutating func insert(_ name: ByteString, _ cell: CRDTCell<Value>) {
         cells[name] = cell
-        adjustCellCounts(for: cell, by: 1)
+        adjustCompoundAndInvisibleCounts(for: cell, by: 1)
     }
 
     /// Removes from every cell the changes that the causal context covers.
@@ -72,10 +72,10 @@ struct CRDTCellCollection<Value: CRDTCellValue>: Sendable {
 
     /// Returns the current value of each running sum of increments in the cells. An operation that removes the collection carries
     /// these values, so that other replicas keep the increments that were concurrent with the removal.
-    func observedSums(_ replicas: ReplicaTable) -> [ObservedIncrementSum] {
-        var resets: [ObservedIncrementSum] = []
+    func currentIncrementSums(_ replicas: ReplicaIndexTable) -> [ObservedCounterTotal] {
+        var resets: [ObservedCounterTotal] = []
         for (_, cell) in cells {
-            if case .many = cell { resets += cell.observedSums(replicas) }
+            if case .many = cell { resets += cell.currentSumStates(replicas: replicas) }
         }
         return resets
     }

@@ -8,7 +8,7 @@ extension CRDTKeyEntry.Contents {
         case hash, list, members, scores, expiry, entries
     }
 
-    func encode(into out: inout CompactWriter, _ replicas: ReplicaTable) {
+    func encode(into out: inout CompactWriter, _ replicas: ReplicaIndexTable) {
         if let string {
             out.writeByte(ContentTypeTag.string.rawValue)
             string.encode(into: &out) { $1.writeString($0) }
@@ -50,7 +50,8 @@ extension CRDTKeyEntry.Contents {
             case .hash: hash = try CRDTCellCollection(from: &reader, table, CellValueDecoders.decodeString)
             case .list: list = try ReplicatedList(from: &reader, table)
             case .members:
-                members = try CRDTCellCollection(from: &reader, table, CellValueDecoders.decodePresence)
+                members = try CRDTCellCollection(
+                    from: &reader, table, CellValueDecoders.decodeSetMemberPresence)
             case .scores: scores = try CRDTCellCollection(from: &reader, table, CellValueDecoders.decodeScore)
             case .expiry: expiry = try CRDTCell(from: &reader, table, CellValueDecoders.decodeExpiry)
             case .entries:
@@ -66,7 +67,7 @@ private enum CellValueDecoders {
     static func decodeString(_ reader: inout CompactReader) throws(CompactDecodingError) -> ByteString {
         try reader.readString()
     }
-    static func decodePresence(_ reader: inout CompactReader) throws(CompactDecodingError)
+    static func decodeSetMemberPresence(_ reader: inout CompactReader) throws(CompactDecodingError)
         -> SetMemberPresence
     { SetMemberPresence() }
     static func decodeScore(_ reader: inout CompactReader) throws(CompactDecodingError) -> SortedSetScore {
@@ -78,20 +79,20 @@ private enum CellValueDecoders {
 }
 
 extension CompactWriter {
-    fileprivate mutating func writeDot(_ dot: LocalDot) {
+    fileprivate mutating func writeDot(_ dot: CompactChangeID) {
         writeVarint(UInt64(dot.replica))
         writeVarint(dot.counter)
     }
 }
 
 extension CompactReader {
-    fileprivate mutating func readDot(_ table: [ReplicaID]) throws(CompactDecodingError) -> LocalDot {
+    fileprivate mutating func readDot(_ table: [ReplicaID]) throws(CompactDecodingError) -> CompactChangeID {
         let position = try readVarint()
         guard position < UInt64(table.count) else { throw .unknown(what: "replica", value: position) }
-        guard table[Int(position)] != ReplicaTable.nobody else {
+        guard table[Int(position)] != ReplicaIndexTable.nobody else {
             throw .unknown(what: "replica", value: position)
         }
-        return LocalDot(Int(position), try readChangeCounter())
+        return CompactChangeID(Int(position), try readChangeCounter())
     }
 }
 
@@ -126,7 +127,7 @@ extension CRDTCell {
         let head = try reader.readVarint()
         let count = head == 0 ? 1 : head - 1
         guard count <= UInt64(reader.remaining) else { throw .tooLarge(what: "values", count: count) }
-        var parts = ConcurrentState()
+        var parts = ValuesAndSums()
         for _ in 0..<count {
             let dot = try reader.readDot(table)
             let time = HybridTimestamp(raw: try reader.readVarint())
@@ -184,11 +185,12 @@ extension ReplicatedList {
         let count = try reader.readItemCount(of: "elements", minimumItemSize: 6)
         var elements: [Element] = []
         for _ in 0..<count {
-            var steps: [LocalListPosition.Step] = []
+            var steps: [LocalListPosition.PathComponent] = []
             for _ in 0..<(try reader.readItemCount(of: "steps", minimumItemSize: 4)) {
                 let digit = try reader.readSignedVarint()
                 let dot = try reader.readDot(table)
-                steps.append(LocalListPosition.Step(digit: digit, dot: dot, offset: try reader.readVarint()))
+                steps.append(
+                    LocalListPosition.PathComponent(digit: digit, dot: dot, offset: try reader.readVarint()))
             }
             guard !steps.isEmpty else { throw .notCanonical(at: reader.offset) }
             let cell = try CRDTCell(from: &reader, table, CellValueDecoders.decodeString)

@@ -52,7 +52,7 @@ extension Delta {
         out.writeVarint(time.raw)
         out.writeVarint(UInt64(table.count - 1))
         for replica in table.dropFirst() {
-            replica.encode(into: &out, isMarked: !sealed.isEmpty && sealed.contains(replica))
+            replica.encode(into: &out, flagBit: !sealed.isEmpty && sealed.contains(replica))
         }
         out.writeVarint(UInt64(dependencies.entries.count))
         for entry in dependencies.entries { Dot(entry.replica, entry.counter).encode(into: &out, table) }
@@ -86,7 +86,7 @@ extension Delta {
         var table = [origin]
         var sealed: [ReplicaID] = []
         for _ in 0..<(try reader.readItemCount(of: "replicas", minimumItemSize: 9)) {
-            let (replica, isMarked) = try ReplicaID.decodeWithFlag(from: &reader)
+            let (replica, isMarked) = try ReplicaID.decodeWithFlagBit(from: &reader)
             if isMarked { sealed.append(replica) }
             guard replica != origin, table.count == 1 || table[table.count - 1] < replica else {
                 throw .notCanonical(at: reader.offset)
@@ -107,7 +107,7 @@ extension Delta {
             previous = dot.replica
         }
         let count = try reader.readItemCount(of: "operations")
-        guard count > 0, from &+ UInt64(count) <= LocalDot.counterMaximum else {
+        guard count > 0, from &+ UInt64(count) <= CompactChangeID.counterMaximum else {
             throw .tooLarge(what: "operations", count: UInt64(count))
         }
         var operations: [CRDTOperation] = []

@@ -1,12 +1,12 @@
 // Applies an operation to a key, and derives the mutations for the keyspace.
 
 /// An operation together with its id, timestamp and causal context.
-struct OperationWithContext {
+struct StampedCRDTOperation {
     let operation: CRDTOperation
-    let dot: LocalDot
+    let dot: CompactChangeID
     let time: HybridTimestamp
     let context: CausalContext
-    let replicas: ReplicaTable
+    let replicas: ReplicaIndexTable
     /// Whether applying the change must produce mutations for the keyspace. False for local changes, which the keyspace already has.
     var producesMutations: Bool { !context.isLocal }
 }
@@ -15,10 +15,10 @@ extension CRDTKeyEntry.Contents {
     /// Applies a change to the key's contents.
     ///
     /// - Parameter mutations: receives the mutations that update the keyspace to the new contents.
-    mutating func apply(_ change: OperationWithContext, _ mutations: inout [Mutation]) {
+    mutating func apply(_ change: StampedCRDTOperation, _ mutations: inout [Mutation]) {
         guard change.producesMutations else {
             var none: [Mutation] = []
-            performOperation(change, &none)
+            applyOperationAction(change, &none)
             hiddenAt = nil
             return
         }
@@ -26,7 +26,7 @@ extension CRDTKeyEntry.Contents {
         let before = hiddenAt == nil ? kind : nil
         let expiryBefore = visibleExpiry(change.replicas)
         var fine: [Mutation] = []
-        performOperation(change, &fine)
+        applyOperationAction(change, &fine)
         let after = kind
         let expiry = visibleExpiry(change.replicas)
         if let hidden = hiddenAt {
@@ -41,11 +41,11 @@ extension CRDTKeyEntry.Contents {
             mutations.append(.delete(key))
             return
         case (nil, let shown?):
-            appendCreationMutations(shown, of: key, change.replicas, &mutations)
+            appendMutationsToRecreate(shown, of: key, change.replicas, &mutations)
             isReimported = true
         case (let old?, let shown?) where old != shown:
             mutations.append(.delete(key))
-            appendCreationMutations(shown, of: key, change.replicas, &mutations)
+            appendMutationsToRecreate(shown, of: key, change.replicas, &mutations)
             isReimported = true
         case (_?, let shown?):
             mutations += fine.filter { $0.contentKind == shown }
@@ -56,8 +56,9 @@ extension CRDTKeyEntry.Contents {
     }
 
     /// Appends the mutations that create all contents of one type, for a keyspace that lacks the key.
-    func appendCreationMutations(
-        _ kind: RedisDataType, of key: ByteString, _ replicas: ReplicaTable, _ mutations: inout [Mutation]
+    func appendMutationsToRecreate(
+        _ kind: RedisDataType, of key: ByteString, _ replicas: ReplicaIndexTable,
+        _ mutations: inout [Mutation]
     ) {
         switch kind {
         case .string:
@@ -91,38 +92,39 @@ extension CRDTKeyEntry.Contents {
 // MARK: - Operations by data type
 
 extension CRDTKeyEntry.Contents {
-    private mutating func performOperation(_ change: OperationWithContext, _ mutations: inout [Mutation]) {
+    private mutating func applyOperationAction(_ change: StampedCRDTOperation, _ mutations: inout [Mutation])
+    {
         let key = change.operation.key
         let context = change.context
         let dot = change.dot
         if change.operation.isFresh { removeExpiry(context) }
         switch change.operation.action {
-        case .deleteAll, .delete, .expire: removeCoveredContents(change, &mutations)
+        case .deleteAll, .delete, .expire: removeCausallyCoveredContents(change, &mutations)
         case .setExpiry(let time):
             var cell = expiry ?? .many(.init())
-            cell.write(
+            cell.applyWrite(
                 TimestampedValue(dot: dot, time: change.time, value: KeyExpiry(time)), context: context)
             expiry = cell
         case .setString(let value, _):
             modifyString(change, &mutations) {
-                $0.write(TimestampedValue(dot: dot, time: change.time, value: value), context: context)
+                $0.applyWrite(TimestampedValue(dot: dot, time: change.time, value: value), context: context)
             }
         case .addToString(let increment):
-            let base = change.replicas.localDot(increment.base)
+            let base = change.replicas.dotWithReplicaIndex(increment.base)
             modifyString(change, &mutations) { $0.applyIncrement(increment, base: base, dot: dot) }
         case .setField(let field, let value, _):
             modifyHashField(field, change, &mutations) {
-                $0.write(TimestampedValue(dot: dot, time: change.time, value: value), context: context)
+                $0.applyWrite(TimestampedValue(dot: dot, time: change.time, value: value), context: context)
             }
         case .addToField(let field, let increment):
-            let base = change.replicas.localDot(increment.base)
+            let base = change.replicas.dotWithReplicaIndex(increment.base)
             modifyHashField(field, change, &mutations) { $0.applyIncrement(increment, base: base, dot: dot) }
         case .removeField(let field, _):
             modifyHashField(field, change, &mutations) { $0.removeChanges(coveredBy: context) }
         case .addMember(let member):
             let wasLive = change.producesMutations && members[member] != nil
             members.modifyCell(member) {
-                $0.write(
+                $0.applyWrite(
                     TimestampedValue(dot: dot, time: change.time, value: SetMemberPresence()),
                     context: context)
             }
@@ -134,18 +136,18 @@ extension CRDTKeyEntry.Contents {
             }
         case .setScore(let member, let bits, _):
             modifyScore(member, change, &mutations) {
-                $0.write(
+                $0.applyWrite(
                     TimestampedValue(dot: dot, time: change.time, value: SortedSetScore(bits: bits)),
                     context: context)
             }
         case .addToScore(let member, let increment):
-            let base = change.replicas.localDot(increment.base)
+            let base = change.replicas.dotWithReplicaIndex(increment.base)
             modifyScore(member, change, &mutations) { $0.applyIncrement(increment, base: base, dot: dot) }
         case .removeScored(let member, _):
             modifyScore(member, change, &mutations) { $0.removeChanges(coveredBy: context) }
         case .setEntry(let id, let value):
             modifyStreamEntry(id, change, &mutations) {
-                $0.write(TimestampedValue(dot: dot, time: change.time, value: value), context: context)
+                $0.applyWrite(TimestampedValue(dot: dot, time: change.time, value: value), context: context)
             }
         case .removeEntry(let id):
             modifyStreamEntry(id, change, &mutations) { $0.removeChanges(coveredBy: context) }
@@ -159,8 +161,9 @@ extension CRDTKeyEntry.Contents {
         if expiry?.isEmpty ?? false { expiry = nil }
     }
 
-    private mutating func removeCoveredContents(_ change: OperationWithContext, _ mutations: inout [Mutation])
-    {
+    private mutating func removeCausallyCoveredContents(
+        _ change: StampedCRDTOperation, _ mutations: inout [Mutation]
+    ) {
         let key = change.operation.key
         let context = change.context
         let replicas = change.replicas
@@ -171,7 +174,7 @@ extension CRDTKeyEntry.Contents {
                 hash[field]?.visibleValue(replicas).map { .setField(key, field: field, $0) }
                     ?? .removeField(key, field: field))
         }
-        list.removeCoveredElements(change, &mutations)
+        list.removeCausallyCoveredChanges(change, &mutations)
         for member in members.removeChanges(coveredBy: context, returningNames: change.producesMutations)
         where members[member] == nil {
             mutations.append(.removeMember(key, member))
@@ -189,18 +192,19 @@ extension CRDTKeyEntry.Contents {
     }
 
     private mutating func modifyStreamEntry(
-        _ id: ByteString, _ change: OperationWithContext, _ mutations: inout [Mutation],
+        _ id: ByteString, _ change: StampedCRDTOperation, _ mutations: inout [Mutation],
         _ body: (inout CRDTCell<ByteString>) -> Void
     ) {
         let key = change.operation.key
-        guard let value = entries.modifyCellReportingChange(id, change, { $0.visibleValue($1) }, body) else {
+        guard let value = entries.modifyCellReturningChangedValue(id, change, { $0.visibleValue($1) }, body)
+        else {
             return
         }
         mutations.append(value.map { .setEntry(key, id: id, $0) } ?? .removeEntry(key, id: id))
     }
 
     private mutating func modifyString(
-        _ change: OperationWithContext, _ mutations: inout [Mutation],
+        _ change: StampedCRDTOperation, _ mutations: inout [Mutation],
         _ body: (inout CRDTCell<ByteString>) -> Void
     ) {
         let before = change.producesMutations ? string?.visibleValue(change.replicas) : nil
@@ -215,22 +219,24 @@ extension CRDTKeyEntry.Contents {
     }
 
     private mutating func modifyHashField(
-        _ field: ByteString, _ change: OperationWithContext, _ mutations: inout [Mutation],
+        _ field: ByteString, _ change: StampedCRDTOperation, _ mutations: inout [Mutation],
         _ body: (inout CRDTCell<ByteString>) -> Void
     ) {
         let key = change.operation.key
-        guard let value = hash.modifyCellReportingChange(field, change, { $0.visibleValue($1) }, body) else {
+        guard let value = hash.modifyCellReturningChangedValue(field, change, { $0.visibleValue($1) }, body)
+        else {
             return
         }
         mutations.append(value.map { .setField(key, field: field, $0) } ?? .removeField(key, field: field))
     }
 
     private mutating func modifyScore(
-        _ member: ByteString, _ change: OperationWithContext, _ mutations: inout [Mutation],
+        _ member: ByteString, _ change: StampedCRDTOperation, _ mutations: inout [Mutation],
         _ body: (inout CRDTCell<SortedSetScore>) -> Void
     ) {
         let key = change.operation.key
-        guard let score = scores.modifyCellReportingChange(member, change, { $0.visibleValue($1) }, body)
+        guard
+            let score = scores.modifyCellReturningChangedValue(member, change, { $0.visibleValue($1) }, body)
         else { return }
         mutations.append(
             score.map { .setScore(key, member: member, $0) } ?? .removeScored(key, member: member))
@@ -242,9 +248,9 @@ extension CRDTCellCollection {
     ///
     /// - Returns: nil if the cell's visible value is unchanged, or if the keyspace needs no mutations. Otherwise the new visible
     ///   value, which is `.some(nil)` if the cell no longer has one.
-    fileprivate mutating func modifyCellReportingChange<Shown: Equatable>(
-        _ name: ByteString, _ change: OperationWithContext,
-        _ shown: (CRDTCell<Value>, ReplicaTable) -> Shown?,
+    fileprivate mutating func modifyCellReturningChangedValue<Shown: Equatable>(
+        _ name: ByteString, _ change: StampedCRDTOperation,
+        _ shown: (CRDTCell<Value>, ReplicaIndexTable) -> Shown?,
         _ body: (inout CRDTCell<Value>) -> Void
     ) -> Shown?? {
         let before = change.producesMutations ? self[name].flatMap { shown($0, change.replicas) } : nil

@@ -42,7 +42,7 @@ enum GossipMessage: Hashable, Sendable {
         /// `closed` lists the replicas from which the sender accepts no more changes. `seals` lists the replicas' final changes
         /// that the sender knows of. Both lists are sorted by replica.
         var closed: [DepartedReplica]
-        var seals: [ReplicaSeal]
+        var seals: [DepartedReplicaSeal]
     }
 
     struct StateTransferChunk: Hashable, Sendable {
@@ -127,7 +127,7 @@ extension GossipMessage {
             out.bytes += piece.bytes
         case .refused(let replica, let isPermanent):
             out.writeByte(Kind.refused.rawValue)
-            replica.encode(into: &out, isMarked: isPermanent)
+            replica.encode(into: &out, flagBit: isPermanent)
         }
         return out.bytes
     }
@@ -181,7 +181,7 @@ extension GossipMessage {
             guard !bytes.isEmpty else { throw .truncated(at: reader.offset) }
             self = .statePiece(StateTransferChunk(session: session, offset: offset, bytes: bytes))
         case .refused:
-            let (replica, isPermanent) = try ReplicaID.decodeWithFlag(from: &reader)
+            let (replica, isPermanent) = try ReplicaID.decodeWithFlagBit(from: &reader)
             self = .refused(replica, isPermanent: isPermanent)
         }
         try reader.requireEnd()
@@ -202,10 +202,10 @@ extension GossipMessage.Digest {
     fileprivate func encode(into out: inout CompactWriter) {
         out.writeByte(group == nil ? 0 : 1)
         if let group { out.bytes += group.bytes }
-        replica.encode(into: &out, isMarked: wantsAnswer)
+        replica.encode(into: &out, flagBit: wantsAnswer)
         version.encode(into: &out)
         for count in [number, birth.raw, lastSeal.raw, UInt64(closed.count)] { out.writeVarint(count) }
-        for closing in closed { closing.replica.encode(into: &out, isMarked: closing.isRemoved) }
+        for closing in closed { closing.replica.encode(into: &out, flagBit: closing.isRemoved) }
         out.writeVarint(UInt64(seals.count))
         for seal in seals {
             seal.replica.encode(into: &out)
@@ -219,14 +219,14 @@ extension GossipMessage.Digest {
         let flag = try reader.readByte()
         guard flag <= 1 else { throw .unknown(what: "flag", value: UInt64(flag)) }
         group = flag == 1 ? StateGroupID(try reader.readBytes(16)) : nil
-        (replica, wantsAnswer) = try ReplicaID.decodeWithFlag(from: &reader)
+        (replica, wantsAnswer) = try ReplicaID.decodeWithFlagBit(from: &reader)
         version = try VersionVector(from: &reader)
         number = try reader.readVarint()
         birth = HybridTimestamp(raw: try reader.readVarint())
         lastSeal = HybridTimestamp(raw: try reader.readVarint())
         closed = []
         for _ in 0..<(try reader.readItemCount(of: "closed replicas", minimumItemSize: 9)) {
-            let (replica, isRemoved) = try ReplicaID.decodeWithFlag(from: &reader)
+            let (replica, isRemoved) = try ReplicaID.decodeWithFlagBit(from: &reader)
             guard closed.last.map({ $0.replica < replica }) ?? true else {
                 throw .notCanonical(at: reader.offset)
             }
@@ -240,7 +240,7 @@ extension GossipMessage.Digest {
             }
             let counter = try reader.readChangeCounter()
             let by = Dot(try ReplicaID(from: &reader), try reader.readChangeCounter())
-            seals.append(ReplicaSeal(replica: replica, counter: counter, by: by))
+            seals.append(DepartedReplicaSeal(replica: replica, counter: counter, by: by))
         }
     }
 }

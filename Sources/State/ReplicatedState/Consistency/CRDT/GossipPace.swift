@@ -12,7 +12,7 @@
 import Primitives
 
 extension StateGossip {
-    struct PeerPacing: Sendable {
+    struct PeerDigestAndRepairState: Sendable {
         var isQuiet = false
         /// `told` is the last digest sent to the peer. `reported` is the version vector in the last digest received from the peer.
         var told: GossipMessage.Digest?
@@ -26,7 +26,7 @@ extension StateGossip {
 
     /// The round-robin positions for sending digests. Each is the peer that last got a digest in one category: peers that aren't
     /// quiet (`loud`), quiet peers whose state differs (`changed`), and all quiet peers (`idle`).
-    struct DigestRotation: Sendable {
+    struct DigestRoundRobinCursors: Sendable {
         fileprivate var loud: InstanceID?
         fileprivate var changed: InstanceID?
         fileprivate var idle: InstanceID?
@@ -34,7 +34,7 @@ extension StateGossip {
     }
 
     /// Records a non-gossip message from a peer, and marks the peer as quiet, which means that its liveness is checked without digests.
-    package mutating func markPeerQuiet(_ id: InstanceID, at now: MonotonicTime) {
+    package mutating func markPeerAliveWithoutDigests(_ id: InstanceID, at now: MonotonicTime) {
         guard let index = peers.firstIndex(where: { $0.id == id }) else { return }
         peers[index].pace.isQuiet = true
         peers[index].recordMessageReceived(at: now)
@@ -76,24 +76,24 @@ extension StateGossip {
     ) {
         let isCrowd: Bool = peers.count > fewPeers
         let isChecked: Bool = !isCrowd || peers[index].pace.checksAt <= now
-        let again: UInt64 = isChecked ? peers[index].rewindStalledOrigins() : 0
+        let again: UInt64 = isChecked ? peers[index].rewindStalledSendPositions() : 0
         statistics.retransmissions += again
         let direct = Set(peers.compactMap(\.replica))
         let isInTurn: Bool =
             !isCrowd
-            || shouldRelay(
+            || isOwnTurnToRelayDeltas(
                 to: replica, as: store.replica, connectedReplicas: direct, pacing: peers[index].pace)
         var isStalled: Bool = again > 0
         for entry in store.version.entries where entry.replica != store.replica && entry.replica != replica {
-            if store.areSealedChangesCovered(of: entry.replica, by: version) {
-                peers[index].recordKnownChanges(of: entry.replica, upTo: entry.counter)
+            if store.impliesAllChanges(ofSealedReplica: entry.replica, versionVector: version) {
+                peers[index].recordPeerHasChanges(from: entry.replica, upTo: entry.counter)
                 continue
             }
             guard peers[index].known[entry.replica] < entry.counter else { continue }
             let stalls: Bool = isChecked && peers[index].hasStalled(onOrigin: entry.replica)
             isStalled = isStalled || stalls
             if stalls && isInTurn || !direct.contains(entry.replica) {
-                peers[index].startRelayingDeltas(of: entry.replica)
+                peers[index].addRelayedOrigin(entry.replica)
             }
         }
         guard isChecked else { return }
@@ -105,9 +105,9 @@ extension StateGossip {
 
     /// Returns whether this replica is one of the few whose turn it is to relay other replicas' deltas to `peer`. The replicas
     /// take turns in the order of their id hashes, starting after the hash of `peer`.
-    private func shouldRelay(
+    private func isOwnTurnToRelayDeltas(
         to peer: ReplicaID, as own: ReplicaID, connectedReplicas direct: Set<ReplicaID>,
-        pacing pace: PeerPacing
+        pacing pace: PeerDigestAndRepairState
     )
         -> Bool
     {

@@ -17,7 +17,7 @@ extension StateGossip {
         var sent = VersionVector()
         /// The peer's version vector at the last check of its progress.
         var lastDigest: VersionVector?
-        var pace = PeerPacing()
+        var pace = PeerDigestAndRepairState()
         /// The other origin replicas whose deltas are being relayed to the peer.
         var relays: [ReplicaID] = []
         var flights: [InFlightMessage] = []
@@ -49,12 +49,12 @@ extension StateGossip {
 }
 
 extension StateGossip.Peer {
-    mutating func recordKnownChanges(of origin: ReplicaID, upTo counter: UInt64) {
+    mutating func recordPeerHasChanges(from origin: ReplicaID, upTo counter: UInt64) {
         if known[origin] < counter { known[origin] = counter }
         if sent[origin] < counter { sent[origin] = counter }
     }
 
-    mutating func startRelayingDeltas(of origin: ReplicaID) {
+    mutating func addRelayedOrigin(_ origin: ReplicaID) {
         if !relays.contains(origin) {
             relays.append(origin)
             relays.sort()
@@ -68,7 +68,7 @@ extension StateGossip.Peer {
 
     /// For each origin replica whose deltas have stalled, moves the send position back to what the peer has acknowledged. Also
     /// restarts a stalled transfer of a large delta. Returns the number of resulting retransmissions.
-    mutating func rewindStalledOrigins() -> UInt64 {
+    mutating func rewindStalledSendPositions() -> UInt64 {
         guard let last = lastDigest else { return 0 }
         var again: UInt64 = 0
         for entry in sent.entries where entry.counter > known[entry.replica] {
@@ -90,7 +90,7 @@ extension StateGossip.Peer {
     mutating func handleAcknowledgement(
         _ version: VersionVector, _ progress: GossipMessage.DeltaFragmentProgress?
     ) {
-        for entry in version.entries { recordKnownChanges(of: entry.replica, upTo: entry.counter) }
+        for entry in version.entries { recordPeerHasChanges(from: entry.replica, upTo: entry.counter) }
         flights.removeAll { flight in
             if known[flight.origin] >= flight.to { return true }
             guard let progress, let end = flight.end else { return false }
@@ -133,7 +133,7 @@ extension StateGossip {
             }
             guard let first = records.first else { return }
             if first.bytes.count > Limits.gossipMessageBytesMaximum - GossipMessage.overhead {
-                sendDeltaPiece(first, origin, index, &effects)
+                sendNextDeltaFragment(of: first, origin: origin, peerIndex: index, effects: &effects)
                 continue
             }
             var deltas: [[UInt8]] = []
@@ -149,7 +149,7 @@ extension StateGossip {
                 deltas = [first.bytes]
                 to = first.to
             }
-            recordInFlightMessage(
+            recordUnacknowledgedMessage(
                 origin: origin, lastCounter: to, pieceEnd: nil, byteCount: deltas.reduce(0) { $0 + $1.count },
                 peerIndex: index)
             peers[index].sent[origin] = to
@@ -157,8 +157,9 @@ extension StateGossip {
         }
     }
 
-    private mutating func sendDeltaPiece(
-        _ record: DeltaLog.EncodedDelta, _ origin: ReplicaID, _ index: Int, _ effects: inout [Effect]
+    private mutating func sendNextDeltaFragment(
+        of record: DeltaRetransmissionLog.EncodedDelta, origin: ReplicaID, peerIndex index: Int,
+        effects: inout [Effect]
     ) {
         var progress = GossipMessage.DeltaFragmentProgress(origin: origin, from: record.from, offset: 0)
         if let partial = peers[index].partial, partial.origin == origin, partial.from == record.from {
@@ -167,7 +168,7 @@ extension StateGossip {
         let start = Int(progress.offset)
         let end = min(
             start + Limits.gossipMessageBytesMaximum - GossipMessage.overhead, record.bytes.count)
-        recordInFlightMessage(
+        recordUnacknowledgedMessage(
             origin: origin, lastCounter: record.to, pieceEnd: UInt64(end), byteCount: end - start,
             peerIndex: index)
         progress.offset = UInt64(end)
@@ -184,7 +185,7 @@ extension StateGossip {
             index, &effects)
     }
 
-    private mutating func recordInFlightMessage(
+    private mutating func recordUnacknowledgedMessage(
         origin: ReplicaID, lastCounter to: UInt64, pieceEnd end: UInt64?, byteCount bytes: Int,
         peerIndex index: Int
     ) {
@@ -198,7 +199,9 @@ extension ReplicatedStore {
         replicas.position(of: replica).map { seen[$0] } ?? 0
     }
 
-    func loggedDeltas(of replica: ReplicaID, from counter: UInt64) -> ArraySlice<DeltaLog.EncodedDelta>? {
+    func loggedDeltas(of replica: ReplicaID, from counter: UInt64) -> ArraySlice<
+        DeltaRetransmissionLog.EncodedDelta
+    >? {
         replicas.position(of: replica).flatMap { log.records(ofOrigin: $0, fromCounter: counter) }
     }
 }

@@ -40,15 +40,16 @@ extension StateGossip {
 
     /// Handles a peer's report that its log lacks deltas of the replica `origin`. Starts a state transfer if this replica needs
     /// those deltas.
-    mutating func handleTruncatedLog(
-        _ origin: ReplicaID, _ index: Int, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]
+    mutating func handlePeerMissingDeltas(
+        of origin: ReplicaID, peerIndex index: Int, _ store: ReplicatedStore, _ now: Now,
+        _ effects: inout [Effect]
     ) {
-        if store.hasAllChanges(of: origin) {
+        if store.hasFinalChanges(ofDepartedReplica: origin) {
             // The replica `origin` is sealed (has made its final change). This replica has all of its changes, although the
             // version vector omits them. Acknowledge the changes. Otherwise the peer would report `origin` again each second, and
             // would never report the other gaps in its log.
             var all = VersionVector()
-            all[origin] = LocalDot.counterMaximum
+            all[origin] = CompactChangeID.counterMaximum
             return send(.acknowledgement(all, nil), index, &effects)
         }
         startStateTransfer(index, store, now, &effects)
@@ -131,7 +132,7 @@ extension StateGossip {
     ) {
         guard var fetch = peers[index].fetch, fetch.session == session else { return }
         peers[index].fetch = nil
-        if fetch.comparison.handleReplies(answers, round: round) {
+        if fetch.comparison.applyRangeHashReplies(answers, round: round) {
             sendTransferRequest(fetch, index, &effects)
         }
         peers[index].fetch = fetch
@@ -198,12 +199,12 @@ extension StateGossip {
         do throws(DeltaApplicationError) {
             // Abandon the import if an index in the replica table was freed since the key ranges were compared, because a reused
             // index would refer to the wrong replica.
-            let held = fetch.comparison.unchangedPeerState()
+            let held = fetch.comparison.keysIdenticalAtPeer()
             guard held.own.replicas.removals == store.replicas.removals else { return }
-            let (mutations, doubtful) = try store.mergeImport(fetch.state, unchanged: held, at: now)
+            let (mutations, doubtful) = try store.mergeImportedState(fetch.state, unchanged: held, at: now)
             effects.append(.reconciled)
             effects += doubtful.map { .kept($0) }
-            emitEffectsOfJoinedDeltas(mutations, &store, now, &effects)
+            emitEffectsAfterMergingDeltas(mutations, &store, now, &effects)
         } catch {
             effects.append(.refused(peers[index].id, .join(error)))
             return

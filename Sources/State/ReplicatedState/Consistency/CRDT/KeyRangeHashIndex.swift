@@ -127,13 +127,13 @@ struct KeyRangeComparison: Sendable {
 
     init(_ own: KeyRangeHashIndex) {
         self.own = own
-        prepareNextRound()
+        prepareNextRangeQueries()
     }
 
     /// Whether the peer has answered every query about a key range's hash.
     var isFinished: Bool { asked.isEmpty }
 
-    private mutating func prepareNextRound() {
+    private mutating func prepareNextRangeQueries() {
         let isTooFine = taken.count + waiting.count > Limits.reconciledRangesMaximum
         asked = waiting.prefix(KeyRangeComparison.questionsMaximum).map { range in
             let isAllWanted = isTooFine || own.keyCount(in: range) == 0
@@ -145,7 +145,7 @@ struct KeyRangeComparison: Sendable {
 
     /// Processes the peer's answers and prepares the next round of questions. Returns false if the answers are invalid for the
     /// current round.
-    mutating func handleReplies(_ answers: [RangeHashReply], round: UInt64) -> Bool {
+    mutating func applyRangeHashReplies(_ answers: [RangeHashReply], round: UInt64) -> Bool {
         guard round == self.round, answers.count == asked.count, !isFinished else { return false }
         for (question, answer) in zip(asked, answers) {
             switch answer {
@@ -157,27 +157,27 @@ struct KeyRangeComparison: Sendable {
                 waiting += question.range.subranges
             }
         }
-        prepareNextRound()
+        prepareNextRangeQueries()
         return true
     }
 
     /// Returns the part of the peer's state that needn't be transferred, because it equals the local state.
-    func unchangedPeerState() -> UnchangedPeerState {
-        UnchangedPeerState(own: own.store, taken: taken.sorted())
+    func keysIdenticalAtPeer() -> KeysIdenticalAtPeer {
+        KeysIdenticalAtPeer(own: own.store, taken: taken.sorted())
     }
 }
 
-struct UnchangedPeerState: Sendable {
+struct KeysIdenticalAtPeer: Sendable {
     @Boxed private(set) var own: ReplicatedStore
     /// The key ranges that the peer transfers, sorted and disjoint.
     let taken: [KeyHashRange]
 
-    func entry(of key: ByteString) -> CRDTKeyEntry? {
-        guard let entry = own.entries[key], !isInTransferredRange(key) else { return nil }
+    func localEntryIfIdenticalAtPeer(forKey key: ByteString) -> CRDTKeyEntry? {
+        guard let entry = own.entries[key], !isInRangeSentByPeer(key) else { return nil }
         return entry
     }
 
-    private func isInTransferredRange(_ key: ByteString) -> Bool {
+    private func isInRangeSentByPeer(_ key: ByteString) -> Bool {
         let hash = KeyHashRange.hash(of: key)
         var low = 0
         var high = taken.count

@@ -13,33 +13,33 @@
 
 /// A list element's position: a `GlobalListPosition` whose dots (change ids) use one store's local replica indices.
 struct LocalListPosition: Sendable {
-    struct Step: Sendable {
+    struct PathComponent: Sendable {
         var digit: Int64
-        var dot: LocalDot
+        var dot: CompactChangeID
         var offset: UInt64
     }
 
-    var first: Step
+    var first: PathComponent
     /// The steps after the first; nil for most elements.
-    var rest: [Step]?
+    var rest: [PathComponent]?
 
-    init(first: Step, rest: [Step]? = nil) {
+    init(first: PathComponent, rest: [PathComponent]? = nil) {
         self.first = first
         self.rest = rest
     }
 
-    init(_ steps: [Step]) {
+    init(_ steps: [PathComponent]) {
         first = steps[0]
         rest = steps.count > 1 ? Array(steps.dropFirst()) : nil
     }
 
     /// Converts a path to local replica indices. Returns nil if it has no steps, or refers to an unknown replica.
-    init?(_ path: GlobalListPosition, _ replicas: ReplicaTable) {
-        var steps: [Step] = []
+    init?(_ path: GlobalListPosition, _ replicas: ReplicaIndexTable) {
+        var steps: [PathComponent] = []
         for step in path.steps {
-            let dot = replicas.localDot(step.dot)
+            let dot = replicas.dotWithReplicaIndex(step.dot)
             guard dot != .none else { return nil }
-            steps.append(Step(digit: step.digit, dot: dot, offset: step.offset))
+            steps.append(PathComponent(digit: step.digit, dot: dot, offset: step.offset))
         }
         guard !steps.isEmpty else { return nil }
         self.init(steps)
@@ -47,9 +47,9 @@ struct LocalListPosition: Sendable {
 
     var count: Int { 1 + (rest?.count ?? 0) }
 
-    subscript(index: Int) -> Step { index == 0 ? first : rest?[index - 1] ?? first }
+    subscript(index: Int) -> PathComponent { index == 0 ? first : rest?[index - 1] ?? first }
 
-    var steps: [Step] { [first] + (rest ?? []) }
+    var steps: [PathComponent] { [first] + (rest ?? []) }
 
     /// Returns the position `distance` elements later in the same run of inserted elements.
     func advanced(by distance: Int) -> LocalListPosition {
@@ -62,7 +62,7 @@ struct LocalListPosition: Sendable {
         return copy
     }
 
-    func globalPosition(_ replicas: ReplicaTable) -> GlobalListPosition {
+    func globalPosition(_ replicas: ReplicaIndexTable) -> GlobalListPosition {
         GlobalListPosition(
             steps: steps.map {
                 GlobalListPosition.Step(digit: $0.digit, dot: replicas.globalDot($0.dot), offset: $0.offset)
@@ -72,7 +72,7 @@ struct LocalListPosition: Sendable {
 
 /// Compares and generates the positions of list elements.
 struct ListPositionOrdering {
-    let replicas: ReplicaTable
+    let replicas: ReplicaIndexTable
 
     func precedes(_ left: LocalListPosition, _ right: LocalListPosition) -> Bool { compare(left, right) < 0 }
 
@@ -85,7 +85,9 @@ struct ListPositionOrdering {
         return left.count - right.count
     }
 
-    private func compare(_ left: LocalListPosition.Step, _ right: LocalListPosition.Step) -> Int {
+    private func compare(_ left: LocalListPosition.PathComponent, _ right: LocalListPosition.PathComponent)
+        -> Int
+    {
         if left.digit != right.digit { return left.digit < right.digit ? -1 : 1 }
         if left.dot != right.dot {
             return replicas.globalDot(left.dot) < replicas.globalDot(right.dot) ? -1 : 1
@@ -97,7 +99,8 @@ struct ListPositionOrdering {
     /// Returns a new position between two adjacent elements (nil at an end of the list), for an insertion by the change `dot` at
     /// `time`.
     func positionBetween(
-        _ left: LocalListPosition?, _ right: LocalListPosition?, _ dot: LocalDot, _ time: HybridTimestamp
+        _ left: LocalListPosition?, _ right: LocalListPosition?, _ dot: CompactChangeID,
+        _ time: HybridTimestamp
     ) -> LocalListPosition {
         let now = Int64(truncatingIfNeeded: time.raw)
         guard let left else {

@@ -41,7 +41,7 @@ extension CRDTOperation {
         }
     }
 
-    private var resets: [ObservedIncrementSum] {
+    private var resets: [ObservedCounterTotal] {
         switch action {
         case .deleteAll(let resets), .delete(let resets), .expire(let resets), .setString(_, let resets),
             .setField(_, _, let resets), .removeField(_, let resets), .setScore(_, _, let resets),
@@ -51,8 +51,8 @@ extension CRDTOperation {
         }
     }
 
-    /// Encodes a `setString` operation that carries no `ObservedIncrementSum`. Produces the same bytes as `encode`.
-    static func encodeSetString(
+    /// Encodes a `setString` operation that carries no `ObservedCounterTotal`. Produces the same bytes as `encode`.
+    static func encodePlainSetStringOperation(
         _ key: ByteString, isFresh: Bool, _ value: ByteString, into out: inout CompactWriter
     ) {
         let head = Code.setString.rawValue | (isFresh ? freshBit : 0)
@@ -135,9 +135,11 @@ extension CRDTOperation {
         if head & CRDTOperation.resetsBit != 0 {
             let count = try reader.readItemCount(of: "resets", minimumItemSize: 4)
             guard count > 0 else { throw .notCanonical(at: start) }
-            var resets: [ObservedIncrementSum] = []
-            for _ in 0..<count { resets.append(try ObservedIncrementSum(from: &reader, table)) }
-            guard let with = action.withObservedSums(resets) else { throw .notCanonical(at: start) }
+            var resets: [ObservedCounterTotal] = []
+            for _ in 0..<count { resets.append(try ObservedCounterTotal(from: &reader, table)) }
+            guard let with = action.replacingObservedSums(with: resets) else {
+                throw .notCanonical(at: start)
+            }
             action = with
         }
         self.init(key: key, isFresh: head & CRDTOperation.freshBit != 0, action: action)
@@ -166,7 +168,7 @@ extension CRDTOperation {
         case .removeScored: .removeScored(try reader.readString(), [])
         case .insert: try decodeInsertion(&reader, table)
         case .setElement: .setElement(try GlobalListPosition(from: &reader, table), try reader.readString())
-        case .removeElements: .removeElements(try decodePaths(&reader, table))
+        case .removeElements: .removeElements(try decodeListPositions(&reader, table))
         case .seal: .seal(try Dot(from: &reader, table))
         case .begin: .begin
         case .setEntry: .setEntry(try reader.readString(), try reader.readString())
@@ -186,7 +188,7 @@ extension CRDTOperation {
         return .insert(path, values)
     }
 
-    private static func decodePaths(
+    private static func decodeListPositions(
         _ reader: inout CompactReader, _ table: [ReplicaID]
     ) throws(CompactDecodingError) -> [GlobalListPosition] {
         let count = try reader.readItemCount(of: "elements")
@@ -198,7 +200,7 @@ extension CRDTOperation {
 
 extension CRDTOperation.Action {
     /// Returns the action with these observed sums, or nil if this kind of action can't carry any.
-    fileprivate func withObservedSums(_ resets: [ObservedIncrementSum]) -> CRDTOperation.Action? {
+    fileprivate func replacingObservedSums(with resets: [ObservedCounterTotal]) -> CRDTOperation.Action? {
         switch self {
         case .deleteAll: .deleteAll(resets)
         case .delete: .delete(resets)
@@ -231,7 +233,7 @@ extension Dot {
 extension CompactReader {
     mutating func readChangeCounter() throws(CompactDecodingError) -> UInt64 {
         let counter = try readVarint()
-        guard counter > 0, counter <= LocalDot.counterMaximum else {
+        guard counter > 0, counter <= CompactChangeID.counterMaximum else {
             throw .tooLarge(what: "counter", count: counter)
         }
         return counter
@@ -244,7 +246,7 @@ extension CompactReader {
     }
 }
 
-extension ObservedIncrementSum {
+extension ObservedCounterTotal {
     fileprivate func encode(into out: inout CompactWriter, _ table: [ReplicaID]) {
         start.encode(into: &out, table)
         out.writeVarint(last)
@@ -276,7 +278,7 @@ extension SumIncrement {
     ) throws(CompactDecodingError) {
         let head = try reader.readVarint()
         start = head >> 1
-        guard start > 0, start <= LocalDot.counterMaximum else {
+        guard start > 0, start <= CompactChangeID.counterMaximum else {
             throw .tooLarge(what: "counter", count: start)
         }
         base = head & 1 == 0 ? nil : try Dot(from: &reader, table)

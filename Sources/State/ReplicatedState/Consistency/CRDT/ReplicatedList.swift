@@ -33,8 +33,8 @@ struct ReplicatedList: Sendable {
 
     var elements: [Element] { leaves.flatMap { $0 } }
 
-    func visibleValues(_ replicas: ReplicaTable) -> [ByteString] {
-        leaves.flatMap { $0.compactMap { $0.cell.winningRegister(replicas)?.value } }
+    func visibleValues(_ replicas: ReplicaIndexTable) -> [ByteString] {
+        leaves.flatMap { $0.compactMap { $0.cell.winningValue(replicas: replicas)?.value } }
     }
 
     subscript(index: Int) -> Element {
@@ -46,7 +46,7 @@ struct ReplicatedList: Sendable {
 // MARK: - Changes
 
 extension ReplicatedList {
-    mutating func apply(_ change: OperationWithContext, _ mutations: inout [Mutation]) {
+    mutating func apply(_ change: StampedCRDTOperation, _ mutations: inout [Mutation]) {
         switch change.operation.action {
         case .insert(let path, let values):
             guard let position = LocalListPosition(path, change.replicas) else { return }
@@ -70,7 +70,7 @@ extension ReplicatedList {
 
     private mutating func writeElement(
         _ register: TimestampedValue<ByteString>, at position: LocalListPosition,
-        _ change: OperationWithContext,
+        _ change: StampedCRDTOperation,
         _ mutations: inout [Mutation]
     ) {
         let key = change.operation.key
@@ -79,31 +79,34 @@ extension ReplicatedList {
         guard isThere else {
             insert(Element(position: position, cell: .one(register)), inLeaf: leaf, atOffset: offset)
             if change.producesMutations {
-                mutations.appendInsertion(key, index(of: position, change.replicas), register.value)
+                mutations.appendListInsertion(
+                    key: key, index: index(of: position, change.replicas), value: register.value)
             }
             return
         }
-        let before = leaves[leaf][offset].cell.winningRegister(change.replicas)?.value
-        leaves[leaf][offset].cell.write(register, context: change.context)
-        let after = leaves[leaf][offset].cell.winningRegister(change.replicas)?.value
+        let before = leaves[leaf][offset].cell.winningValue(replicas: change.replicas)?.value
+        leaves[leaf][offset].cell.applyWrite(register, context: change.context)
+        let after = leaves[leaf][offset].cell.winningValue(replicas: change.replicas)?.value
         guard change.producesMutations, let after, after != before else { return }
         mutations.append(.setElement(key, index: counts.prefixSum(before: leaf) + offset, after))
     }
 
     private mutating func removeElement(
-        at position: LocalListPosition, change: OperationWithContext, mutations: inout [Mutation]
+        at position: LocalListPosition, change: StampedCRDTOperation, mutations: inout [Mutation]
     ) {
         let (leaf, offset, isThere) = findLeafAndOffset(
             position, ListPositionOrdering(replicas: change.replicas))
         guard isThere else { return }
-        let before = leaves[leaf][offset].cell.winningRegister(change.replicas)?.value
+        let before = leaves[leaf][offset].cell.winningValue(replicas: change.replicas)?.value
         leaves[leaf][offset].cell.removeChanges(coveredBy: change.context)
         let index = counts.prefixSum(before: leaf) + offset
         if leaves[leaf][offset].cell.isEmpty {
             removeFromLeaf(leaf, atOffset: offset)
-            if change.producesMutations { mutations.appendRemoval(change.operation.key, index) }
+            if change.producesMutations {
+                mutations.appendListRemoval(key: change.operation.key, index: index)
+            }
         } else if change.producesMutations,
-            let after = leaves[leaf][offset].cell.winningRegister(change.replicas)?.value,
+            let after = leaves[leaf][offset].cell.winningValue(replicas: change.replicas)?.value,
             after != before
         {
             mutations.append(.setElement(change.operation.key, index: index, after))
@@ -111,18 +114,22 @@ extension ReplicatedList {
     }
 
     /// Removes from every element the writes that the causal context of `change` covers. An element with no writes left is removed.
-    mutating func removeCoveredElements(_ change: OperationWithContext, _ mutations: inout [Mutation]) {
+    mutating func removeCausallyCoveredChanges(_ change: StampedCRDTOperation, _ mutations: inout [Mutation])
+    {
         guard count > 0 else { return }
         var left: [Element] = []
         for element in elements {
             var element = element
-            let before = element.cell.winningRegister(change.replicas)?.value
+            let before = element.cell.winningValue(replicas: change.replicas)?.value
             element.cell.removeChanges(coveredBy: change.context)
             if element.cell.isEmpty {
-                if change.producesMutations { mutations.appendRemoval(change.operation.key, left.count) }
+                if change.producesMutations {
+                    mutations.appendListRemoval(key: change.operation.key, index: left.count)
+                }
                 continue
             }
-            if change.producesMutations, let after = element.cell.winningRegister(change.replicas)?.value,
+            if change.producesMutations,
+                let after = element.cell.winningValue(replicas: change.replicas)?.value,
                 after != before
             {
                 mutations.append(.setElement(change.operation.key, index: left.count, after))
@@ -167,7 +174,7 @@ extension ReplicatedList {
         return (leaf, low, isThere)
     }
 
-    private func index(of position: LocalListPosition, _ replicas: ReplicaTable) -> Int {
+    private func index(of position: LocalListPosition, _ replicas: ReplicaIndexTable) -> Int {
         let (leaf, offset, _) = findLeafAndOffset(position, ListPositionOrdering(replicas: replicas))
         return counts.prefixSum(before: leaf) + offset
     }
@@ -210,22 +217,23 @@ extension ReplicatedList {
 }
 
 extension [Mutation] {
-    fileprivate mutating func appendInsertion(_ key: ByteString, _ index: Int, _ value: ByteString) {
+    fileprivate mutating func appendListInsertion(key: ByteString, index: Int, value: ByteString) {
         // Pop the previous insertion mutation before extending it, so that copy-on-write doesn't copy its elements.
-        var run = popLastInsertion(into: key, endingAt: index) ?? (index, [])
+        var run = popAdjacentListInsertion(into: key, endingAt: index) ?? (index, [])
         run.1.append(value)
         append(.insertElements(key, index: run.0, run.1))
     }
 
-    private mutating func popLastInsertion(into key: ByteString, endingAt index: Int) -> (Int, [ByteString])?
-    {
+    private mutating func popAdjacentListInsertion(into key: ByteString, endingAt index: Int) -> (
+        Int, [ByteString]
+    )? {
         guard case .insertElements(key, index: let start, let values)? = last, start + values.count == index
         else { return nil }
         removeLast()
         return (start, values)
     }
 
-    fileprivate mutating func appendRemoval(_ key: ByteString, _ index: Int) {
+    fileprivate mutating func appendListRemoval(key: ByteString, index: Int) {
         if case .removeElements(key, index: index, let count)? = last {
             removeLast()
             append(.removeElements(key, index: index, count: count + 1))

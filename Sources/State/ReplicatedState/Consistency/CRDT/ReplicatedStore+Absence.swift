@@ -44,7 +44,7 @@ struct AbsentReplicas: Sendable {
 
 extension ReplicatedStore {
     /// Updates which replicas are absent. `present` lists the replicas that are reachable now.
-    package mutating func updateReplicaPresence(present: [ReplicaID], at time: MonotonicTime) {
+    package mutating func recomputeAbsentReplicas(reachable present: [ReplicaID], at time: MonotonicTime) {
         let absent = standings.indices.dropFirst().filter {
             isLive(replicaAt: $0) && !present.contains(replicas.names[$0])
         }
@@ -59,7 +59,7 @@ extension ReplicatedStore {
     ///
     /// - Returns: the delta for the other replicas and the durable log; nil if this replica's previous change already depends on
     ///   every change seen.
-    mutating func writeFinalChange(at now: Now) -> Delta? {
+    mutating func writeNoOpBeforeShutdown(at now: Now) -> Delta? {
         advancedReplicas.isEmpty ? nil : writeNoOp(at: now)
     }
 
@@ -74,7 +74,7 @@ extension ReplicatedStore {
     /// Stops waiting for the replicas that have shut down cleanly and whose changes have all arrived.
     ///
     /// - Returns: their ids, for the durable log.
-    mutating func markShutDownReplicasAsLeft(at time: MonotonicTime) -> [ReplicaID] {
+    mutating func stopWaitingForShutDownReplicas(at time: MonotonicTime) -> [ReplicaID] {
         guard !absences.farewells.isEmpty else { return [] }
         var ended: [ReplicaID] = []
         for (name, farewell) in absences.farewells.sorted(by: { $0.key < $1.key }) {
@@ -97,7 +97,7 @@ extension ReplicatedStore {
     }
 
     /// Replays a replica's clean shutdown from the durable log.
-    mutating func replayShutdown(of replica: ReplicaID) {
+    mutating func replayLoggedCleanShutdown(of replica: ReplicaID) {
         if let position = replicas.position(of: replica), position != 0, isLive(replicaAt: position) {
             markReplicaAsLeft(at: position)
         }
@@ -141,7 +141,7 @@ extension ReplicatedStore {
     }
 
     /// Whether no other epoch of the replica is known here.
-    func isOnlyKnownEpoch(replicaAt index: Int) -> Bool {
+    func hasNoOtherKnownEpoch(replicaAt index: Int) -> Bool {
         let hash = replicas.names[index].hash
         return replicas.names.count { $0.hash == hash } == 1
     }

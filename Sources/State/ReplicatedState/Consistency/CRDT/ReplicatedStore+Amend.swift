@@ -6,18 +6,18 @@ extension ReplicatedStore {
     /// Writes the pending amendments (follow-up changes that resolve conflicts).
     ///
     /// - Returns: the mutations for the keyspace, with the delta in `committed`; nil if there is nothing to write.
-    package mutating func writePendingAmendments(at now: Now) -> [Mutation]? {
+    package mutating func writePendingConflictAmendments(at now: Now) -> [Mutation]? {
         guard !amendments.isEmpty, !isRestoring, mutant != .neverAmends else { return nil }
         let found = amendments
         amendments = [:]
-        var draft = makeDeltaDraft(at: now)
+        var draft = beginBuildingDelta(at: now)
         var mutations: [Mutation] = []
         for key in found.keys.sorted() {
             // Skip keys that no longer have an entry, or that have expired locally.
             guard let amendment = found[key], let entry = entries[key], !entry.isExpiredLocally else {
                 continue
             }
-            writeAmendment(key, amendment, entry.kind, &draft, &mutations)
+            writeConflictAmendment(key, amendment, entry.kind, &draft, &mutations)
         }
         let isAny = finishDelta(draft) != nil
         draft.strings.bytes.removeAll(keepingCapacity: draft.strings.bytes.capacity <= 1 << 16)
@@ -25,15 +25,15 @@ extension ReplicatedStore {
         return isAny ? mutations : nil
     }
 
-    private mutating func writeAmendment(
-        _ key: ByteString, _ amendment: ConflictAmendment, _ kind: RedisDataType?, _ draft: inout DeltaDraft,
+    private mutating func writeConflictAmendment(
+        _ key: ByteString, _ amendment: ConflictFollowUp, _ kind: RedisDataType?, _ draft: inout DeltaBuilder,
         _ mutations: inout [Mutation]
     ) {
         if case .returns(let shown, let expiry) = amendment {
             guard expiry == .never || expiry.milliseconds > draft.now.wall.milliseconds else { return }
             // Don't restore the old contents if the key has since been created again with another Redis type.
             guard kind == nil || kind == shown.first?.contentKind else { return }
-            return restoreContents(key, shown, expiry, &draft, &mutations)
+            return rewriteLostContents(key, shown, expiry, &draft, &mutations)
         }
         guard let kind else { return }
         switch amendment {
@@ -43,7 +43,9 @@ extension ReplicatedStore {
             setExpiry(of: key, time, &draft, &mutations)
             guard time.milliseconds < draft.now.wall.milliseconds else { return }
             applyLocalOperation(
-                CRDTOperation(key: key, action: .expire(observedSums(forKey: key) { $0.observedSums($1) })),
+                CRDTOperation(
+                    key: key,
+                    action: .expire(observedIncrementSums(forKey: key) { $0.observedIncrementSums($1) })),
                 &draft)
             mutations.append(.expire(key))
         case .persists: setExpiry(of: key, .never, &draft, &mutations)
@@ -51,101 +53,107 @@ extension ReplicatedStore {
         case .outlasts(let old):
             guard kind != old, let contents = entries[key]?.contents else { return }
             var shown: [Mutation] = []
-            contents.appendCreationMutations(old, of: key, replicas, &shown)
+            contents.appendMutationsToRecreate(old, of: key, replicas, &shown)
             let expiry = contents.visibleExpiry(replicas)
             applyLocalOperation(
-                CRDTOperation(key: key, action: .delete(observedSums(forKey: key) { $0.observedSums($1) })),
+                CRDTOperation(
+                    key: key,
+                    action: .delete(observedIncrementSums(forKey: key) { $0.observedIncrementSums($1) })),
                 &draft)
-            restoreContents(key, shown, expiry, &draft, &mutations)
+            rewriteLostContents(key, shown, expiry, &draft, &mutations)
         case .lastID(let id):
             guard kind == .stream else { return }
             applyLocalOperation(CRDTOperation(key: key, action: .setEntry(EntryID.least.bytes, id)), &draft)
             mutations.append(.setEntry(key, id: EntryID.least.bytes, id))
         case .moves(let entries):
             for entry in entries { reassignStreamEntryID(entry, of: key, &draft, &mutations) }
-        case .yields: withdrawReimportedValues(key, &draft, &mutations)
+        case .yields: undoDoubleCountedImport(key, &draft, &mutations)
         }
     }
 
     private mutating func setExpiry(
-        of key: ByteString, _ expiry: KeyExpiry, _ draft: inout DeltaDraft, _ mutations: inout [Mutation]
+        of key: ByteString, _ expiry: KeyExpiry, _ draft: inout DeltaBuilder, _ mutations: inout [Mutation]
     ) {
         applyLocalOperation(CRDTOperation(key: key, action: .setExpiry(expiry.time?.milliseconds)), &draft)
         mutations.append(.setExpiry(key, expiry.time))
     }
 
     /// Rewrites the values and list elements in `shown` that the key no longer has.
-    private mutating func restoreContents(
-        _ key: ByteString, _ shown: [Mutation], _ expiry: KeyExpiry, _ draft: inout DeltaDraft,
+    private mutating func rewriteLostContents(
+        _ key: ByteString, _ shown: [Mutation], _ expiry: KeyExpiry, _ draft: inout DeltaBuilder,
         _ mutations: inout [Mutation]
     ) {
         for mutation in shown {
             if case .insertElements(_, _, let elements) = mutation {
-                for missing in insertionsToRestore(elements, in: key) { commitMutation(missing, &draft) }
-            } else if !hasWrittenValue(for: mutation) {
+                for missing in insertionsRestoringListElements(elements, in: key) {
+                    commitMutation(missing, &draft)
+                }
+            } else if !targetCellHasWrittenValue(for: mutation) {
                 commitMutation(mutation, &draft)
             }
         }
-        let time = entries[key]?.contents.expiry?.winningRegister(replicas)?.value
+        let time = entries[key]?.contents.expiry?.winningValue(replicas: replicas)?.value
         if time.map({ $0.milliseconds < expiry.milliseconds }) ?? (expiry != .never) {
             applyLocalOperation(
                 CRDTOperation(key: key, action: .setExpiry(expiry.time?.milliseconds)), &draft)
         }
-        appendFullContents(key, &mutations)
+        appendMutationsReplacingKey(key, &mutations)
     }
 
     /// Appends the mutations that replace the keyspace's contents of a key with the store's.
-    private func appendFullContents(_ key: ByteString, _ mutations: inout [Mutation]) {
+    private func appendMutationsReplacingKey(_ key: ByteString, _ mutations: inout [Mutation]) {
         mutations.append(.delete(key))
         guard let contents = entries[key]?.contents, let kind = contents.kind else { return }
-        contents.appendCreationMutations(kind, of: key, replicas, &mutations)
+        contents.appendMutationsToRecreate(kind, of: key, replicas, &mutations)
         let time = contents.visibleExpiry(replicas)
         if time != .never { mutations.append(.setExpiry(key, time.time)) }
     }
 
     /// Returns whether the mutation's target (a string, field, member, score or stream entry) currently has an explicitly written
     /// value. A target that has only increments doesn't count.
-    private func hasWrittenValue(for mutation: Mutation) -> Bool {
-        func hasRegister<Value>(_ cell: CRDTCell<Value>?) -> Bool { !(cell?.parts.registers.isEmpty ?? true) }
+    private func targetCellHasWrittenValue(for mutation: Mutation) -> Bool {
+        func holdsWrittenValue<Value>(_ cell: CRDTCell<Value>?) -> Bool {
+            !(cell?.parts.registers.isEmpty ?? true)
+        }
         guard let key = mutation.key, let contents = entries[key]?.contents else { return false }
         return switch mutation {
-        case .setString: hasRegister(contents.string)
-        case .setField(_, let field, _): hasRegister(contents.hash[field])
-        case .addMember(_, let member): hasRegister(contents.members[member])
-        case .setScore(_, let member, _): hasRegister(contents.scores[member])
-        case .setEntry(_, let id, _): hasRegister(contents.entries[id])
+        case .setString: holdsWrittenValue(contents.string)
+        case .setField(_, let field, _): holdsWrittenValue(contents.hash[field])
+        case .addMember(_, let member): holdsWrittenValue(contents.members[member])
+        case .setScore(_, let member, _): holdsWrittenValue(contents.scores[member])
+        case .setEntry(_, let id, _): holdsWrittenValue(contents.entries[id])
         default: false
         }
     }
 
     /// Returns the insertions that put the missing `elements` back into the list at `key`, between the elements that remain in
     /// the list.
-    private func insertionsToRestore(_ elements: [ByteString], in key: ByteString) -> [Mutation] {
+    private func insertionsRestoringListElements(_ elements: [ByteString], in key: ByteString) -> [Mutation] {
         let left = entries[key]?.contents.list.visibleValues(replicas) ?? []
         var insertions: [Mutation] = []
         var index = 0
         var next = 0
         var run: [ByteString] = []
-        func flushInsertionRun() {
+        func emitPendingInsertion() {
             if !run.isEmpty { insertions.append(.insertElements(key, index: index - run.count, run)) }
             run = []
         }
         for element in elements {
             if next < left.count, left[next] == element {
-                flushInsertionRun()
+                emitPendingInsertion()
                 next += 1
             } else {
                 run.append(element)
             }
             index += 1
         }
-        flushInsertionRun()
+        emitPendingInsertion()
         return insertions
     }
 
     /// Moves a stream entry whose id collides with a remote entry's to the next free id. The remote entry keeps its id.
     private mutating func reassignStreamEntryID(
-        _ entry: (id: ByteString, value: ByteString), of key: ByteString, _ draft: inout DeltaDraft,
+        _ entry: (id: ByteString, value: ByteString), of key: ByteString, _ draft: inout DeltaBuilder,
         _ mutations: inout [Mutation]
     ) {
         guard let contents = entries[key]?.contents, contents.kind == .stream,
@@ -163,21 +171,25 @@ extension ReplicatedStore {
 
     /// Withdraws the values that `mesh state import --anew` wrote to `key`, where they would otherwise be summed with the values
     /// of other replicas.
-    private mutating func withdrawReimportedValues(
-        _ key: ByteString, _ draft: inout DeltaDraft, _ mutations: inout [Mutation]
+    private mutating func undoDoubleCountedImport(
+        _ key: ByteString, _ draft: inout DeltaBuilder, _ mutations: inout [Mutation]
     ) {
-        for mutation in mutationsDroppingReimported(key) { commitMutation(mutation, &draft) }
-        appendFullContents(key, &mutations)
+        for mutation in mutationsRemovingReimportedValues(of: key) { commitMutation(mutation, &draft) }
+        appendMutationsReplacingKey(key, &mutations)
     }
 
-    private func mutationsDroppingReimported(_ key: ByteString) -> [Mutation] {
+    private func mutationsRemovingReimportedValues(of key: ByteString) -> [Mutation] {
         guard let contents = entries[key]?.contents else { return [] }
         var others: [Mutation] = []
-        if let value = contents.string?.withoutReimportedValue(replicas)?.visibleValue(replicas) {
+        if let value = contents.string?.droppingConflictingReimportedValue(replicas: replicas)?.visibleValue(
+            replicas)
+        {
             others.append(.setString(key, value))
         }
         for field in contents.hash.names {
-            guard let value = contents.hash[field]?.withoutReimportedValue(replicas)?.visibleValue(replicas)
+            guard
+                let value = contents.hash[field]?.droppingConflictingReimportedValue(replicas: replicas)?
+                    .visibleValue(replicas)
             else {
                 continue
             }
@@ -185,7 +197,8 @@ extension ReplicatedStore {
         }
         for member in contents.scores.names {
             guard
-                let score = contents.scores[member]?.withoutReimportedValue(replicas)?.visibleValue(replicas)
+                let score = contents.scores[member]?.droppingConflictingReimportedValue(replicas: replicas)?
+                    .visibleValue(replicas)
             else {
                 continue
             }
@@ -194,8 +207,8 @@ extension ReplicatedStore {
         let elements = contents.list.elements
         for index in elements.indices.reversed() {
             let isReimported =
-                elements[index].cell.winningRegister(replicas).map {
-                    $0.time.isReimported && isLocalChange($0.dot)
+                elements[index].cell.winningValue(replicas: replicas).map {
+                    $0.time.isReimported && wasWrittenByThisReplica($0.dot)
                 } ?? false
             if isReimported { others.append(.removeElements(key, index: index, count: 1)) }
         }

@@ -7,11 +7,11 @@ extension ReplicatedStore {
     ///
     /// - Returns: whether that produced a delta for the other replicas, which is then in `committed`.
     package mutating func commitMutations(_ mutations: ArraySlice<Mutation>, at now: Now) -> Bool {
-        var draft = open.take() ?? makeDeltaDraft(at: now)
+        var draft = open.take() ?? beginBuildingDelta(at: now)
         seen[0] += UInt64(draft.stringCount)
         for mutation in mutations {
             commitMutation(mutation, &draft)
-            if !corrections.isEmpty { updateKeyspaceCorrections(after: mutation) }
+            if !corrections.isEmpty { refreshPendingCorrections(after: mutation) }
         }
         let isAny = finishDelta(draft) != nil
         draft.strings.bytes.removeAll(keepingCapacity: draft.strings.bytes.capacity <= 1 << 16)
@@ -42,11 +42,11 @@ extension ReplicatedStore {
     /// until that commit.
     ///
     /// - Parameter positions: for the first mutations, a guess at each key's index in `entries`. A correct guess saves a lookup.
-    mutating func stagePlainStrings(
+    mutating func stageLeadingSetStringMutations(
         _ mutations: inout [Mutation], likelyAt positions: ContiguousArray<Int> = [], at now: Now
     ) {
         guard case .setString? = mutations.first, corrections.isEmpty else { return }
-        if open == nil { open = makeDeltaDraft(at: now) }
+        if open == nil { open = beginBuildingDelta(at: now) }
         var count = 0
         while count < mutations.count, case .setString = mutations[count] {
             // Move the mutation instead of copying it, all the way into the store, to avoid reference counting.
@@ -55,14 +55,16 @@ extension ReplicatedStore {
             guard case .setString(let key, let value) = mutation else { break }
             let guess = count < positions.count ? positions[count] : Int.max
             let position = guess < entries.count && entries[guess].key == key ? guess : entries.index(of: key)
-            guard isNewOrPlainEntry(at: position),
+            guard isAbsentOrPlainStringEntry(at: position),
                 open!.strings.bytes.count + key.count + value.count <= 1 << 20
             else {
                 mutations[count] = .setString(key, value)
                 break
             }
-            let dot = LocalDot(0, seen[0] + UInt64(open!.stringCount) + 1)
-            ReplicatedStore.storePlainString(key, value, at: position, isFresh: true, dot, &entries, &open!)
+            let dot = CompactChangeID(0, seen[0] + UInt64(open!.stringCount) + 1)
+            ReplicatedStore.storePlainString(
+                key: key, value: value, at: position, isFresh: true, dot: dot, entries: &entries,
+                draft: &open!)
             count += 1
         }
         if count == mutations.count {
@@ -72,17 +74,17 @@ extension ReplicatedStore {
         }
     }
 
-    mutating func makeDeltaDraft(at now: Now) -> DeltaDraft {
+    mutating func beginBuildingDelta(at now: Now) -> DeltaBuilder {
         // No other draft may be open, because two changes would then get the same dot (change ID).
         precondition(open == nil, "what was absorbed is committed before anything else is drafted")
-        var draft = DeltaDraft(from: seen[0] + 1, time: clock.nextTimestamp(at: now.wall), now: now)
+        var draft = DeltaBuilder(from: seen[0] + 1, time: clock.nextTimestamp(at: now.wall), now: now)
         swap(&draft.strings, &room)
         return draft
     }
 
     /// Updates or drops the pending corrections (writes that align the keyspace with the store) for the values that `mutation`
     /// has changed again.
-    private mutating func updateKeyspaceCorrections(after mutation: Mutation) {
+    private mutating func refreshPendingCorrections(after mutation: Mutation) {
         corrections = corrections.compactMap { correction in
             guard let key = correction.key, mutation.key == nil || mutation.key == key else {
                 return correction
@@ -100,15 +102,17 @@ extension ReplicatedStore {
 
     /// Deletes keys that have expired on this replica, if another replica should have sent their deletion by now. Returns the
     /// delta, or nil if no key was deleted.
-    package mutating func deleteOverdueExpiredKeys(at now: Now) -> Delta? {
+    package mutating func deleteExpiredKeysPastGracePeriod(at now: Now) -> Delta? {
         guard let first = hidden.first, first.due <= now.wall else { return nil }
-        var draft = makeDeltaDraft(at: now)
+        var draft = beginBuildingDelta(at: now)
         while let first = hidden.first, first.due <= now.wall {
             hidden.removeFirst()
             guard isExpiredLocally(first.key) else { continue }
             applyLocalOperation(
                 CRDTOperation(
-                    key: first.key, action: .expire(observedSums(forKey: first.key) { $0.observedSums($1) })),
+                    key: first.key,
+                    action: .expire(observedIncrementSums(forKey: first.key) { $0.observedIncrementSums($1) })
+                ),
                 &draft)
         }
         return finishDelta(draft)
@@ -116,22 +120,22 @@ extension ReplicatedStore {
 
     /// Writes a no-op change if this replica has made no change yet. Without a change, this replica would appear in no log, and
     /// replicas that know of it only indirectly couldn't wait for it.
-    package mutating func writeFirstChange(at now: Now) -> Delta? {
+    package mutating func writeNoOpIfNeverWritten(at now: Now) -> Delta? {
         guard seen[0] == 0 else { return nil }
         return writeNoOp(at: now)
     }
 
     /// Writes a no-op change, which announces this replica to the others.
     mutating func writeNoOp(at now: Now) -> Delta? {
-        var draft = makeDeltaDraft(at: now)
+        var draft = beginBuildingDelta(at: now)
         applyLocalOperation(CRDTOperation(key: ByteString([]), action: .begin), &draft)
         return finishDelta(draft)
     }
 
     /// Writes a seal operation for each dot (change ID) in `seals`. A seal declares that change to be the last one of the replica
     /// that made it.
-    mutating func commitSeals(_ seals: [Dot], at now: Now) -> Delta? {
-        var draft = makeDeltaDraft(at: now)
+    mutating func commitReplicaSeals(_ seals: [Dot], at now: Now) -> Delta? {
+        var draft = beginBuildingDelta(at: now)
         for dot in seals {
             applyLocalOperation(CRDTOperation(key: ByteString([]), action: .seal(dot)), &draft)
         }
@@ -140,24 +144,24 @@ extension ReplicatedStore {
 
     /// Encodes the draft as a delta into `committed`, and appends it to the log. Returns the delta without the pre-encoded
     /// `strings`, or nil if the draft is empty.
-    mutating func finishDelta(_ draft: DeltaDraft) -> Delta? {
+    mutating func finishDelta(_ draft: DeltaBuilder) -> Delta? {
         let count = draft.stringCount + draft.operations.count
         guard count > 0 else { return nil }
         if birth.raw == 0 { birth = draft.time }
-        let dependencies = takeNewDependencies()
+        let dependencies = takeNewCausalDependencies()
         let delta = Delta(
             origin: replica, from: draft.from, time: draft.time, dependencies: dependencies,
             operations: draft.operations, namesOthers: draft.namesOthers
-        ) { isSealed($0, beforeLocalCounter: draft.from) }
+        ) { wasSealSeen(of: $0, beforeLocalCounter: draft.from) }
         committed = delta.encoded(prependingOperations: draft.strings.bytes, count: draft.stringCount)
-        let record = DeltaLog.EncodedDelta(
+        let record = DeltaRetransmissionLog.EncodedDelta(
             from: draft.from, to: draft.from &+ UInt64(count) &- 1, bytes: committed)
         log.append(record, forOrigin: 0)
         statistics.commits += 1
         return delta
     }
 
-    struct DeltaDraft {
+    struct DeltaBuilder {
         let from: UInt64
         let time: HybridTimestamp
         let now: Now
@@ -169,9 +173,9 @@ extension ReplicatedStore {
         /// Whether any operation in the draft may refer to other replicas.
         var namesOthers = false
 
-        mutating func appendSetString(_ key: ByteString, isFresh: Bool, _ value: ByteString) {
+        mutating func appendSetStringOperation(key: ByteString, isFresh: Bool, value: ByteString) {
             if operations.isEmpty {
-                CRDTOperation.encodeSetString(key, isFresh: isFresh, value, into: &strings)
+                CRDTOperation.encodePlainSetStringOperation(key, isFresh: isFresh, value, into: &strings)
                 stringCount += 1
             } else {
                 operations.append(CRDTOperation(key: key, isFresh: isFresh, action: .setString(value, [])))
@@ -179,36 +183,38 @@ extension ReplicatedStore {
         }
     }
 
-    private mutating func takeNewDependencies() -> VersionVector {
+    private mutating func takeNewCausalDependencies() -> VersionVector {
         var dependencies = VersionVector()
         for position in advancedReplicas { dependencies[replicas.names[position]] = seen[position] }
         advancedReplicas.removeAll(keepingCapacity: true)
         return dependencies
     }
 
-    mutating func commitMutation(_ mutation: Mutation, _ draft: inout DeltaDraft) {
+    mutating func commitMutation(_ mutation: Mutation, _ draft: inout DeltaBuilder) {
         switch mutation {
-        case .setString(let key, let value): commitString(key, value, isWhole: true, &draft)
-        case .editString(let key, let value): commitString(key, value, isWhole: false, &draft)
+        case .setString(let key, let value): commitString(key, value, replacesWholeValue: true, &draft)
+        case .editString(let key, let value): commitString(key, value, replacesWholeValue: false, &draft)
         case .deleteAll:
-            var resets: [ObservedIncrementSum] = []
+            var resets: [ObservedCounterTotal] = []
             for entry in entries.entries where !entry.value.isPlain {
-                resets += entry.value.contents.observedSums(replicas)
+                resets += entry.value.contents.observedIncrementSums(replicas)
             }
             applyLocalOperation(
                 CRDTOperation(key: ByteString([]), action: .deleteAll(resets.sortedByStart)), &draft)
         case .delete(let key):
             guard entries[key] != nil, !isExpiredLocally(key) else { return }
             applyLocalOperation(
-                CRDTOperation(key: key, action: .delete(observedSums(forKey: key) { $0.observedSums($1) })),
+                CRDTOperation(
+                    key: key,
+                    action: .delete(observedIncrementSums(forKey: key) { $0.observedIncrementSums($1) })),
                 &draft)
         case .expire(let key): commitExpiry(of: key, &draft)
         case .setExpiry(let key, let time):
-            guard prepareKeyForWrite(key, &draft) == false else { return }
+            guard purgeIfExpiredReturningIsNew(key: key, draft: &draft) == false else { return }
             if time == nil, entries[key]?.contents.expiry == nil { return }
             applyLocalOperation(CRDTOperation(key: key, action: .setExpiry(time?.milliseconds)), &draft)
         case .addToString, .setField, .addToField, .addMember, .setScore, .addToScore, .setEntry:
-            commitWriteOrIncrement(mutation, &draft)
+            commitWriteOrIncrement(mutation, into: &draft)
         case .removeField, .removeMember, .removeScored, .removeEntry, .removeElements:
             commitRemoval(mutation, &draft)
         case .insertElements, .setElement: commitListChange(mutation, &draft)
@@ -219,12 +225,14 @@ extension ReplicatedStore {
     /// Prepares a key for a write, by deleting it first if it has expired locally.
     ///
     /// - Returns: whether the key is new to the keyspace.
-    private mutating func prepareKeyForWrite(_ key: ByteString, _ draft: inout DeltaDraft) -> Bool {
+    private mutating func purgeIfExpiredReturningIsNew(key: ByteString, draft: inout DeltaBuilder) -> Bool {
         if isExpiredLocally(key) {
             // Write an `expire` operation instead of a `delete`. A replica that has extended the key's expiry restores the key
             // after an `expire`, but not after a DEL.
             applyLocalOperation(
-                CRDTOperation(key: key, action: .expire(observedSums(forKey: key) { $0.observedSums($1) })),
+                CRDTOperation(
+                    key: key,
+                    action: .expire(observedIncrementSums(forKey: key) { $0.observedIncrementSums($1) })),
                 &draft)
             return true
         }
@@ -232,11 +240,11 @@ extension ReplicatedStore {
     }
 
     /// Applies the operation locally, and appends it to the draft.
-    mutating func applyLocalOperation(_ operation: CRDTOperation, _ draft: inout DeltaDraft) {
+    mutating func applyLocalOperation(_ operation: CRDTOperation, _ draft: inout DeltaBuilder) {
         let counter = seen[0] + 1
         var none: [Mutation] = []
-        let change = OperationWithContext(
-            operation: operation, dot: LocalDot(0, counter), time: draft.time, context: localContext,
+        let change = StampedCRDTOperation(
+            operation: operation, dot: CompactChangeID(0, counter), time: draft.time, context: localContext,
             replicas: replicas)
         apply(change, &none)
         seen[0] = counter
@@ -248,9 +256,10 @@ extension ReplicatedStore {
 
     private var localContext: CausalContext { CausalContext(counters: seen, actor: 0, own: 0, isLocal: true) }
 
-    func observedSums(
-        forKey key: ByteString, selectedBy of: (CRDTKeyEntry.Contents, ReplicaTable) -> [ObservedIncrementSum]
-    ) -> [ObservedIncrementSum] {
+    func observedIncrementSums(
+        forKey key: ByteString,
+        selectedBy of: (CRDTKeyEntry.Contents, ReplicaIndexTable) -> [ObservedCounterTotal]
+    ) -> [ObservedCounterTotal] {
         guard let entry = entries[key], !entry.isPlain else { return [] }
         return of(entry.contents, replicas).sortedByStart
     }
@@ -261,27 +270,28 @@ extension ReplicatedStore {
 extension ReplicatedStore {
     /// Commits a string value. This is the most common change, so it has a fast path.
     ///
-    /// - Parameter isWhole: true if the whole value is replaced, as by SET, and false for a partial edit; see `wasWrittenBySet`.
+    /// - Parameter isWhole: true if the whole value is replaced, as by SET, and false for a partial edit; see `wasWrittenBySETCommand`.
     private mutating func commitString(
-        _ key: ByteString, _ value: ByteString, isWhole: Bool, _ draft: inout DeltaDraft
+        _ key: ByteString, _ value: ByteString, replacesWholeValue isWhole: Bool, _ draft: inout DeltaBuilder
     ) {
         let index = entries.index(of: key)
-        if isNewOrPlainEntry(at: index) {
+        if isAbsentOrPlainStringEntry(at: index) {
             seen[0] += 1
             return ReplicatedStore.storePlainString(
-                key, value, at: index, isFresh: isWhole || index == nil, LocalDot(0, seen[0]), &entries,
-                &draft)
+                key: key, value: value, at: index, isFresh: isWhole || index == nil,
+                dot: CompactChangeID(0, seen[0]), entries: &entries,
+                draft: &draft)
         }
-        let isNew = prepareKeyForWrite(key, &draft)
+        let isNew = purgeIfExpiredReturningIsNew(key: key, draft: &draft)
         let isFresh = isNew || isWhole && entries[key]?.contents.expiry == nil
-        let resets = observedSums(forKey: key) { $0.string?.observedSums($1) ?? [] }
+        let resets = observedIncrementSums(forKey: key) { $0.string?.currentSumStates(replicas: $1) ?? [] }
         applyLocalOperation(
             CRDTOperation(key: key, isFresh: isFresh, action: .setString(value, resets)), &draft)
     }
 
     /// Whether the key is new or holds only a plain string.
     @inline(__always)
-    private func isNewOrPlainEntry(at index: Int?) -> Bool {
+    private func isAbsentOrPlainStringEntry(at index: Int?) -> Bool {
         guard let index else { return true }
         return entries[index].value.isPlain
     }
@@ -290,10 +300,10 @@ extension ReplicatedStore {
     ///
     /// - Parameter index: the index of the key's entry, which must hold only a plain string; nil if the key is new.
     private static func storePlainString(
-        _ key: ByteString, _ value: consuming ByteString, at index: Int?, isFresh: Bool, _ dot: LocalDot,
-        _ entries: inout HashTable<CRDTKeyEntry>, _ draft: inout DeltaDraft
+        key: ByteString, value: consuming ByteString, at index: Int?, isFresh: Bool, dot: CompactChangeID,
+        entries: inout HashTable<CRDTKeyEntry>, draft: inout DeltaBuilder
     ) {
-        draft.appendSetString(key, isFresh: isFresh, value)
+        draft.appendSetStringOperation(key: key, isFresh: isFresh, value: value)
         let register = TimestampedValue(dot: dot, time: draft.time, value: value)
         if let index {
             entries[index].value = CRDTKeyEntry(register)
@@ -302,12 +312,12 @@ extension ReplicatedStore {
         }
     }
 
-    private mutating func commitExpiry(of key: ByteString, _ draft: inout DeltaDraft) {
+    private mutating func commitExpiry(of key: ByteString, _ draft: inout DeltaBuilder) {
         guard let index = entries.index(of: key), entries[index].value.kind != nil, !isExpiredLocally(key)
         else {
             return
         }
-        if let winner = entries[index].value.contents.expiry?.winningRegister(replicas),
+        if let winner = entries[index].value.contents.expiry?.winningValue(replicas: replicas),
             isOtherLiveReplica(winner.dot.replica)
         {
             entries[index].value.modifyContents { $0.hiddenAt = winner.value }
@@ -315,7 +325,9 @@ extension ReplicatedStore {
             return
         }
         applyLocalOperation(
-            CRDTOperation(key: key, action: .expire(observedSums(forKey: key) { $0.observedSums($1) })),
+            CRDTOperation(
+                key: key, action: .expire(observedIncrementSums(forKey: key) { $0.observedIncrementSums($1) })
+            ),
             &draft)
     }
 
@@ -326,12 +338,12 @@ extension ReplicatedStore {
         return owner != replica && !owner.isEarlierEpoch(of: replica) && isLive(replicaAt: index)
     }
 
-    private mutating func commitWriteOrIncrement(_ mutation: Mutation, _ draft: inout DeltaDraft) {
+    private mutating func commitWriteOrIncrement(_ mutation: Mutation, into draft: inout DeltaBuilder) {
         guard let key = mutation.key else { return }
-        let isFresh = prepareKeyForWrite(key, &draft)
+        let isFresh = purgeIfExpiredReturningIsNew(key: key, draft: &draft)
         guard let (action, expected) = actionForWrite(mutation, key) else { return }
         applyLocalOperation(CRDTOperation(key: key, isFresh: isFresh, action: action), &draft)
-        if let expected { correctKeyspaceIfDifferent(expected) }
+        if let expected { queueCorrectionIfStoreDiffers(from: expected) }
     }
 
     // The functions that read a key's contents are separate from those that change them. Holding a reference to the contents
@@ -348,28 +360,28 @@ extension ReplicatedStore {
             let cell = contents?.string
             let sum = (cell?.visibleValue(replicas)?.integer ?? 0) &+ amount
             return (
-                .addToString(makeIncrement(cell, UInt64(bitPattern: amount))),
+                .addToString(makeSumIncrement(on: cell, by: UInt64(bitPattern: amount))),
                 .setString(key, ByteString(decimal: sum))
             )
         case .setField(_, let field, let value):
-            let resets = contents?.hash[field]?.observedSums(replicas).sortedByStart ?? []
+            let resets = contents?.hash[field]?.currentSumStates(replicas: replicas).sortedByStart ?? []
             return (.setField(field, value, resets), nil)
         case .addToField(_, let field, let amount):
             let cell = contents?.hash[field]
             let sum = (cell?.visibleValue(replicas)?.integer ?? 0) &+ amount
             return (
-                .addToField(field, makeIncrement(cell, UInt64(bitPattern: amount))),
+                .addToField(field, makeSumIncrement(on: cell, by: UInt64(bitPattern: amount))),
                 .setField(key, field: field, ByteString(decimal: sum))
             )
         case .addMember(_, let member): return (.addMember(member), nil)
         case .setEntry(_, let id, let value): return (.setEntry(id, value), nil)
         case .setScore(_, let member, let score):
-            let resets = contents?.scores[member]?.observedSums(replicas).sortedByStart ?? []
+            let resets = contents?.scores[member]?.currentSumStates(replicas: replicas).sortedByStart ?? []
             return (.setScore(member, score.bitPattern, resets), nil)
         case .addToScore(_, let member, let amount):
             let cell = contents?.scores[member]
             return (
-                .addToScore(member, makeIncrement(cell, amount.bitPattern)),
+                .addToScore(member, makeSumIncrement(on: cell, by: amount.bitPattern)),
                 .setScore(key, member: member, (cell?.visibleValue(replicas) ?? 0) + amount)
             )
         default: return nil
@@ -378,8 +390,8 @@ extension ReplicatedStore {
 
     /// Returns an increment by `amount`. The increment extends this replica's running sum of increments to the cell's visible
     /// value, or begins a new sum if there is none.
-    private func makeIncrement<Value>(_ cell: CRDTCell<Value>?, _ amount: UInt64) -> SumIncrement {
-        let shown = cell?.winningRegister(replicas)?.dot ?? .none
+    private func makeSumIncrement<Value>(on cell: CRDTCell<Value>?, by amount: UInt64) -> SumIncrement {
+        let shown = cell?.winningValue(replicas: replicas)?.dot ?? .none
         let base = shown == .none ? nil : replicas.globalDot(shown)
         if case .many(let parts)? = cell,
             let sum = parts.sums.first(where: { $0.start.replica == 0 && $0.base == shown })
@@ -390,7 +402,7 @@ extension ReplicatedStore {
     }
 
     /// Records a correction for the keyspace if the store's visible value differs from the keyspace's.
-    private mutating func correctKeyspaceIfDifferent(_ expected: Mutation) {
+    private mutating func queueCorrectionIfStoreDiffers(from expected: Mutation) {
         guard let key = expected.key, let contents = entries[key]?.contents else { return }
         switch expected {
         case .setString(_, let value):
@@ -406,7 +418,7 @@ extension ReplicatedStore {
         }
     }
 
-    private mutating func commitRemoval(_ mutation: Mutation, _ draft: inout DeltaDraft) {
+    private mutating func commitRemoval(_ mutation: Mutation, _ draft: inout DeltaBuilder) {
         guard let key = mutation.key, !isExpiredLocally(key), let action = actionForRemoval(mutation, key)
         else { return }
         let before = entries[key]?.kind
@@ -418,14 +430,16 @@ extension ReplicatedStore {
         guard let contents = entries[key]?.contents else { return nil }
         switch mutation {
         case .removeField(_, let field):
-            return contents.hash[field].map { .removeField(field, $0.observedSums(replicas).sortedByStart) }
+            return contents.hash[field].map {
+                .removeField(field, $0.currentSumStates(replicas: replicas).sortedByStart)
+            }
         case .removeMember(_, let member):
             return contents.members[member].map { _ in .removeMember(member) }
         case .removeEntry(_, let id):
             return contents.entries[id].map { _ in .removeEntry(id) }
         case .removeScored(_, let member):
             return contents.scores[member].map {
-                .removeScored(member, $0.observedSums(replicas).sortedByStart)
+                .removeScored(member, $0.currentSumStates(replicas: replicas).sortedByStart)
             }
         case .removeElements(_, let index, let count):
             let list = contents.list
@@ -437,23 +451,25 @@ extension ReplicatedStore {
 
     /// Deletes a key whose last visible element was removed, so that hidden contents of another type don't appear.
     private mutating func deleteKeyIfEmptied(
-        _ key: ByteString, _ before: RedisDataType?, _ draft: inout DeltaDraft
+        _ key: ByteString, _ before: RedisDataType?, _ draft: inout DeltaBuilder
     ) {
         guard let kind = entries[key]?.kind, kind != before else { return }
         applyLocalOperation(
-            CRDTOperation(key: key, action: .delete(observedSums(forKey: key) { $0.observedSums($1) })),
+            CRDTOperation(
+                key: key, action: .delete(observedIncrementSums(forKey: key) { $0.observedIncrementSums($1) })
+            ),
             &draft)
     }
 
-    private mutating func commitListChange(_ mutation: Mutation, _ draft: inout DeltaDraft) {
+    private mutating func commitListChange(_ mutation: Mutation, _ draft: inout DeltaBuilder) {
         guard let key = mutation.key else { return }
-        let isFresh = prepareKeyForWrite(key, &draft)
-        guard let action = actionForListChange(mutation, key, draft.time) else { return }
+        let isFresh = purgeIfExpiredReturningIsNew(key: key, draft: &draft)
+        guard let action = crdtAction(forListMutation: mutation, key: key, at: draft.time) else { return }
         applyLocalOperation(CRDTOperation(key: key, isFresh: isFresh, action: action), &draft)
     }
 
-    private func actionForListChange(
-        _ mutation: Mutation, _ key: ByteString, _ time: HybridTimestamp
+    private func crdtAction(
+        forListMutation mutation: Mutation, key: ByteString, at time: HybridTimestamp
     ) -> CRDTOperation.Action? {
         let list = entries[key]?.contents.list ?? ReplicatedList()
         switch mutation {
@@ -461,7 +477,7 @@ extension ReplicatedStore {
             guard index >= 0, index <= list.count, !elements.isEmpty else { return nil }
             let position = ListPositionOrdering(replicas: replicas).positionBetween(
                 index > 0 ? list[index - 1].position : nil, index < list.count ? list[index].position : nil,
-                LocalDot(0, seen[0] + 1), time)
+                CompactChangeID(0, seen[0] + 1), time)
             return .insert(position.globalPosition(replicas), elements)
         case .setElement(_, let index, let element):
             guard index >= 0, index < list.count else { return nil }
@@ -471,7 +487,7 @@ extension ReplicatedStore {
     }
 }
 
-extension [ObservedIncrementSum] {
+extension [ObservedCounterTotal] {
     /// The sums of increments, sorted by the change that began each sum. The sums come from dictionaries, which have no stable order.
-    var sortedByStart: [ObservedIncrementSum] { count < 2 ? self : sorted { $0.start < $1.start } }
+    var sortedByStart: [ObservedCounterTotal] { count < 2 ? self : sorted { $0.start < $1.start } }
 }

@@ -17,38 +17,38 @@ extension ReplicatedStore {
         base.combine(key)
         if let register = entry.plainRegister {
             base.combine(0)
-            return cellHash(.one(register), seed: base)
+            return hashOfCRDTCell(.one(register), seed: base)
         }
         let contents = entry.contents
         guard contents.kind != nil || withHollow else { return 0 }
         var sum: UInt64 = 0
-        func addCellHash<Value>(_ kind: UInt64, _ name: ByteString?, _ cell: CRDTCell<Value>) {
+        func addCellToEntryHash<Value>(_ kind: UInt64, _ name: ByteString?, _ cell: CRDTCell<Value>) {
             guard cell.isVisible || withHollow else { return }
             var seed = base
             seed.combine(kind)
             if let name { seed.combine(name) }
-            sum &+= cellHash(cell, seed: seed, includingInvisible: withHollow)
+            sum &+= hashOfCRDTCell(cell, seed: seed, includingInvisible: withHollow)
         }
-        if let cell = contents.string { addCellHash(0, nil, cell) }
-        for (name, cell) in contents.hash.cells { addCellHash(1, name, cell) }
-        for (name, cell) in contents.members.cells { addCellHash(3, name, cell) }
-        for (name, cell) in contents.scores.cells { addCellHash(4, name, cell) }
-        for (name, cell) in contents.entries.cells { addCellHash(6, name, cell) }
-        if let cell = contents.expiry { addCellHash(5, nil, cell) }
+        if let cell = contents.string { addCellToEntryHash(0, nil, cell) }
+        for (name, cell) in contents.hash.cells { addCellToEntryHash(1, name, cell) }
+        for (name, cell) in contents.members.cells { addCellToEntryHash(3, name, cell) }
+        for (name, cell) in contents.scores.cells { addCellToEntryHash(4, name, cell) }
+        for (name, cell) in contents.entries.cells { addCellToEntryHash(6, name, cell) }
+        if let cell = contents.expiry { addCellToEntryHash(5, nil, cell) }
         for element in contents.list.elements {
             var seed = base
             seed.combine(2)
             for step in element.position.steps {
                 seed.combine(UInt64(bitPattern: step.digit))
-                combineDot(step.dot, into: &seed)
+                hashReplicaAndCounter(of: step.dot, into: &seed)
                 seed.combine(step.offset)
             }
-            sum &+= cellHash(element.cell, seed: seed)
+            sum &+= hashOfCRDTCell(element.cell, seed: seed)
         }
         return sum
     }
 
-    private func cellHash<Value>(
+    private func hashOfCRDTCell<Value>(
         _ cell: CRDTCell<Value>, seed: StableHash, includingInvisible withHollow: Bool = false
     ) -> UInt64 {
         var sum: UInt64 = 0
@@ -57,7 +57,7 @@ extension ReplicatedStore {
         for register in parts.registers { sum &+= registerHash(register, seed: seed) }
         for total in parts.sums where !total.isFullyRemoved || withHollow {
             var hash = seed
-            combineDot(total.start, into: &hash)
+            hashReplicaAndCounter(of: total.start, into: &hash)
             hash.combine(total.last)
             hash.combine(Value.subtractIncrements(total.total, total.floorTotal))
             // Distinguish a fully removed sum from a sum of zero, because they show different values.
@@ -69,13 +69,13 @@ extension ReplicatedStore {
 
     private func registerHash<Value>(_ register: TimestampedValue<Value>, seed: StableHash) -> UInt64 {
         var hash = seed
-        combineDot(register.dot, into: &hash)
+        hashReplicaAndCounter(of: register.dot, into: &hash)
         hash.combine(register.time.raw)
         register.value.combine(into: &hash)
         return hash.value
     }
 
-    private func combineDot(_ dot: LocalDot, into hash: inout StableHash) {
+    private func hashReplicaAndCounter(of dot: CompactChangeID, into hash: inout StableHash) {
         let name = replicas.names[dot.replica]
         hash.combine(name.hash)
         hash.combine(UInt64(name.epoch))

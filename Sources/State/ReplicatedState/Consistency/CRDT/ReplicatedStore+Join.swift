@@ -22,26 +22,27 @@ package enum DeltaApplicationError: Error, Equatable, Sendable {
 }
 
 extension ReplicatedStore {
-    package mutating func joinDelta(encoded bytes: [UInt8], at now: Now) throws(DeltaApplicationError)
+    package mutating func mergeDelta(encoded bytes: [UInt8], at now: Now) throws(DeltaApplicationError)
         -> [Mutation]
     {
         let delta: Delta
         do { delta = try Delta(encoded: bytes) } catch { throw .malformed(error) }
-        return try joinDelta(delta, bytes, at: now)
+        return try mergeDelta(delta, bytes, at: now)
     }
 
     /// Applies a delta, and any buffered deltas that were waiting for it. A delta with missing dependencies is buffered, and a
     /// duplicate is ignored.
     ///
     /// - Returns: the mutations that bring the keyspace up to date, in order.
-    package mutating func joinDelta(_ delta: Delta, at now: Now) throws(DeltaApplicationError) -> [Mutation] {
-        try joinDelta(delta, delta.encoded(), at: now)
+    package mutating func mergeDelta(_ delta: Delta, at now: Now) throws(DeltaApplicationError) -> [Mutation]
+    {
+        try mergeDelta(delta, delta.encoded(), at: now)
     }
 
-    private mutating func joinDelta(
+    private mutating func mergeDelta(
         _ delta: Delta, _ bytes: [UInt8], at now: Now
     ) throws(DeltaApplicationError) -> [Mutation] {
-        guard let origin = try registerOrigin(of: delta) else {
+        guard let origin = try findOrRegisterOriginReplica(of: delta) else {
             statistics.duplicates += 1
             return []
         }
@@ -50,13 +51,13 @@ extension ReplicatedStore {
             return []
         }
         guard origin != 0 || isRestoring else { throw .impostor(delta.origin) }
-        guard mayHaveMoreChanges(replicaAt: origin) else { throw .sealed(delta.origin) }
+        guard mayReceiveMoreChanges(fromReplicaAt: origin) else { throw .sealed(delta.origin) }
         do { try clock.observeRemoteTimestamp(delta.time, at: now.wall) } catch {
             statistics.refused += 1
             throw .clock(error, origin: delta.origin)
         }
         let isDue: Bool = areDependenciesMet(delta, origin)
-        if isDue || !isRestoring, let departed = replicaWithDisputedSeal(in: delta) {
+        if isDue || !isRestoring, let departed = replicaWithDisputedLastChange(in: delta) {
             throw .disputedEnd(departed)
         }
         guard isDue else {
@@ -66,14 +67,14 @@ extension ReplicatedStore {
         }
         var mutations: [Mutation] = []
         applyDelta(delta, bytes, origin, &mutations)
-        joinBufferedDeltas(&mutations)
+        applyReadyBufferedDeltas(&mutations)
         return mutations
     }
 
     /// Returns the index of the delta's origin, registering it if needed. Returns nil if the origin was forgotten, which means
     /// that all its changes have been seen.
-    private mutating func registerOrigin(of delta: Delta) throws(DeltaApplicationError) -> Int? {
-        if isForgotten(delta.origin) { return nil }
+    private mutating func findOrRegisterOriginReplica(of delta: Delta) throws(DeltaApplicationError) -> Int? {
+        if hasRetiredAndDroppedReplica(delta.origin) { return nil }
         if let position = replicas.position(of: delta.origin) { return position }
         // Once this store has forgotten (dropped the id of) any replica, an unknown replica must appear in a digest before its
         // deltas are accepted.
@@ -86,7 +87,7 @@ extension ReplicatedStore {
     }
 
     /// Whether more changes of this replica may still arrive.
-    private func mayHaveMoreChanges(replicaAt index: Int) -> Bool {
+    private func mayReceiveMoreChanges(fromReplicaAt index: Int) -> Bool {
         switch standings[index] {
         case .live, .left: true
         case .sealed, .retired, .free: false
@@ -101,23 +102,24 @@ extension ReplicatedStore {
             guard let position = replicas.position(of: entry.replica) else {
                 // A dependency on an unknown replica is met if that replica is sealed (has made its final change) or forgotten.
                 // In both cases, this store has seen the replica's last change, and has since dropped the replica's id.
-                return delta.sealed.contains(entry.replica) || isForgotten(entry.replica)
+                return delta.sealed.contains(entry.replica) || hasRetiredAndDroppedReplica(entry.replica)
             }
             if standings[position].isRetired { return true }
             return seen[position] >= entry.counter
         }
     }
 
-    mutating func joinBufferedDeltas(_ mutations: inout [Mutation]) {
+    mutating func applyReadyBufferedDeltas(_ mutations: inout [Mutation]) {
         while let index = early.firstIndex(where: { delta in
             replicas.position(of: delta.origin).map { areDependenciesMet(delta, $0) } ?? false
         }) {
             let (delta, bytes) = early.remove(index)
             // Check the delta again, because its origin replica may have been sealed (closed to further changes) while the delta
             // was buffered.
-            guard let origin = replicas.position(of: delta.origin), mayHaveMoreChanges(replicaAt: origin),
+            guard let origin = replicas.position(of: delta.origin),
+                mayReceiveMoreChanges(fromReplicaAt: origin),
                 delta.to > seen[origin],
-                replicaWithDisputedSeal(in: delta) == nil
+                replicaWithDisputedLastChange(in: delta) == nil
             else { continue }
             applyDelta(delta, bytes, origin, &mutations)
         }
@@ -127,7 +129,8 @@ extension ReplicatedStore {
         _ delta: Delta, _ bytes: [UInt8], _ origin: Int, _ mutations: inout [Mutation]
     ) {
         for name in delta.others where replicas.position(of: name) == nil {
-            guard delta.sealed.contains(name) || isForgotten(name), let position = registerReplica(name)
+            guard delta.sealed.contains(name) || hasRetiredAndDroppedReplica(name),
+                let position = registerReplica(name)
             else {
                 continue
             }
@@ -135,45 +138,48 @@ extension ReplicatedStore {
         }
         for entry in delta.dependencies.entries {
             guard let position = replicas.position(of: entry.replica) else { continue }
-            raiseCausalContext(of: origin, forOrigin: position, to: entry.counter)
+            raiseSeenCounter(of: origin, forOrigin: position, to: entry.counter)
         }
-        extendCausalContextBySeals(of: origin)
+        addSealedChangesToCausalContext(ofReplicaAt: origin)
         for (index, operation) in delta.operations.enumerated() {
             let counter = delta.from + UInt64(index)
             // Skip operations that were already applied. This happens if a restored state includes only the first part of this delta.
             guard counter > seen[origin] || mutant == .joinsTwice else { continue }
-            raiseCausalContext(of: origin, forOrigin: origin, to: counter - 1)
+            raiseSeenCounter(of: origin, forOrigin: origin, to: counter - 1)
             var context = CausalContext(counters: contexts[origin], actor: origin, own: 0)
             if mutant == .removesUnseen { context.counters = seen.map { _ in .max } }
-            context.resets = operation.observedSumsByStart(replicas)
-            let change = OperationWithContext(
-                operation: operation, dot: LocalDot(origin, counter), time: delta.time, context: context,
+            context.resets = operation.observedSumsByStartDot(replicas)
+            let change = StampedCRDTOperation(
+                operation: operation, dot: CompactChangeID(origin, counter), time: delta.time,
+                context: context,
                 replicas: replicas)
             apply(change, &mutations)
             seen[origin] = max(seen[origin], counter)
         }
-        raiseCausalContext(of: origin, forOrigin: origin, to: delta.to)
+        raiseSeenCounter(of: origin, forOrigin: origin, to: delta.to)
         if delta.origin.hash == replica.hash {
             hasReimportedLists = hasReimportedLists || delta.time.isReimported
             if !delta.time.isReimported, birth.raw == 0 || delta.time < birth { birth = delta.time }
         }
         if origin != 0, !advancedReplicas.contains(origin) { advancedReplicas.append(origin) }
-        log.append(DeltaLog.EncodedDelta(from: delta.from, to: delta.to, bytes: bytes), forOrigin: origin)
+        log.append(
+            DeltaRetransmissionLog.EncodedDelta(from: delta.from, to: delta.to, bytes: bytes),
+            forOrigin: origin)
         joined.append(bytes)
         statistics.joins += 1
     }
 
-    mutating func raiseCausalContext(of replica: Int, forOrigin index: Int, to counter: UInt64) {
+    mutating func raiseSeenCounter(of replica: Int, forOrigin index: Int, to counter: UInt64) {
         while contexts[replica].count <= index { contexts[replica].append(0) }
         if contexts[replica][index] < counter { contexts[replica][index] = counter }
     }
 }
 
 extension CRDTOperation {
-    fileprivate func observedSumsByStart(_ replicas: ReplicaTable) -> [LocalDot: (
+    fileprivate func observedSumsByStartDot(_ replicas: ReplicaIndexTable) -> [CompactChangeID: (
         last: UInt64, total: UInt64
     )] {
-        let resets: [ObservedIncrementSum]
+        let resets: [ObservedCounterTotal]
         switch action {
         case .deleteAll(let some), .delete(let some), .expire(let some), .setString(_, let some),
             .setField(_, _, let some), .removeField(_, let some), .setScore(_, _, let some),
@@ -184,9 +190,9 @@ extension CRDTOperation {
             .setElement, .removeElements, .seal, .begin:
             return [:]
         }
-        var byStart: [LocalDot: (last: UInt64, total: UInt64)] = [:]
+        var byStart: [CompactChangeID: (last: UInt64, total: UInt64)] = [:]
         for reset in resets {
-            let start = replicas.localDot(reset.start)
+            let start = replicas.dotWithReplicaIndex(reset.start)
             if start != .none { byStart[start] = (reset.last, reset.total) }
         }
         return byStart

@@ -25,7 +25,7 @@
 import Primitives
 
 /// A follow-up change that this replica still has to write, to resolve a conflict on a key.
-enum ConflictAmendment: Sendable {
+enum ConflictFollowUp: Sendable {
     case ends(KeyExpiry)
     case persists
     case lasts(KeyExpiry)
@@ -38,7 +38,7 @@ enum ConflictAmendment: Sendable {
     case yields
 }
 
-/// The state that a key had before a remote change was applied. `detectConflict` uses this state to find conflicts with local changes.
+/// The state that a key had before a remote change was applied. `recordAmendmentIfConflicting` uses this state to find conflicts with local changes.
 struct KeyStateBeforeChange {
     var kind: RedisDataType?
     var expiry: KeyExpiry?
@@ -51,7 +51,7 @@ struct KeyStateBeforeChange {
 
 extension ReplicatedStore {
     /// Captures a key's state before a remote change is applied.
-    func captureKeyState(_ change: OperationWithContext) -> KeyStateBeforeChange {
+    func captureKeyState(before change: StampedCRDTOperation) -> KeyStateBeforeChange {
         guard let index = entries.index(of: change.operation.key) else { return KeyStateBeforeChange() }
         var meeting = KeyStateBeforeChange(kind: entries[index].value.kind)
         guard !entries[index].value.isPlain else { return meeting }
@@ -60,14 +60,14 @@ extension ReplicatedStore {
         default: return meeting
         }
         let contents = entries[index].value.contents
-        meeting.expiry = contents.expiry?.winningRegister(replicas)?.value
+        meeting.expiry = contents.expiry?.winningValue(replicas: replicas)?.value
         guard case .expire = change.operation.action, contents.hiddenAt == nil, let kind = contents.kind,
             var left = contents.expiry
         else { return meeting }
         left.removeChanges(coveredBy: change.context)
-        if let winner = left.winningRegister(replicas), isLocalChange(winner.dot) {
+        if let winner = left.winningValue(replicas: replicas), wasWrittenByThisReplica(winner.dot) {
             var shown: [Mutation] = []
-            contents.appendCreationMutations(kind, of: change.operation.key, replicas, &shown)
+            contents.appendMutationsToRecreate(kind, of: change.operation.key, replicas, &shown)
             meeting.kept = (shown, winner.value)
         }
         return meeting
@@ -75,11 +75,13 @@ extension ReplicatedStore {
 
     /// Schedules an amendment (a follow-up change) if a remote change has conflicted with local changes. `meeting` is the key's
     /// state before the remote change.
-    mutating func detectConflict(_ change: OperationWithContext, _ meeting: KeyStateBeforeChange) {
+    mutating func recordAmendmentIfConflicting(
+        _ change: StampedCRDTOperation, _ meeting: KeyStateBeforeChange
+    ) {
         let key = change.operation.key
         // This replica's own change is being replayed from the log. Drop the pending amendment (follow-up change), because the
         // replayed changes already contain it.
-        guard !isLocalChange(change.dot) else {
+        guard !wasWrittenByThisReplica(change.dot) else {
             amendments[key] = nil
             return
         }
@@ -88,13 +90,13 @@ extension ReplicatedStore {
             if let kept = meeting.kept {
                 amendments[key] = .returns(kept.shown, kept.expiry)
             } else if let time = meeting.expiry {
-                expireSurvivingWrites(of: key, at: time)
+                scheduleExpiryOfUnseenLocalWrites(of: key, at: time)
             }
             return
-        case .setExpiry(.some): if meeting.expiry == nil { checkForLaterLocalSet(change) }
-        case .setExpiry(nil): checkForEarlierRemoteSet(change)
-        case .setEntry(let id, _) where id.count == 16: checkStreamEntryConflict(id, of: key)
-        case .addToString, .addToField, .addToScore, .insert: checkReimportConflict(change)
+        case .setExpiry(.some): if meeting.expiry == nil { clearExpiryIfLocalSETIsLater(than: change) }
+        case .setExpiry(nil): restoreExpiryAfterEarlierRemoteSet(change)
+        case .setEntry(let id, _) where id.count == 16: detectStreamEntryIDConflict(id, of: key)
+        case .addToString, .addToField, .addToScore, .insert: detectConflictWithReimportedData(change: change)
         default: break
         }
         if change.operation.isFresh, case .ends? = amendments[key] {
@@ -103,66 +105,70 @@ extension ReplicatedStore {
             amendments[key] = nil
         }
         if let old = meeting.kind, let kind = entries[key]?.kind, kind != old {
-            let latest = entries[key]?.contents.latestWriteTime(of: old) { isLocalChange($0) }
+            let latest = entries[key]?.contents.latestWriteTime(of: old) { wasWrittenByThisReplica($0) }
             if let latest, latest > change.time { amendments[key] = .outlasts(old) }
         }
     }
 
     /// Handles the remote deletion of an expiring key. Local writes that the deleting replica hadn't seen survive it, and are
     /// given the key's expiry.
-    mutating func expireSurvivingWrites(of key: ByteString, at time: KeyExpiry) {
+    mutating func scheduleExpiryOfUnseenLocalWrites(of key: ByteString, at time: KeyExpiry) {
         if case .persists? = amendments[key] { return }
         guard time != .never, let contents = entries[key]?.contents, contents.kind != nil,
             contents.expiry == nil
         else { return }
         // Expire the key only if it has local writes from before the expiry time. Any later write was made after the key had
         // expired on this replica too.
-        if contents.hasValueWritten(atOrBefore: time, by: { isLocalChange($0) }) {
+        if contents.hasValueWritten(atOrBefore: time, byWriterMatching: { wasWrittenByThisReplica($0) }) {
             amendments[key] = .ends(time)
         }
     }
 
     /// Handles a remote change that sets an expiry on a key that had no expiry. If a later local SET wrote the key, schedules an
     /// amendment (a follow-up change) that clears the expiry.
-    private mutating func checkForLaterLocalSet(_ change: OperationWithContext) {
+    private mutating func clearExpiryIfLocalSETIsLater(than change: StampedCRDTOperation) {
         let key = change.operation.key
         guard let contents = entries[key]?.contents, contents.kind == .string,
-            let winner = contents.string?.winningRegister(replicas), isLocalChange(winner.dot),
+            let winner = contents.string?.winningValue(replicas: replicas),
+            wasWrittenByThisReplica(winner.dot),
             winner.time > change.time,
-            !change.context.covers(winner.dot), wasWrittenBySet(winner.dot)
+            !change.context.covers(winner.dot), wasWrittenBySETCommand(winner.dot)
         else { return }
         amendments[key] = .persists
     }
 
     /// Handles a conflict between two SETs: an earlier remote SET without an expiry has removed the expiry of a later local SET.
     /// Schedules an amendment (follow-up change) that writes the local expiry again.
-    private mutating func checkForEarlierRemoteSet(_ change: OperationWithContext) {
+    private mutating func restoreExpiryAfterEarlierRemoteSet(_ change: StampedCRDTOperation) {
         let key = change.operation.key
         guard let contents = entries[key]?.contents, let string = contents.string?.parts.registers,
-            string.contains(where: { $0.dot == LocalDot(change.dot.replica, change.dot.counter - 1) }),
-            let winner = contents.string?.winningRegister(replicas), isLocalChange(winner.dot),
+            string.contains(where: { $0.dot == CompactChangeID(change.dot.replica, change.dot.counter - 1) }),
+            let winner = contents.string?.winningValue(replicas: replicas),
+            wasWrittenByThisReplica(winner.dot),
             winner.time > change.time,
             let own = contents.expiry?.parts.registers.first(where: {
-                isLocalChange($0.dot) && $0.time == winner.time && $0.value != .never
+                wasWrittenByThisReplica($0.dot) && $0.time == winner.time && $0.value != .never
             })
         else { return }
         amendments[key] = .lasts(own.value)
     }
 
     /// Checks a remote stream entry, or a stream's last id, for a conflict with a local one.
-    private mutating func checkStreamEntryConflict(_ id: ByteString, of key: ByteString) {
+    private mutating func detectStreamEntryIDConflict(_ id: ByteString, of key: ByteString) {
         guard entries[key]?.kind == .stream, case .many(let parts)? = entries[key]?.contents.entries[id],
             parts.registers.count > 1,
-            let winner = CRDTCell.many(parts).winningRegister(replicas)
+            let winner = CRDTCell.many(parts).winningValue(replicas: replicas)
         else { return }
         if id == EntryID.least.bytes {
-            guard let highest = parts.registers.max(by: { $0.value < $1.value }), isLocalChange(highest.dot),
+            guard let highest = parts.registers.max(by: { $0.value < $1.value }),
+                wasWrittenByThisReplica(highest.dot),
                 highest.value > winner.value
             else { return }
             if amendments[key] == nil { amendments[key] = .lastID(highest.value) }
             return
         }
-        guard let own = parts.registers.first(where: { isLocalChange($0.dot) }), own.value != winner.value,
+        guard let own = parts.registers.first(where: { wasWrittenByThisReplica($0.dot) }),
+            own.value != winner.value,
             !own.time.isReimported
         else { return }
         var moved: [(id: ByteString, value: ByteString)] = []
@@ -170,31 +176,34 @@ extension ReplicatedStore {
         amendments[key] = .moves(moved + [(id, own.value)])
     }
 
-    /// Checks all entries of a merged stream for conflicts, as `checkStreamEntryConflict` does for one.
-    mutating func checkStreamConflicts(of key: ByteString) {
+    /// Checks all entries of a merged stream for conflicts, as `detectStreamEntryIDConflict` does for one.
+    mutating func detectStreamIDConflicts(of key: ByteString) {
         var ids: [ByteString] = []
         for (id, cell) in entries[key]?.contents.entries.cells ?? [:] where id.count == 16 {
             if case .many = cell { ids.append(id) }
         }
-        for id in ids.sorted() { checkStreamEntryConflict(id, of: key) }
+        for id in ids.sorted() { detectStreamEntryIDConflict(id, of: key) }
     }
 
     /// Checks whether a remote increment or insertion conflicts with data that `mesh state import --anew` wrote.
-    private mutating func checkReimportConflict(_ change: OperationWithContext) {
+    private mutating func detectConflictWithReimportedData(change: StampedCRDTOperation) {
         guard let contents = entries[change.operation.key]?.contents else { return }
         let meets =
             switch change.operation.action {
-            case .addToString: contents.string?.withoutReimportedValue(replicas) != nil
-            case .addToField(let field, _): contents.hash[field]?.withoutReimportedValue(replicas) != nil
-            case .addToScore(let member, _): contents.scores[member]?.withoutReimportedValue(replicas) != nil
-            case .insert: hasReimportedLists && change.time < birth && isDuplicatedByReimport(contents.list)
+            case .addToString: contents.string?.droppingConflictingReimportedValue(replicas: replicas) != nil
+            case .addToField(let field, _):
+                contents.hash[field]?.droppingConflictingReimportedValue(replicas: replicas) != nil
+            case .addToScore(let member, _):
+                contents.scores[member]?.droppingConflictingReimportedValue(replicas: replicas) != nil
+            case .insert:
+                hasReimportedLists && change.time < birth && hasElementsDuplicatedByReimport(contents.list)
             default: false
             }
         if meets { amendments[change.operation.key] = .yields }
     }
 
     /// Checks whether a merged key conflicts with data that `mesh state import --anew` wrote.
-    mutating func checkReimportConflict(_ key: ByteString) {
+    mutating func detectConflictWithReimportedData(mergedKey key: ByteString) {
         guard let contents = entries[key]?.contents else { return }
         if isRestoring {
             hasReimportedLists =
@@ -202,29 +211,35 @@ extension ReplicatedStore {
             return
         }
         let meets =
-            contents.string?.withoutReimportedValue(replicas) != nil
-            || contents.hash.cells.values.contains { $0.withoutReimportedValue(replicas) != nil }
-            || contents.scores.cells.values.contains { $0.withoutReimportedValue(replicas) != nil }
-            || hasReimportedLists && isDuplicatedByReimport(contents.list)
+            contents.string?.droppingConflictingReimportedValue(replicas: replicas) != nil
+            || contents.hash.cells.values.contains {
+                $0.droppingConflictingReimportedValue(replicas: replicas) != nil
+            }
+            || contents.scores.cells.values.contains {
+                $0.droppingConflictingReimportedValue(replicas: replicas) != nil
+            }
+            || hasReimportedLists && hasElementsDuplicatedByReimport(contents.list)
         if meets { amendments[key] = .yields }
     }
 
     /// Returns whether the list's elements are duplicated because `mesh state import --anew` imported the list here although
     /// other replicas already had it.
-    private func isDuplicatedByReimport(_ list: ReplicatedList) -> Bool {
+    private func hasElementsDuplicatedByReimport(_ list: ReplicatedList) -> Bool {
         let registers = list.elements.flatMap { $0.cell.parts.registers }
-        return registers.contains { $0.time.isReimported && isLocalChange($0.dot) }
-            && registers.contains { !$0.time.isReimported && $0.time < birth && !isLocalChange($0.dot) }
+        return registers.contains { $0.time.isReimported && wasWrittenByThisReplica($0.dot) }
+            && registers.contains {
+                !$0.time.isReimported && $0.time < birth && !wasWrittenByThisReplica($0.dot)
+            }
     }
 
-    func isLocalChange(_ dot: LocalDot) -> Bool {
+    func wasWrittenByThisReplica(_ dot: CompactChangeID) -> Bool {
         dot.replica == 0 || replicas.names[dot.replica].hash == replica.hash
     }
 
     /// Returns whether the local write `dot` was a SET of the whole string rather than a partial edit. The answer comes from the
     /// write's delta, which stays in the log while other replicas may lack that delta. Returns true if the delta is no longer in
     /// the log.
-    private func wasWrittenBySet(_ dot: LocalDot) -> Bool {
+    private func wasWrittenBySETCommand(_ dot: CompactChangeID) -> Bool {
         guard let record = log.records(ofOrigin: dot.replica, fromCounter: dot.counter)?.first,
             let delta = try? Delta(encoded: record.bytes), dot.counter >= delta.from, dot.counter <= delta.to
         else { return true }
@@ -237,38 +252,43 @@ extension ReplicatedStore {
 extension CRDTKeyEntry.Contents {
     /// Returns whether a replica selected by the predicate `isOf` wrote a visible value at or before `time`. Sums of increments
     /// count regardless of `time`, because their write times are unknown.
-    fileprivate func hasValueWritten(atOrBefore time: KeyExpiry, by isOf: (LocalDot) -> Bool) -> Bool {
-        string?.hasValueWritten(atOrBefore: time, by: isOf) ?? false
-            || hash.cells.values.contains { $0.hasValueWritten(atOrBefore: time, by: isOf) }
-            || members.cells.values.contains { $0.hasValueWritten(atOrBefore: time, by: isOf) }
-            || scores.cells.values.contains { $0.hasValueWritten(atOrBefore: time, by: isOf) }
-            || entries.cells.values.contains { $0.hasValueWritten(atOrBefore: time, by: isOf) }
-            || list.elements.contains { $0.cell.hasValueWritten(atOrBefore: time, by: isOf) }
+    fileprivate func hasValueWritten(
+        atOrBefore time: KeyExpiry, byWriterMatching isOf: (CompactChangeID) -> Bool
+    ) -> Bool {
+        string?.hasValueWritten(atOrBefore: time, byWriterMatching: isOf) ?? false
+            || hash.cells.values.contains { $0.hasValueWritten(atOrBefore: time, byWriterMatching: isOf) }
+            || members.cells.values.contains { $0.hasValueWritten(atOrBefore: time, byWriterMatching: isOf) }
+            || scores.cells.values.contains { $0.hasValueWritten(atOrBefore: time, byWriterMatching: isOf) }
+            || entries.cells.values.contains { $0.hasValueWritten(atOrBefore: time, byWriterMatching: isOf) }
+            || list.elements.contains { $0.cell.hasValueWritten(atOrBefore: time, byWriterMatching: isOf) }
     }
 
     /// Returns the latest time at which a replica selected by the predicate `isOf` wrote a value of type `kind`. Returns nil if
     /// the key has no such value.
-    fileprivate func latestWriteTime(of kind: RedisDataType, by isOf: (LocalDot) -> Bool) -> HybridTimestamp?
+    fileprivate func latestWriteTime(of kind: RedisDataType, byWriterMatching isOf: (CompactChangeID) -> Bool)
+        -> HybridTimestamp?
     {
         switch kind {
-        case .string: string?.latestWriteTime(by: isOf)
-        case .hash: hash.cells.values.compactMap { $0.latestWriteTime(by: isOf) }.max()
-        case .list: list.elements.compactMap { $0.cell.latestWriteTime(by: isOf) }.max()
-        case .set: members.cells.values.compactMap { $0.latestWriteTime(by: isOf) }.max()
-        case .sorted: scores.cells.values.compactMap { $0.latestWriteTime(by: isOf) }.max()
-        case .stream: entries.cells.values.compactMap { $0.latestWriteTime(by: isOf) }.max()
+        case .string: string?.latestWriteTime(byWriterMatching: isOf)
+        case .hash: hash.cells.values.compactMap { $0.latestWriteTime(byWriterMatching: isOf) }.max()
+        case .list: list.elements.compactMap { $0.cell.latestWriteTime(byWriterMatching: isOf) }.max()
+        case .set: members.cells.values.compactMap { $0.latestWriteTime(byWriterMatching: isOf) }.max()
+        case .sorted: scores.cells.values.compactMap { $0.latestWriteTime(byWriterMatching: isOf) }.max()
+        case .stream: entries.cells.values.compactMap { $0.latestWriteTime(byWriterMatching: isOf) }.max()
         }
     }
 }
 
 extension CRDTCell {
-    fileprivate func hasValueWritten(atOrBefore time: KeyExpiry, by isOf: (LocalDot) -> Bool) -> Bool {
+    fileprivate func hasValueWritten(
+        atOrBefore time: KeyExpiry, byWriterMatching isOf: (CompactChangeID) -> Bool
+    ) -> Bool {
         let parts = parts
         return parts.registers.contains { isOf($0.dot) && $0.time.milliseconds <= time.milliseconds }
             || parts.sums.contains { !$0.isFullyRemoved && isOf($0.start) }
     }
 
-    fileprivate func latestWriteTime(by isOf: (LocalDot) -> Bool) -> HybridTimestamp? {
+    fileprivate func latestWriteTime(byWriterMatching isOf: (CompactChangeID) -> Bool) -> HybridTimestamp? {
         parts.registers.filter { isOf($0.dot) }.map(\.time).max()
     }
 }
@@ -285,8 +305,8 @@ extension CRDTCell {
 
     /// Returns the cell without the value that `mesh state import --anew` wrote. Returns nil unless two conditions hold: the
     /// imported value is the winning one, and the cell has increments whose writers hadn't seen that value.
-    func withoutReimportedValue(_ replicas: ReplicaTable) -> CRDTCell? {
-        guard case .many(var parts) = self, let reimported = winningRegister(replicas),
+    func droppingConflictingReimportedValue(replicas: ReplicaIndexTable) -> CRDTCell? {
+        guard case .many(var parts) = self, let reimported = winningValue(replicas: replicas),
             reimported.time.isReimported,
             parts.sums.contains(where: { !$0.isFullyRemoved && $0.base != reimported.dot })
         else { return nil }

@@ -6,29 +6,31 @@ extension ReplicatedStore {
     /// Merges a complete import and its version vector in one step.
     ///
     /// - Returns: the mutations that bring the keyspace up to date.
-    package mutating func mergeImport(_ state: StateStreamDecoder, at now: Now) throws(DeltaApplicationError)
+    package mutating func mergeImportedState(_ state: StateStreamDecoder, at now: Now)
+        throws(DeltaApplicationError)
         -> [Mutation]
     {
-        try mergeImport(state, unchanged: nil, at: now).mutations
+        try mergeImportedState(state, unchanged: nil, at: now).mutations
     }
 
     /// Merges a peer's completely received state. Also returns the values that were kept although other replicas may have deleted them.
     ///
     /// - Parameter held: the part of the peer's state that wasn't transferred, because this store already had it.
-    mutating func mergeImport(
-        _ state: StateStreamDecoder, unchanged held: UnchangedPeerState?, at now: Now
+    mutating func mergeImportedState(
+        _ state: StateStreamDecoder, unchanged held: KeysIdenticalAtPeer?, at now: Now
     ) throws(DeltaApplicationError) -> (mutations: [Mutation], doubtful: [PossiblyDeletedValues]) {
         guard let head = state.head, state.isComplete else { throw .malformed(.truncated(at: 0)) }
         do { try clock.observeRemoteTimestamp(head.time, at: now.wall) } catch {
             throw .clock(error, origin: head.replicas[0])
         }
-        let positions: [Int] = try registerImportedReplicas(head)
-        var theirs: [UInt64] = importedCounters(from: head, localIndices: positions)
-        let review: SealDifferences = compareSeals(of: head, positions, &theirs)
+        let positions: [Int] = try registerReplicasOfImportedState(header: head)
+        var theirs: [UInt64] = importedCountersByLocalIndex(header: head, localIndices: positions)
+        let review: SealComparisonResult = compareSeals(
+            withImported: head, replicaIndices: positions, senderCounters: &theirs)
         var mutations: [Mutation] = try mergeState(state, head, held, positions, theirs, review)
-        applyReopenedSeals(review, at: now)
+        applyReopenedSeals(from: review, at: now)
         let doubtful: [PossiblyDeletedValues] = possiblyDeletedValues(writtenBy: review.doubtful)
-        joinBufferedDeltas(&mutations)
+        applyReadyBufferedDeltas(&mutations)
         return (mutations, doubtful)
     }
 
@@ -45,10 +47,10 @@ extension ReplicatedStore {
         guard let head = state.head, state.isComplete else { throw .malformed(.truncated(at: 0)) }
         clock.restoreTimestamp(head.time)
         isRestoring = true
-        let positions: [Int] = try registerImportedReplicas(head)
+        let positions: [Int] = try registerReplicasOfImportedState(header: head)
         _ = try mergeState(
-            state, head, nil, positions, importedCounters(from: head, localIndices: positions),
-            SealDifferences())
+            state, head, nil, positions, importedCountersByLocalIndex(header: head, localIndices: positions),
+            SealComparisonResult())
         contexts[0] = seen
         birth = head.birth
     }
@@ -63,12 +65,12 @@ extension ReplicatedStore {
     }
 
     /// Returns the mutations that fill an empty keyspace with all visible data, in key order.
-    package func mutationsForVisibleContents() -> [Mutation] {
+    package func mutationsToPopulateKeyspace() -> [Mutation] {
         var mutations: [Mutation] = []
         for key in entries.keys.sorted() {
             guard let entry = entries[key], !entry.isExpiredLocally, let kind = entry.kind else { continue }
             let contents = entry.contents
-            contents.appendCreationMutations(kind, of: key, replicas, &mutations)
+            contents.appendMutationsToRecreate(kind, of: key, replicas, &mutations)
             let expiry = contents.visibleExpiry(replicas)
             if expiry != .never { mutations.append(.setExpiry(key, expiry.time)) }
         }
@@ -76,9 +78,9 @@ extension ReplicatedStore {
     }
 
     private mutating func mergeState(
-        _ state: StateStreamDecoder, _ head: StateStreamDecoder.Header, _ held: UnchangedPeerState?,
+        _ state: StateStreamDecoder, _ head: StateStreamDecoder.Header, _ held: KeysIdenticalAtPeer?,
         _ positions: [Int],
-        _ theirs: [UInt64], _ review: SealDifferences
+        _ theirs: [UInt64], _ review: SealComparisonResult
     ) throws(DeltaApplicationError) -> [Mutation] {
         guard theirs[0] <= seen[0] || entries.isEmpty && seen[0] == 0 && isRestoring else {
             throw .impostor(replica)
@@ -88,23 +90,24 @@ extension ReplicatedStore {
         var mutations: [Mutation] = []
         for (key, contents) in state.records {
             mergeKey(
-                key, contents.mappingDots { LocalDot(positions[$0.replica], $0.counter) }, merge, &mutations)
+                key, contents.translatingDots { CompactChangeID(positions[$0.replica], $0.counter) }, merge,
+                &mutations)
         }
-        mergeKeysNotImported(Set(state.records.map(\.key)), held, merge, &mutations)
-        capContextsOfReopenedSeals(review)
-        advanceCounters(to: theirs)
-        adoptReplicaStatuses(head, positions)
+        mergeKeysAbsentFromImport(Set(state.records.map(\.key)), held, merge, &mutations)
+        capCausalContexts(forReopenedSealsIn: review)
+        advanceVersionVector(to: theirs)
+        adoptImportedReplicaStates(from: head, localIndices: positions)
         statistics.reconciliations += 1
         return mutations
     }
 
     /// Merges the keys that aren't in the import: those that both sides already had (`held`), and those that the peer lacks.
-    private mutating func mergeKeysNotImported(
-        _ came: Set<ByteString>, _ held: UnchangedPeerState?, _ merge: KeyStateMerger,
+    private mutating func mergeKeysAbsentFromImport(
+        _ came: Set<ByteString>, _ held: KeysIdenticalAtPeer?, _ merge: KeyStateMerger,
         _ mutations: inout [Mutation]
     ) {
         for key in entries.keys.sorted() where !came.contains(key) {
-            guard let theirs = held?.entry(of: key) else {
+            guard let theirs = held?.localEntryIfIdenticalAtPeer(forKey: key) else {
                 mergeKey(key, CRDTKeyEntry.Contents(), merge, &mutations)
                 continue
             }
@@ -113,11 +116,13 @@ extension ReplicatedStore {
         }
         guard let held else { return }
         for key in held.own.entries.keys.sorted() where entries[key] == nil && !came.contains(key) {
-            if let theirs = held.entry(of: key) { mergeKey(key, theirs.contents, merge, &mutations) }
+            if let theirs = held.localEntryIfIdenticalAtPeer(forKey: key) {
+                mergeKey(key, theirs.contents, merge, &mutations)
+            }
         }
     }
 
-    private mutating func advanceCounters(to theirs: [UInt64]) {
+    private mutating func advanceVersionVector(to theirs: [UInt64]) {
         for (index, counter) in theirs.enumerated() where seen[index] < counter {
             seen[index] = counter
             // Drop the logged deltas of the replica at `index`, because the log would have a gap where the skipped deltas belong.
@@ -136,14 +141,14 @@ extension ReplicatedStore {
         var entry = entries[key] ?? CRDTKeyEntry()
         let before = entryHash(of: entry, key: key)
         let wasShown = entry.kind != nil && !entry.isExpiredLocally
-        let time = entry.isPlain ? nil : entry.contents.expiry?.winningRegister(replicas)?.value
+        let time = entry.isPlain ? nil : entry.contents.expiry?.winningValue(replicas: replicas)?.value
         entryBytes -= entry.footprint
         entry.modifyContents { contents in contents = merge.mergeContents(contents, theirs) }
         if !entry.isEmpty { entryBytes += entry.footprint }
         entries[key] = entry.isEmpty ? nil : entry
-        if let time { expireSurvivingWrites(of: key, at: time) }
-        if !entry.isPlain { checkReimportConflict(key) }
-        if entry.kind == .stream { checkStreamConflicts(of: key) }
+        if let time { scheduleExpiryOfUnseenLocalWrites(of: key, at: time) }
+        if !entry.isPlain { detectConflictWithReimportedData(mergedKey: key) }
+        if entry.kind == .stream { detectStreamIDConflicts(of: key) }
         if !entry.isPlain, entry.contents.hasInvisibleData { unsettled.insert(key) }
         guard entryHash(of: entry, key: key) != before else { return }
         if wasShown { mutations.append(.delete(key)) }
@@ -152,7 +157,7 @@ extension ReplicatedStore {
             entries[index].value.modifyContents { $0.hiddenAt = nil }
         }
         let contents = entry.contents
-        contents.appendCreationMutations(kind, of: key, replicas, &mutations)
+        contents.appendMutationsToRecreate(kind, of: key, replicas, &mutations)
         let expiry = contents.visibleExpiry(replicas)
         if expiry != .never { mutations.append(.setExpiry(key, expiry.time)) }
     }
@@ -162,7 +167,7 @@ extension ReplicatedStore {
 struct KeyStateMerger {
     let mine: [UInt64]
     let theirs: [UInt64]
-    let replicas: ReplicaTable
+    let replicas: ReplicaIndexTable
 
     func mergeContents(_ one: CRDTKeyEntry.Contents, _ other: CRDTKeyEntry.Contents) -> CRDTKeyEntry.Contents
     {
@@ -185,7 +190,7 @@ struct KeyStateMerger {
         if one == nil, other == nil { return nil }
         let left = one?.parts ?? .init()
         let right = other?.parts ?? .init()
-        var parts = CRDTCell<Value>.ConcurrentState()
+        var parts = CRDTCell<Value>.ValuesAndSums()
         for register in left.registers {
             if right.registers.contains(where: { $0.dot == register.dot })
                 || !hasSeenChange(in: theirs, replica: register.dot.replica, counter: register.dot.counter)
@@ -269,28 +274,28 @@ struct KeyStateMerger {
 // MARK: - Translating dots from another replica table
 
 extension CRDTKeyEntry.Contents {
-    fileprivate func mappingDots(_ name: (LocalDot) -> LocalDot) -> CRDTKeyEntry.Contents {
+    fileprivate func translatingDots(_ name: (CompactChangeID) -> CompactChangeID) -> CRDTKeyEntry.Contents {
         var result = CRDTKeyEntry.Contents()
-        result.string = string?.mappingDots(name)
-        result.expiry = expiry?.mappingDots(name)
-        result.hash = hash.mappingDots(name)
-        result.members = members.mappingDots(name)
-        result.scores = scores.mappingDots(name)
-        result.entries = entries.mappingDots(name)
+        result.string = string?.translatingDots(name)
+        result.expiry = expiry?.translatingDots(name)
+        result.hash = hash.translatingDots(name)
+        result.members = members.translatingDots(name)
+        result.scores = scores.translatingDots(name)
+        result.entries = entries.translatingDots(name)
         result.list = ReplicatedList(
             list.elements.map { element in
                 let steps = element.position.steps.map {
-                    LocalListPosition.Step(digit: $0.digit, dot: name($0.dot), offset: $0.offset)
+                    LocalListPosition.PathComponent(digit: $0.digit, dot: name($0.dot), offset: $0.offset)
                 }
                 return ReplicatedList.Element(
-                    position: LocalListPosition(steps), cell: element.cell.mappingDots(name))
+                    position: LocalListPosition(steps), cell: element.cell.translatingDots(name))
             })
         return result
     }
 }
 
 extension CRDTCell {
-    fileprivate func mappingDots(_ name: (LocalDot) -> LocalDot) -> CRDTCell {
+    fileprivate func translatingDots(_ name: (CompactChangeID) -> CompactChangeID) -> CRDTCell {
         var parts = parts
         for index in parts.registers.indices { parts.registers[index].dot = name(parts.registers[index].dot) }
         for index in parts.sums.indices {
@@ -302,9 +307,9 @@ extension CRDTCell {
 }
 
 extension CRDTCellCollection {
-    fileprivate func mappingDots(_ name: (LocalDot) -> LocalDot) -> CRDTCellCollection {
+    fileprivate func translatingDots(_ name: (CompactChangeID) -> CompactChangeID) -> CRDTCellCollection {
         var result = CRDTCellCollection()
-        for (field, cell) in cells { result.insert(field, cell.mappingDots(name)) }
+        for (field, cell) in cells { result.insert(field, cell.translatingDots(name)) }
         return result
     }
 }

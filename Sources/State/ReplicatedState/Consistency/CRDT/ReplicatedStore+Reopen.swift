@@ -31,7 +31,7 @@ package struct PossiblyDeletedValues: Equatable, Sendable {
 }
 
 /// The result of comparing this store's seals (agreements on a departed replica's last change) with those of an imported state.
-struct SealDifferences {
+struct SealComparisonResult {
     /// The new lifecycle state of each replica whose seal is reopened, by replica index. This state overrides both this store's
     /// and the imported one.
     var reopened: [Int: ReplicaLifecycle] = [:]
@@ -53,7 +53,7 @@ extension ReplicaLifecycle {
     /// Returns the counter of the replica's last change as agreed by its seal, and the seal's time. Returns nil if no seal is known.
     ///
     /// - Parameter seen: the highest counter that the store has seen from the replica.
-    func sealedLastCounter(seenCounter seen: UInt64) -> (counter: UInt64, time: HybridTimestamp)? {
+    func agreedLastCounterAndSealTime(seenCounter seen: UInt64) -> (counter: UInt64, time: HybridTimestamp)? {
         switch self {
         case .sealed(_, let counter, let time): (counter, time)
         // If `seen` is zero, an imported state has just introduced the replica. No seal has a counter of zero.
@@ -66,7 +66,7 @@ extension ReplicaLifecycle {
 extension ReplicatedStore {
     /// Returns a departed replica for which this store and the delta's author disagree on which change was the last. Returns nil
     /// if there is none.
-    func replicaWithDisputedSeal(in delta: Delta) -> ReplicaID? {
+    func replicaWithDisputedLastChange(in delta: Delta) -> ReplicaID? {
         for operation in delta.operations {
             guard case .seal(let dot) = operation.action, let index = replicas.position(of: dot.replica),
                 seen[index] > dot.counter
@@ -81,15 +81,16 @@ extension ReplicatedStore {
         return delta.dependencies.entries.first { entry in
             guard let index = replicas.position(of: entry.replica) else { return false }
             return seen[index] < entry.counter
-                && standings[index].sealedLastCounter(seenCounter: seen[index]) != nil
+                && standings[index].agreedLastCounterAndSealTime(seenCounter: seen[index]) != nil
         }?.replica
     }
 
     /// Returns a replica whose seal may have missed changes, or nil if there is none. This store has sealed such a replica, but
     /// the digest's sender has seen more of the replica's changes, and doesn't list the seal.
-    func replicaWithMissedSeal(in digest: GossipMessage.Digest) -> ReplicaID? {
+    func replicaWithChangesBeyondSeal(in digest: GossipMessage.Digest) -> ReplicaID? {
         digest.version.entries.first { entry in
-            hasAllChanges(of: entry.replica) && lastSeenCounter(of: entry.replica) < entry.counter
+            hasFinalChanges(ofDepartedReplica: entry.replica)
+                && lastSeenCounter(of: entry.replica) < entry.counter
                 && !digest.seals.contains { $0.replica == entry.replica }
         }?.replica
     }
@@ -98,19 +99,24 @@ extension ReplicatedStore {
     ///
     /// - Parameter theirs: the sender's seen counters. For each replica that the sender has forgotten, the counter is replaced by
     ///   an estimate.
-    func compareSeals(of head: StateStreamDecoder.Header, _ positions: [Int], _ theirs: inout [UInt64])
-        -> SealDifferences
+    func compareSeals(
+        withImported head: StateStreamDecoder.Header, replicaIndices positions: [Int],
+        senderCounters theirs: inout [UInt64]
+    )
+        -> SealComparisonResult
     {
-        var review = SealDifferences()
+        var review = SealComparisonResult()
         var rows: [Int: Int] = [:]
         for (row, index) in positions.enumerated() where index != 0 { rows[index] = row }
         for index in standings.indices.dropFirst() where standings[index] != .free {
             if let row = rows[index], !head.standings[row].wasForgottenEarlier {
-                compareReplicaSeals(of: index, with: row, of: head, positions, &review)
+                reconcileSeal(
+                    ofReplicaAt: index, withSenderRow: row, in: head, replicaIndices: positions,
+                    result: &review)
             } else if standings[index].hasContext,
-                rows[index] != nil || head.hasForgotten(replicas.names[index])
+                rows[index] != nil || head.senderHasDroppedRetiredReplica(replicas.names[index])
             {
-                theirs[index] = estimateLastSeenCounter(of: index, forgottenBy: head, &review)
+                theirs[index] = estimateSenderCounter(forReplicaAt: index, forgottenBy: head, result: &review)
             }
         }
         return review
@@ -118,12 +124,13 @@ extension ReplicatedStore {
 
     /// Compares this store's seal of one replica with the sender's, and reopens the seal if they disagree. Both stores must know
     /// the replica.
-    private func compareReplicaSeals(
-        of index: Int, with row: Int, of head: StateStreamDecoder.Header, _ positions: [Int],
-        _ review: inout SealDifferences
+    private func reconcileSeal(
+        ofReplicaAt index: Int, withSenderRow row: Int, in head: StateStreamDecoder.Header,
+        replicaIndices positions: [Int],
+        result review: inout SealComparisonResult
     ) {
-        let own = standings[index].sealedLastCounter(seenCounter: seen[index])
-        let other = head.standings[row].sealedLastCounter(seenCounter: head.seen[row])
+        let own = standings[index].agreedLastCounterAndSealTime(seenCounter: seen[index])
+        let other = head.standings[row].agreedLastCounterAndSealTime(seenCounter: head.seen[row])
         if let other, head.seen[row] < seen[index], !standings[index].wasForgottenEarlier {
             if case .sealed(let by, let counter, _) = standings[index], counter < seen[index],
                 !head.hasSeen(replicas.globalDot(by))
@@ -132,23 +139,26 @@ extension ReplicatedStore {
                 // learned of that yet.
                 review.reopened[index] = standings[index]
             } else {
-                reopenSeal(index, at: min(other.counter, own?.counter ?? .max), other.time, &review)
+                reopenSeal(
+                    ofReplicaAt: index, agreedCounter: min(other.counter, own?.counter ?? .max),
+                    time: other.time, result: &review)
             }
         } else if case .sealed(let by, let counter, let time) = head.standings[row], counter < head.seen[row]
         {
-            let isKnown: Bool = hasSeen(Dot(head.replicas[by.replica], by.counter))
+            let isKnown: Bool = hasSeenChangeWithID(Dot(head.replicas[by.replica], by.counter))
             guard !isKnown else { return }
-            let dot = LocalDot(positions[by.replica], by.counter)
+            let dot = CompactChangeID(positions[by.replica], by.counter)
             review.reopened[index] = .sealed(by: dot, at: counter, time: time)
             review.requiresTransfer = true
         } else if let own, seen[index] < head.seen[row] {
-            reopenSeal(index, at: own.counter, own.time, &review)
+            reopenSeal(ofReplicaAt: index, agreedCounter: own.counter, time: own.time, result: &review)
         }
     }
 
     /// Estimates how many changes of the replica at `index` the imported state's sender had seen before it forgot that replica.
-    private func estimateLastSeenCounter(
-        of index: Int, forgottenBy head: StateStreamDecoder.Header, _ review: inout SealDifferences
+    private func estimateSenderCounter(
+        forReplicaAt index: Int, forgottenBy head: StateStreamDecoder.Header,
+        result review: inout SealComparisonResult
     ) -> UInt64 {
         if case .sealed(let by, let counter, _) = standings[index] {
             if head.hasSeen(replicas.globalDot(by)) { return seen[index] }
@@ -161,7 +171,7 @@ extension ReplicatedStore {
         // Make peers fetch the whole state. Even if no value written by the departed replica remains, that replica's changes may
         // have removed values that the sender still has.
         review.requiresTransfer = true
-        let participants: Set<UInt64> = sealParticipantHashes(for: replicas.names[index], in: head)
+        let participants: Set<UInt64> = hashesOfReplicasKnownAtSeal(of: replicas.names[index], in: head)
         if participants.contains(replica.hash) { return seen[index] }
         var known: UInt64 = 0
         for (other, name) in replicas.names.enumerated()
@@ -169,27 +179,29 @@ extension ReplicatedStore {
             known = max(known, contexts[other][index])
         }
         guard known < seen[index] else { return seen[index] }
-        reopenSeal(index, at: known, head.lastSeal, &review)
+        reopenSeal(ofReplicaAt: index, agreedCounter: known, time: head.lastSeal, result: &review)
         review.doubtful.append(index)
         return known
     }
 
     /// Returns the ID hashes of the replicas that the sender's replica group knew when the group sealed `departed`. The seal
     /// covers every change by `departed` that one of these replicas had.
-    private func sealParticipantHashes(for departed: ReplicaID, in head: StateStreamDecoder.Header) -> Set<
-        UInt64
-    > {
+    private func hashesOfReplicasKnownAtSeal(of departed: ReplicaID, in head: StateStreamDecoder.Header)
+        -> Set<
+            UInt64
+        >
+    {
         var hashes: Set<UInt64> = [head.replicas[0].hash]
         // Include the local replica if the sender's group has retired one of its earlier IDs (a lower epoch), after a clean
         // shutdown or before a disk rollback.
         for (index, name) in replicas.names.enumerated()
-        where standings[index] == .left && name.isEarlierEpoch(of: replica) && head.hasRetired(name) {
+        where standings[index] == .left && name.isEarlierEpoch(of: replica) && head.hasRetiredReplica(name) {
             hashes.insert(replica.hash)
         }
         // `successor` is the departed replica under a later ID (its next epoch). Include each replica that has seen more changes
         // by `successor` than this store has. Such a replica was connected to the replica that made the seal.
         for (column, successor) in head.replicas.enumerated()
-        where departed.isEarlierEpoch(of: successor) && !hasAllChanges(of: successor) {
+        where departed.isEarlierEpoch(of: successor) && !hasFinalChanges(ofDepartedReplica: successor) {
             for (row, context) in head.contexts.enumerated()
             where column < context.count && context[column] > lastSeenCounter(of: successor) {
                 hashes.insert(head.replicas[row].hash)
@@ -198,12 +210,13 @@ extension ReplicatedStore {
         return hashes
     }
 
-    /// Records in `review` that the replica is sealed again, by this store's next change. `forceStateTransfer` writes that change
+    /// Records in `review` that the replica is sealed again, by this store's next change. `forcePeersToFetchFullState` writes that change
     /// later.
     private func reopenSeal(
-        _ index: Int, at counter: UInt64, _ time: HybridTimestamp, _ review: inout SealDifferences
+        ofReplicaAt index: Int, agreedCounter counter: UInt64, time: HybridTimestamp,
+        result review: inout SealComparisonResult
     ) {
-        review.reopened[index] = .sealed(by: LocalDot(0, seen[0] + 1), at: counter, time: time)
+        review.reopened[index] = .sealed(by: CompactChangeID(0, seen[0] + 1), at: counter, time: time)
         review.requiresTransfer = true
     }
 
@@ -212,7 +225,7 @@ extension ReplicatedStore {
     ///
     /// Retiring a replica declared that all replicas had seen all its changes. That declaration must not extend to the changes
     /// that the seal missed. Otherwise a removal would delete values that the removing replica never had.
-    mutating func capContextsOfReopenedSeals(_ review: SealDifferences) {
+    mutating func capCausalContexts(forReopenedSealsIn review: SealComparisonResult) {
         for index in review.reopened.keys {
             for other in contexts.indices where index < contexts[other].count {
                 contexts[other][index] = min(contexts[other][index], seen[index])
@@ -222,17 +235,17 @@ extension ReplicatedStore {
 
     /// Stores the lifecycle states of the replicas whose seals are reopened. Call this after adopting the sender's lifecycle
     /// states, and before making any other change.
-    mutating func applyReopenedSeals(_ review: SealDifferences, at now: Now) {
+    mutating func applyReopenedSeals(from review: SealComparisonResult, at now: Now) {
         for (index, standing) in review.reopened {
             standings[index] = standing
             log.dropRecords(ofOrigin: index, upTo: .max)
         }
-        if review.requiresTransfer { forceStateTransfer(at: now) }
+        if review.requiresTransfer { forcePeersToFetchFullState(at: now) }
     }
 
     /// Writes a no-op change and drops this replica's records from the log, so that peers can get the change only by fetching the
     /// whole state.
-    private mutating func forceStateTransfer(at now: Now) {
+    private mutating func forcePeersToFetchFullState(at now: Now) {
         if let delta = writeNoOp(at: now) { joined.append(delta.encoded()) }
         log.dropRecords(ofOrigin: 0, upTo: .max)
     }
@@ -254,12 +267,12 @@ extension ReplicatedStore {
 }
 
 extension StateStreamDecoder.Header {
-    fileprivate func hasRetired(_ name: ReplicaID) -> Bool {
-        replicas.firstIndex(of: name).map { standings[$0].isRetired } ?? hasForgotten(name)
+    fileprivate func hasRetiredReplica(_ name: ReplicaID) -> Bool {
+        replicas.firstIndex(of: name).map { standings[$0].isRetired } ?? senderHasDroppedRetiredReplica(name)
     }
 
     fileprivate func hasSeen(_ dot: Dot) -> Bool {
-        hasRetired(dot.replica)
+        hasRetiredReplica(dot.replica)
             || replicas.firstIndex(of: dot.replica).map { seen[$0] >= dot.counter } ?? false
     }
 }

@@ -34,7 +34,7 @@ enum ReplicaLifecycle: Hashable, Sendable {
     case left
     /// The change `by`, written at `time`, has sealed the replica: it records the replica's agreed last change. `at` is the
     /// replica's last counter, unless the seal was reopened (ReplicatedStore+Reopen.swift).
-    case sealed(by: LocalDot, at: UInt64, time: HybridTimestamp)
+    case sealed(by: CompactChangeID, at: UInt64, time: HybridTimestamp)
     case retired(time: HybridTimestamp)
     /// The replica index is unused.
     case free
@@ -50,7 +50,7 @@ struct DepartedReplica: Hashable, Sendable {
 }
 
 /// A statement that the last change of `replica` has the number `counter`. `by` identifies the change that made the statement.
-struct ReplicaSeal: Hashable, Sendable {
+struct DepartedReplicaSeal: Hashable, Sendable {
     var replica: ReplicaID
     var counter: UInt64
     var by: Dot
@@ -75,7 +75,7 @@ extension ReplicatedStore {
 
     /// Marks a replica's epoch as having left if a later epoch of that replica is known. Also marks each epoch of a removed
     /// replica that this store learned of after the removal.
-    mutating func markSupersededEpochs() {
+    mutating func markRestartedOrRemovedReplicasAsLeft() {
         for index in standings.indices.dropFirst() where isLive(replicaAt: index) {
             let name = replicas.names[index]
             if removed.contains(name.hash) || replicas.names.contains(where: { name.isEarlierEpoch(of: $0) })
@@ -107,19 +107,20 @@ extension ReplicatedStore {
     }
 
     /// The seals (records of a departed replica's last change) that some live replica may not have seen yet.
-    var unacknowledgedSeals: [ReplicaSeal] {
-        var seals: [ReplicaSeal] = []
+    var unacknowledgedSeals: [DepartedReplicaSeal] {
+        var seals: [DepartedReplicaSeal] = []
         for (index, standing) in standings.enumerated() {
             guard case .sealed(let by, let counter, _) = standing else { continue }
             let last: UInt64 = max(counter, seen[index])
             seals.append(
-                ReplicaSeal(replica: replicas.names[index], counter: last, by: replicas.globalDot(by)))
+                DepartedReplicaSeal(replica: replicas.names[index], counter: last, by: replicas.globalDot(by))
+            )
         }
         return seals.sorted { $0.replica < $1.replica }
     }
 
     /// Records which replicas have left according to a live peer, and the peer's change counter for each of those replicas.
-    mutating func recordPeerDepartures(
+    mutating func recordDeparturesReportedByPeer(
         _ closed: [DepartedReplica], version: VersionVector, reportedBy replica: ReplicaID
     ) {
         guard let position = replicas.position(of: replica), position != 0 else { return }
@@ -139,8 +140,8 @@ extension ReplicatedStore {
     /// Seals each departed replica whose last counter all live replicas agree on. Only the live replica with the lowest id does so.
     ///
     /// - Returns: the delta for the other replicas and the durable log; nil if nothing was sealed.
-    package mutating func sealDepartedReplicas(at now: Now) -> Delta? {
-        markSupersededEpochs()
+    package mutating func sealDepartedReplicasIfPeersAgree(at now: Now) -> Delta? {
+        markRestartedOrRemovedReplicasAsLeft()
         let live = standings.indices.filter { isLive(replicaAt: $0) }
         // Don't seal while no other live replica is known, because this one can't tell which changes others have seen.
         guard live.count > 1 else { return nil }
@@ -153,11 +154,11 @@ extension ReplicatedStore {
             if counter > 0 { dots.append(Dot(replicas.names[index], counter)) }
         }
         guard !dots.isEmpty else { return nil }
-        return commitSeals(dots.sorted(), at: now)
+        return commitReplicaSeals(dots.sorted(), at: now)
     }
 
     /// Returns whether this store saw the seal of `replica` before writing its own change number `counter`.
-    func isSealed(_ replica: ReplicaID, beforeLocalCounter counter: UInt64) -> Bool {
+    func wasSealSeen(of replica: ReplicaID, beforeLocalCounter counter: UInt64) -> Bool {
         guard let position = replicas.position(of: replica) else { return false }
         switch standings[position] {
         case .live, .left, .free: return false
@@ -167,7 +168,7 @@ extension ReplicatedStore {
     }
 
     /// Applies a local or remote seal, in causal order.
-    mutating func applySeal(_ dot: Dot, _ change: OperationWithContext) {
+    mutating func applyReplicaSeal(lastChange dot: Dot, sealingChange change: StampedCRDTOperation) {
         lastSeal = max(lastSeal, change.time)
         guard let position = replicas.position(of: dot.replica), position != 0 else { return }
         switch standings[position] {
@@ -179,16 +180,16 @@ extension ReplicatedStore {
 
     /// Adds the changes of sealed replicas to the causal context of `replica`, for each seal that `replica` has seen. Seeing a
     /// seal implies seeing all changes of the sealed replica, although later deltas don't state that.
-    mutating func extendCausalContextBySeals(of replica: Int) {
+    mutating func addSealedChangesToCausalContext(ofReplicaAt replica: Int) {
         var hasMore = true
         while hasMore {
             hasMore = false
             for (index, standing) in standings.enumerated() {
                 guard case .sealed(let by, let counter, _) = standing,
-                    isCovered(byCounters: contexts[replica], dot: by),
+                    countersIncludeChange(contexts[replica], dot: by),
                     index >= contexts[replica].count || contexts[replica][index] < counter
                 else { continue }
-                raiseCausalContext(of: replica, forOrigin: index, to: counter)
+                raiseSeenCounter(of: replica, forOrigin: index, to: counter)
                 // Repeat, because the sealed replica may itself have sealed another.
                 hasMore = true
             }
@@ -196,24 +197,24 @@ extension ReplicatedStore {
     }
 
     /// Retires the sealed replicas whose seal every live replica has seen.
-    mutating func retireSealedReplicas() {
+    mutating func retireReplicasWithAcknowledgedSeals() {
         for other in standings.indices.dropFirst() where isLive(replicaAt: other) {
-            extendCausalContextBySeals(of: other)
+            addSealedChangesToCausalContext(ofReplicaAt: other)
         }
         for (index, standing) in standings.enumerated() {
-            if standing == .left, seen[index] == 0, hasNoChangesAtPeers(replicaAt: index) {
+            if standing == .left, seen[index] == 0, allLivePeersReportNoChanges(ofReplicaAt: index) {
                 releaseReplicaIndex(index)
             }
             guard case .sealed(let by, _, let time) = standing else { continue }
             guard
                 standings.indices.dropFirst().allSatisfy({
-                    !isLive(replicaAt: $0) || isCovered(byCounters: contexts[$0], dot: by)
+                    !isLive(replicaAt: $0) || countersIncludeChange(contexts[$0], dot: by)
                 })
                     || mutant == .retiresEarly
             else { continue }
             retireReplica(at: index, sealTime: time)
         }
-        retireReplicasSealedByRetired()
+        retireReplicasWhoseSealerIsRetired()
         if standings.count(where: { $0.isRetired }) >= retiredInUse + retiredMaximum {
             forgetUnusedReplicas()
         }
@@ -221,18 +222,18 @@ extension ReplicatedStore {
 
     /// Retires each replica whose seal was written by a replica that is now retired. Version vectors omit retired replicas, so no
     /// digest would ever show that a peer has seen such a seal.
-    private mutating func retireReplicasSealedByRetired() {
+    private mutating func retireReplicasWhoseSealerIsRetired() {
         for (index, standing) in standings.enumerated() {
             guard case .sealed(let by, _, let time) = standing, standings[by.replica].isRetired else {
                 continue
             }
             markReplicaAsRetired(at: index, sealTime: time)
             // Start over, because the newly retired replica may have written the seal of another replica.
-            return retireReplicasSealedByRetired()
+            return retireReplicasWhoseSealerIsRetired()
         }
     }
 
-    func isCovered(byCounters counters: [UInt64], dot: LocalDot) -> Bool {
+    func countersIncludeChange(_ counters: [UInt64], dot: CompactChangeID) -> Bool {
         dot.replica < counters.count && counters[dot.replica] >= dot.counter
     }
 
@@ -242,7 +243,7 @@ extension ReplicatedStore {
     private mutating func retireReplica(at index: Int, sealTime time: HybridTimestamp) {
         markReplicaAsRetired(at: index, sealTime: time)
         for other in contexts.indices where isLive(replicaAt: other) {
-            raiseCausalContext(of: other, forOrigin: index, to: .max)
+            raiseSeenCounter(of: other, forOrigin: index, to: .max)
         }
     }
 
@@ -262,8 +263,10 @@ extension ReplicatedStore {
         for entry in entries.entries { entry.value.forEachDot { isUsed[$0.replica] = true } }
         let isAnyoneExpected = standings.indices.contains { mayRejoin(replicaAt: $0) }
         for (index, standing) in standings.enumerated() where !isUsed[index] {
-            guard case .retired(let time) = standing, !hasUnretiredEarlierEpoch(index) else { continue }
-            if !isAnyoneExpected || !isOnlyKnownEpoch(replicaAt: index) {
+            guard case .retired(let time) = standing, !hasUnretiredEarlierEpoch(ofReplicaAt: index) else {
+                continue
+            }
+            if !isAnyoneExpected || !hasNoOtherKnownEpoch(replicaAt: index) {
                 forgetReplica(at: index, sealTime: time)
             }
         }
@@ -273,7 +276,7 @@ extension ReplicatedStore {
     }
 
     /// Returns whether every live peer has reported having no changes from the replica at `index`.
-    private func hasNoChangesAtPeers(replicaAt index: Int) -> Bool {
+    private func allLivePeersReportNoChanges(ofReplicaAt index: Int) -> Bool {
         standings.indices.dropFirst().allSatisfy { other in
             !isLive(replicaAt: other) || closings[other].map { ($0[index] ?? 0) == 0 } ?? false
         }
@@ -281,7 +284,7 @@ extension ReplicatedStore {
 
     /// Returns whether the replica at `index` has an earlier epoch that isn't retired yet. Forgetting the epoch at `index` would
     /// make the earlier epoch count as forgotten too.
-    private func hasUnretiredEarlierEpoch(_ index: Int) -> Bool {
+    private func hasUnretiredEarlierEpoch(ofReplicaAt index: Int) -> Bool {
         let name = replicas.names[index]
         return standings.indices.contains {
             standings[$0].hasContext && replicas.names[$0].isEarlierEpoch(of: name)
@@ -308,7 +311,7 @@ extension ReplicatedStore {
         advancedReplicas.removeAll { $0 == index }
         contexts[index] = []
         for other in contexts.indices where index < contexts[other].count { contexts[other][index] = 0 }
-        unsettled.clearReplicaIndex(index)
+        unsettled.resetSeenCounter(forReplicaIndex: index)
         absences.forgetReplica(at: index)
         closings[index] = nil
         for other in closings.keys { closings[other]?[index] = nil }

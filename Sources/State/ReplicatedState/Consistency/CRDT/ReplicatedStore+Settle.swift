@@ -14,21 +14,21 @@ extension ReplicatedStore {
             guard let other = replicas.position(of: entry.replica), seen[other] >= entry.counter else {
                 continue
             }
-            raiseCausalContext(of: position, forOrigin: other, to: entry.counter)
+            raiseSeenCounter(of: position, forOrigin: other, to: entry.counter)
         }
-        if hasSeenAll(version) {
+        if coversAllSeenChanges(version) {
             // A peer that has seen all changes of unretired replicas has also seen all changes of retired replicas. Each retired
             // replica was sealed by a change that depends on all of its changes, and every chain of such seals ends at an
             // unretired replica.
             for (other, standing) in standings.enumerated() where standing.isRetired {
-                raiseCausalContext(of: position, forOrigin: other, to: .max)
+                raiseSeenCounter(of: position, forOrigin: other, to: .max)
             }
         }
         collectGarbage()
     }
 
     /// Returns whether a version vector covers every change that this store has seen.
-    private func hasSeenAll(_ version: VersionVector) -> Bool {
+    private func coversAllSeenChanges(_ version: VersionVector) -> Bool {
         seen.indices.allSatisfy {
             seen[$0] == 0 || !standings[$0].hasContext || version[replicas.names[$0]] >= seen[$0]
         }
@@ -36,32 +36,32 @@ extension ReplicatedStore {
 
     /// Garbage-collects the metadata and logged deltas that every replica has seen.
     package mutating func collectGarbage() {
-        markSupersededEpochs()
+        markRestartedOrRemovedReplicasAsLeft()
         for index in seen.indices {
-            log.dropRecords(ofOrigin: index, upTo: counterSeenByAllReplicas(of: index))
+            log.dropRecords(ofOrigin: index, upTo: highestCounterSeenByAll(ofReplica: index))
         }
         let away = absences.away
         if !away.isEmpty {
             for index in seen.indices {
                 log.dropRecords(
-                    ofOrigin: index, upTo: counterSeenByAllReplicas(of: index, except: away),
+                    ofOrigin: index, upTo: highestCounterSeenByAll(ofReplica: index, exceptReplicas: away),
                     keepingBytes: absentLogBytesMaximum)
             }
         }
         // Retire departed replicas after trimming the logs, so that a peer that needs a retired replica's changes finds none in
         // the logs.
-        retireSealedReplicas()
+        retireReplicasWithAcknowledgedSeals()
         if away.isEmpty { unsettled.resumeDeferredCollection() }
         for _ in 0..<2 {
-            unsettled.closeGeneration(seenCounters: seen)
+            unsettled.closeOpenGeneration(seenCounters: seen)
             guard !unsettled.closed.isEmpty else { return }
-            if isSeenByAllReplicas(unsettled.bound) {
+            if isSeenByAllReplicas(counters: unsettled.bound) {
                 for key in unsettled.takeClosedGeneration() where !unsettled.open.contains(key) {
-                    dropInvisibleData(key)
+                    collectKeyGarbage(key)
                 }
-            } else if !away.isEmpty, isSeenByAllReplicas(unsettled.bound, except: away) {
+            } else if !away.isEmpty, isSeenByAllReplicas(counters: unsettled.bound, exceptReplicas: away) {
                 for key in unsettled.takeClosedGeneration() where !unsettled.open.contains(key) {
-                    dropInvisibleData(key, exceptOfReplicas: away)
+                    collectKeyGarbage(key, absentReplicas: away)
                 }
             } else {
                 return
@@ -71,7 +71,7 @@ extension ReplicatedStore {
 
     /// Returns the highest change counter of the replica at `index` that all other live replicas are known to have seen. The
     /// replicas in `away` aren't considered.
-    private func counterSeenByAllReplicas(of index: Int, except away: Set<Int> = []) -> UInt64 {
+    private func highestCounterSeenByAll(ofReplica index: Int, exceptReplicas away: Set<Int> = []) -> UInt64 {
         var least = seen[index]
         for other in seen.indices.dropFirst() where isLive(replicaAt: other) && !away.contains(other) {
             least = min(least, index < contexts[other].count ? contexts[other][index] : 0)
@@ -79,7 +79,7 @@ extension ReplicatedStore {
         return least
     }
 
-    private func isSeenByAllReplicas(_ bound: [UInt64], except away: Set<Int> = []) -> Bool {
+    private func isSeenByAllReplicas(counters bound: [UInt64], exceptReplicas away: Set<Int> = []) -> Bool {
         for other in seen.indices.dropFirst() where isLive(replicaAt: other) && !away.contains(other) {
             for (index, counter) in bound.enumerated() where counter > 0 {
                 guard index < contexts[other].count, contexts[other][index] >= counter else { return false }
@@ -88,17 +88,19 @@ extension ReplicatedStore {
         return true
     }
 
-    private mutating func dropInvisibleData(_ key: ByteString) {
+    private mutating func collectKeyGarbage(_ key: ByteString) {
         guard let index = entries.index(of: key), !entries[index].value.isPlain else { return }
-        modifyEntry(at: index) { $0.dropInvisibleData() }
+        modifyEntry(at: index) { $0.dropRemovedSumsAndUnusedExpiry() }
     }
 
     /// Garbage-collects a key while the replicas in `away` are absent. Drops only the fully removed `IncrementSum`s of the
     /// replicas that are present, and retains the key's other metadata.
-    private mutating func dropInvisibleData(_ key: ByteString, exceptOfReplicas away: Set<Int>) {
+    private mutating func collectKeyGarbage(_ key: ByteString, absentReplicas away: Set<Int>) {
         guard let index = entries.index(of: key), !entries[index].value.isPlain else { return }
         let present = Set(standings.indices.filter { isLive(replicaAt: $0) && !away.contains($0) })
-        guard modifyEntry(at: index, { $0.dropRemovedSums { present.contains($0) } }) else { return }
+        guard modifyEntry(at: index, { $0.dropFullyRemovedCounterSums { present.contains($0) } }) else {
+            return
+        }
         if !entries[index].value.isPlain, entries[index].value.contents.hasInvisibleData {
             unsettled.deferCollection(key)
         }
@@ -106,20 +108,20 @@ extension ReplicatedStore {
 }
 
 extension CRDTKeyEntry.Contents {
-    fileprivate mutating func dropInvisibleData() {
-        dropRemovedSums { _ in true }
+    fileprivate mutating func dropRemovedSumsAndUnusedExpiry() {
+        dropFullyRemovedCounterSums { _ in true }
         if kind == nil { expiry = nil }
     }
 
     /// Drops each `IncrementSum` whose increments have all been removed, if `isOf` returns true for the index of the sum's replica.
-    fileprivate mutating func dropRemovedSums(ofReplicasWhere isOf: (Int) -> Bool) {
-        string?.dropRemovedSums(ofReplicasWhere: isOf)
+    fileprivate mutating func dropFullyRemovedCounterSums(ofReplicasWhere isOf: (Int) -> Bool) {
+        string?.dropFullyRemovedCounterSums(ofReplicasWhere: isOf)
         if string?.isEmpty ?? false { string = nil }
         for field in hash.names where hash[field]?.hasFullyRemovedSum ?? false {
-            hash.modifyCell(field) { $0.dropRemovedSums(ofReplicasWhere: isOf) }
+            hash.modifyCell(field) { $0.dropFullyRemovedCounterSums(ofReplicasWhere: isOf) }
         }
         for member in scores.names where scores[member]?.hasFullyRemovedSum ?? false {
-            scores.modifyCell(member) { $0.dropRemovedSums(ofReplicasWhere: isOf) }
+            scores.modifyCell(member) { $0.dropFullyRemovedCounterSums(ofReplicasWhere: isOf) }
         }
     }
 }
@@ -130,7 +132,7 @@ extension CRDTCell {
         return false
     }
 
-    fileprivate mutating func dropRemovedSums(ofReplicasWhere isOf: (Int) -> Bool) {
+    fileprivate mutating func dropFullyRemovedCounterSums(ofReplicasWhere isOf: (Int) -> Bool) {
         guard case .many(var parts) = self else { return }
         parts.sums.removeAll { $0.isFullyRemoved && isOf($0.start.replica) }
         self = CRDTCell(parts)

@@ -23,13 +23,13 @@ package struct ReplicatedStore: Sendable {
     var entries: HashTable<CRDTKeyEntry>
     /// The total memory footprint of the entries, in bytes.
     var entryBytes = 0
-    var replicas = ReplicaTable()
+    var replicas = ReplicaIndexTable()
     /// The highest counter seen from each replica, by replica index. Index 0 is this replica.
     var seen: [UInt64] = [0]
     /// Each replica's causal context (the counters that it is known to have seen), by replica index.
     var contexts: [[UInt64]] = [[]]
     package var clock = HybridLogicalClock()
-    package internal(set) var log = DeltaLog()
+    package internal(set) var log = DeltaRetransmissionLog()
     var early = PendingDeltaBuffer()
     var unsettled = GarbageCollectionQueue()
     /// Indices of the replicas whose counters have advanced since the last local delta.
@@ -65,22 +65,22 @@ package struct ReplicatedStore: Sendable {
     package var corrections: [Mutation] = []
     /// The encoding of this replica's most recent delta.
     package internal(set) var committed: [UInt8] = []
-    /// The delta being built for the next commit. The draft holds up to a megabyte of staged string values; see `stagePlainStrings`.
-    var open: DeltaDraft?
-    /// A reusable buffer for the string values of the next `DeltaDraft`.
+    /// The delta being built for the next commit. The draft holds up to a megabyte of staged string values; see `stageLeadingSetStringMutations`.
+    var open: DeltaBuilder?
+    /// A reusable buffer for the string values of the next `DeltaBuilder`.
     var room = CompactWriter()
     /// The encoded deltas that were joined, in order, until they are collected for the durable log.
     package var joined: [[UInt8]] = []
-    /// Pending follow-up changes for keys on which remote and local changes conflicted; see `ConflictAmendment`.
-    var amendments: [ByteString: ConflictAmendment] = [:]
+    /// Pending follow-up changes for keys on which remote and local changes conflicted; see `ConflictFollowUp`.
+    var amendments: [ByteString: ConflictFollowUp] = [:]
     /// Whether lists may have elements from `mesh state import --anew`; see `HybridTimestamp.isReimported`.
     var hasReimportedLists = false
     /// Whether the durable log is being replayed. Until `finishRestoring` is called, `join` also applies this replica's own deltas.
     var isRestoring = false
-    @PlantedDefect package var mutant: Mutant
+    @TestOnlyDefect package var mutant: InjectedDefect
 
     /// Deliberate defects that the tests must detect.
-    package enum Mutant: DefectKind {
+    package enum InjectedDefect: PlantedDefectKind {
         case none
         /// A delta is joined without waiting for its dependencies.
         case ignoresDependencies
@@ -96,7 +96,7 @@ package struct ReplicatedStore: Sendable {
         case retiresEarly
         /// Changes of a forgotten replica are treated as new.
         case recallsForgotten
-        /// Conflicts cause no follow-up changes; see `ConflictAmendment`.
+        /// Conflicts cause no follow-up changes; see `ConflictFollowUp`.
         case neverAmends
     }
 
@@ -148,20 +148,20 @@ extension ReplicatedStore {
     /// Applies an operation whose dependencies have all been applied.
     ///
     /// - Parameter mutations: receives the mutations that the keyspace must apply.
-    mutating func apply(_ change: OperationWithContext, _ mutations: inout [Mutation]) {
+    mutating func apply(_ change: StampedCRDTOperation, _ mutations: inout [Mutation]) {
         switch change.operation.action {
         case .deleteAll: return applyDeleteAll(change, &mutations)
-        case .seal(let dot): return applySeal(dot, change)
+        case .seal(let dot): return applyReplicaSeal(lastChange: dot, sealingChange: change)
         case .begin: return
         default: break
         }
         guard change.producesMutations else { return applyToKey(change, &mutations) }
-        let meeting = captureKeyState(change)
+        let meeting = captureKeyState(before: change)
         applyToKey(change, &mutations)
-        detectConflict(change, meeting)
+        recordAmendmentIfConflicting(change, meeting)
     }
 
-    private mutating func applyToKey(_ change: OperationWithContext, _ mutations: inout [Mutation]) {
+    private mutating func applyToKey(_ change: StampedCRDTOperation, _ mutations: inout [Mutation]) {
         let key = change.operation.key
         guard let index = entries.index(of: key) else {
             var entry = CRDTKeyEntry()
@@ -195,7 +195,7 @@ extension ReplicatedStore {
         unsettled.insert(key)
     }
 
-    private mutating func applyDeleteAll(_ change: OperationWithContext, _ mutations: inout [Mutation]) {
+    private mutating func applyDeleteAll(_ change: StampedCRDTOperation, _ mutations: inout [Mutation]) {
         var one = CRDTOperation(key: change.operation.key, action: .delete([]))
         var fine: [Mutation] = []
         // Remove plain strings directly. Iterate backwards, so that a removal doesn't move an entry that hasn't been visited yet.
@@ -209,7 +209,7 @@ extension ReplicatedStore {
         for key in entries.keys.sorted() {
             one.key = key
             apply(
-                OperationWithContext(
+                StampedCRDTOperation(
                     operation: one, dot: change.dot, time: change.time, context: change.context,
                     replicas: change.replicas), &fine)
         }
@@ -241,7 +241,7 @@ struct GarbageCollectionQueue: Sendable {
 
     var isEmpty: Bool { open.isEmpty && closed.isEmpty && kept.isEmpty }
 
-    mutating func closeGeneration(seenCounters seen: [UInt64]) {
+    mutating func closeOpenGeneration(seenCounters seen: [UInt64]) {
         guard closed.isEmpty else { return }
         closed = open.sorted()
         open = []
@@ -249,7 +249,7 @@ struct GarbageCollectionQueue: Sendable {
     }
 
     /// Clears a replica index that is about to be reused.
-    mutating func clearReplicaIndex(_ index: Int) { if index < bound.count { bound[index] = 0 } }
+    mutating func resetSeenCounter(forReplicaIndex index: Int) { if index < bound.count { bound[index] = 0 } }
 
     mutating func takeClosedGeneration() -> [ByteString] {
         defer { closed = [] }

@@ -35,7 +35,7 @@ package struct StateGossip: Sendable {
         /// A state transfer has kept these values, because it couldn't tell whether they had been deleted.
         case kept(PossiblyDeletedValues)
         case apply([Mutation])
-        /// A peer may have acknowledged more of this replica's changes, so the result of `peerCount` may have changed.
+        /// A peer may have acknowledged more of this replica's changes, so the result of `countPeersWithOwnChanges` may have changed.
         case acknowledged
         case refused(InstanceID, GossipRefusal)
         /// A peer rejects this replica's messages. If `isPermanent`, it will do so even after a restart.
@@ -55,14 +55,14 @@ package struct StateGossip: Sendable {
     var peers: [Peer] = []
     package internal(set) var nextDeadline: MonotonicTime?
     var sessions: UInt64 = 0
-    var turns = DigestRotation()
+    var turns = DigestRoundRobinCursors()
     /// The number of digests sent so far, which provides their sequence numbers.
     var digests: UInt64 = 0
 
     /// The group that these replicas belong to.
     let group: StateGroupID?
     /// The element count at which a delta counts as large. A large delta isn't joined (merged) immediately, but stays in
-    /// `deferred` until it is passed to `joinDeferredDeltas`.
+    /// `deferred` until it is passed to `mergeDeferredDeltasIntoStore`.
     var largeElements = Int.max
     var deferred: (deltas: [[UInt8]], peer: InstanceID)?
     /// See `BackgroundWorkState.isSnapshotRunning`.
@@ -103,7 +103,7 @@ extension StateGossip {
     }
 
     /// Returns the number of peers that have this replica's changes up to and including `counter`.
-    package func peerCount(acknowledging counter: UInt64, store: ReplicatedStore) -> Int {
+    package func countPeersWithOwnChanges(through counter: UInt64, store: ReplicatedStore) -> Int {
         peers.count { $0.known[store.replica] >= counter }
     }
 
@@ -126,8 +126,9 @@ extension StateGossip {
         nextDeadline = now.monotonic + Limits.gossipInterval
         let isMet = peers.contains { $0.replica != nil }
         for delta in [
-            isMet ? store.writeFirstChange(at: now) : nil, store.deleteOverdueExpiredKeys(at: now),
-            store.sealDepartedReplicas(at: now),
+            isMet ? store.writeNoOpIfNeverWritten(at: now) : nil,
+            store.deleteExpiredKeysPastGracePeriod(at: now),
+            store.sealDepartedReplicasIfPeersAgree(at: now),
         ] {
             if let delta { effects.append(.joined(delta.encoded())) }
         }
@@ -202,7 +203,7 @@ extension StateGossip {
         }
         // Ignore the remaining message types if the peer has left, or if no digest from the peer has been accepted yet; see
         // `ReplicaLifecycle`.
-        guard store.acceptsChanges(from: peers[index].replica) else { return }
+        guard store.isKnownLiveReplica(peers[index].replica) else { return }
         peers[index].refuses = false
         switch message {
         case .digest, .refused: break
@@ -210,7 +211,8 @@ extension StateGossip {
         case .part(let part): receiveDeltaFragment(part, index, &store, now, &effects)
         case .acknowledgement(let version, let progress):
             receiveAcknowledgement(version, progress, index, store, &effects)
-        case .truncated(let origin): handleTruncatedLog(origin, index, store, now, &effects)
+        case .truncated(let origin):
+            handlePeerMissingDeltas(of: origin, peerIndex: index, store, now, &effects)
         case .rangesAsked(let session, let round, let questions):
             answerRangeQueries(session, round, questions, index, store, &effects)
         case .rangesAnswered(let session, let round, let answers):
@@ -234,13 +236,13 @@ extension StateGossip {
             effects.append(.refused(peers[index].id, .otherGroup(digest.group, own: group)))
             return
         }
-        if let epoch = store.highestConflictingEpoch(in: digest) {
+        if let epoch = store.highestOwnEpochWithUnknownChanges(in: digest) {
             // This replica's disk has lost some changes that the replica made, so the counters of the lost changes must not be reused.
             usedEpoch = max(usedEpoch ?? 0, epoch)
             return effects.append(.refused(peers[index].id, .join(.impostor(store.replica))))
         }
-        guard !hasOtherActiveEpoch(replica, store, now, &effects) else { return }
-        do throws(DeltaApplicationError) { try store.admitSender(of: digest) } catch {
+        guard !isOtherEpochOfReplicaActive(replica, store, now, &effects) else { return }
+        do throws(DeltaApplicationError) { try store.validateSenderAndRegisterReplicas(in: digest) } catch {
             effects.append(.refused(peers[index].id, .join(error)))
             var isPermanent = false
             if case .gone = error { isPermanent = true }
@@ -248,7 +250,7 @@ extension StateGossip {
         }
         peers[index].replica = replica
         peers[index].isToldTruncated = false
-        store.recordPeerDepartures(digest.closed, version: version, reportedBy: replica)
+        store.recordDeparturesReportedByPeer(digest.closed, version: version, reportedBy: replica)
         store.recordPeerVersion(version, of: replica)
         peers[index].handleAcknowledgement(version, nil)
         peers[index].pace.reported = version
@@ -256,7 +258,7 @@ extension StateGossip {
             toPeerAt: index, replica: replica, version: version, store: store, now: now.monotonic)
         effects.append(.acknowledged)
         sendPendingDeltas(index, store, &effects)
-        if let departed = store.replicaWithMissedSeal(in: digest) {
+        if let departed = store.replicaWithChangesBeyondSeal(in: digest) {
             send(.truncated(departed), index, &effects)
         }
     }
@@ -264,7 +266,7 @@ extension StateGossip {
     /// Returns whether the same replica is still active as a peer under another epoch. If so, `replica` runs from a copy of that
     /// peer's disk, and admitting `replica` would evict the peer. A replica that has merely restarted is admitted when it sends
     /// one of its next digests.
-    private mutating func hasOtherActiveEpoch(
+    private mutating func isOtherEpochOfReplicaActive(
         _ replica: ReplicaID, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]
     ) -> Bool {
         for (index, peer) in peers.enumerated() {
@@ -291,12 +293,12 @@ extension StateGossip {
     }
 
     /// Joins (merges) into the store the deltas that were deferred because one of them was large.
-    mutating func joinDeferredDeltas(
+    mutating func mergeDeferredDeltasIntoStore(
         _ deltas: [[UInt8]], from id: InstanceID, _ store: inout ReplicatedStore, _ now: Now,
         _ effects: inout [Effect]
     ) {
         guard let index = peers.firstIndex(where: { $0.id == id }),
-            store.acceptsChanges(from: peers[index].replica)
+            store.isKnownLiveReplica(peers[index].replica)
         else { return }
         let before = largeElements
         largeElements = .max
@@ -321,37 +323,39 @@ extension StateGossip {
                 break
             }
             if largeElements != .max,
-                store.isLargeDelta(delta, threshold: largeElements, isSnapshotRunning: isSnapshotRunning)
+                store.isExpensiveToMerge(
+                    delta, threshold: largeElements, isSnapshotRunning: isSnapshotRunning)
             {
                 deferred = (Array(deltas[position...]), peers[index].id)
                 break
             }
-            peers[index].recordKnownChanges(of: delta.origin, upTo: delta.to)
-            do throws(DeltaApplicationError) { mutations += try store.joinDelta(delta, at: now) } catch {
+            peers[index].recordPeerHasChanges(from: delta.origin, upTo: delta.to)
+            do throws(DeltaApplicationError) { mutations += try store.mergeDelta(delta, at: now) } catch {
                 effects.append(.refused(peers[index].id, .join(error)))
                 if case .disputedEnd = error { startStateTransfer(index, store, now, &effects) }
                 // Stop here, because the following deltas depend on the one that failed. The peer will send all of these deltas again.
                 break
             }
-            origins[delta.origin] = store.hasAllChanges(of: delta.origin) ? delta.to : 1
+            origins[delta.origin] = store.hasFinalChanges(ofDepartedReplica: delta.origin) ? delta.to : 1
         }
-        emitEffectsOfJoinedDeltas(mutations, &store, now, &effects)
+        emitEffectsAfterMergingDeltas(mutations, &store, now, &effects)
         if deferred != nil, origins.entries.isEmpty { return }
         var seen = VersionVector()
         for entry in origins.entries {
             let counter = store.lastSeenCounter(of: entry.replica)
             seen[entry.replica] =
-                store.hasAllChanges(of: entry.replica) ? max(counter, entry.counter) : counter
+                store.hasFinalChanges(ofDepartedReplica: entry.replica)
+                ? max(counter, entry.counter) : counter
         }
         send(.acknowledgement(seen, nil), index, &effects)
     }
 
-    mutating func emitEffectsOfJoinedDeltas(
+    mutating func emitEffectsAfterMergingDeltas(
         _ mutations: [Mutation], _ store: inout ReplicatedStore, _ now: Now, _ effects: inout [Effect]
     ) {
         for bytes in store.joined { effects.append(.joined(bytes)) }
         store.joined = []
-        let amended = store.writePendingAmendments(at: now)
+        let amended = store.writePendingConflictAmendments(at: now)
         if amended != nil { effects.append(.joined(store.committed)) }
         let all = mutations + (amended ?? [])
         if !all.isEmpty { effects.append(.apply(all)) }

@@ -32,7 +32,7 @@ extension ReplicatedStore {
 }
 
 extension ReplicaLifecycle {
-    private enum Code: UInt8 { case free, live, left, sealed, retired }
+    private enum EncodedCase: UInt8 { case free, live, left, sealed, retired }
 
     var hasContext: Bool {
         switch self {
@@ -43,24 +43,26 @@ extension ReplicaLifecycle {
 
     fileprivate func encode(into out: inout CompactWriter, seen: UInt64) {
         switch self {
-        case .free: out.writeByte(Code.free.rawValue)
-        case .live: out.writeByte(Code.live.rawValue)
-        case .left: out.writeByte(Code.left.rawValue)
+        case .free: out.writeByte(EncodedCase.free.rawValue)
+        case .live: out.writeByte(EncodedCase.live.rawValue)
+        case .left: out.writeByte(EncodedCase.left.rawValue)
         case .sealed(let by, let counter, let time):
-            out.writeByte(Code.sealed.rawValue)
+            out.writeByte(EncodedCase.sealed.rawValue)
             // `counter` is the sealed replica's agreed last change, and may be zero if the seal was reopened. Decoders reject
             // zero, so zero is encoded as `seen + 1`. That is unambiguous, because no seal's counter exceeds `seen`.
             let end: UInt64 = counter == 0 ? seen + 1 : counter
             for number in [UInt64(by.replica), by.counter, end, time.raw] { out.writeVarint(number) }
         case .retired(let time):
-            out.writeByte(Code.retired.rawValue)
+            out.writeByte(EncodedCase.retired.rawValue)
             out.writeVarint(time.raw)
         }
     }
 
     fileprivate init(from reader: inout CompactReader, count: Int) throws(CompactDecodingError) {
         let byte = try reader.readByte()
-        guard let code = Code(rawValue: byte) else { throw .unknown(what: "standing", value: UInt64(byte)) }
+        guard let code = EncodedCase(rawValue: byte) else {
+            throw .unknown(what: "standing", value: UInt64(byte))
+        }
         switch code {
         case .free: self = .free
         case .live: self = .live
@@ -68,7 +70,7 @@ extension ReplicaLifecycle {
         case .sealed:
             let position = try reader.readVarint()
             guard position < UInt64(count) else { throw .unknown(what: "replica", value: position) }
-            let by = LocalDot(Int(position), try reader.readChangeCounter())
+            let by = CompactChangeID(Int(position), try reader.readChangeCounter())
             self = .sealed(
                 by: by, at: try reader.readChangeCounter(),
                 time: HybridTimestamp(raw: try reader.readVarint()))
@@ -103,7 +105,7 @@ extension StateStreamDecoder.Header {
             throw .tooLarge(what: "replicas", count: UInt64(count))
         }
         for _ in 0..<count { try decodeReplica(&reader, count) }
-        try validateReplicaTable(errorOffset: reader.offset)
+        try requireLiveOwnerAndUniqueReplicas(errorOffset: reader.offset)
         for standing in standings { contexts.append(try decodeCausalContext(of: standing, &reader)) }
     }
 
@@ -112,17 +114,19 @@ extension StateStreamDecoder.Header {
     {
         let standing = try ReplicaLifecycle(from: &reader, count: count)
         standings.append(standing)
-        let name = standing == .free ? ReplicaTable.nobody : try ReplicaID(from: &reader)
+        let name = standing == .free ? ReplicaIndexTable.nobody : try ReplicaID(from: &reader)
         replicas.append(name)
         let counter = standing == .free ? 0 : try reader.readVarint()
-        guard counter <= LocalDot.counterMaximum else { throw .tooLarge(what: "counter", count: counter) }
+        guard counter <= CompactChangeID.counterMaximum else {
+            throw .tooLarge(what: "counter", count: counter)
+        }
         seen.append(counter)
         if case .sealed(let by, counter + 1, let time) = standing {
             standings[standings.count - 1] = .sealed(by: by, at: 0, time: time)
         }
     }
 
-    private func validateReplicaTable(errorOffset offset: Int) throws(CompactDecodingError) {
+    private func requireLiveOwnerAndUniqueReplicas(errorOffset offset: Int) throws(CompactDecodingError) {
         let named = replicas.indices.filter { standings[$0] != .free }
         guard standings[0] == .live, Set(named.map { replicas[$0] }).count == named.count else {
             throw .notCanonical(at: offset)

@@ -64,7 +64,7 @@ package struct StateStreamDecoder: Sendable {
     /// The stream's header, which records the changes that each replica has seen. Its arrays are indexed by the stream's own
     /// table of replicas.
     struct Header: Sendable {
-        /// The replica IDs by index. An unused index holds `ReplicaTable.nobody`.
+        /// The replica IDs by index. An unused index holds `ReplicaIndexTable.nobody`.
         var replicas: [ReplicaID]
         var seen: [UInt64]
         var standings: [ReplicaLifecycle]

@@ -39,12 +39,12 @@ package struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertibl
     }
 
     /// Encodes the ID with an additional flag bit.
-    func encode(into out: inout CompactWriter, isMarked: Bool) {
+    func encode(into out: inout CompactWriter, flagBit isMarked: Bool) {
         out.writeFixedUInt64(hash)
         out.writeVarint(UInt64(epoch) << 1 | (isMarked ? 1 : 0))
     }
 
-    static func decodeWithFlag(from reader: inout CompactReader) throws(CompactDecodingError) -> (
+    static func decodeWithFlagBit(from reader: inout CompactReader) throws(CompactDecodingError) -> (
         ReplicaID, Bool
     ) {
         let hash = try reader.readFixedUInt64()
@@ -145,7 +145,9 @@ package struct VersionVector: Hashable, Sendable {
             guard counter > 0, entries.last.map({ $0.replica < replica }) ?? true else {
                 throw .notCanonical(at: start)
             }
-            guard counter <= LocalDot.counterMaximum else { throw .tooLarge(what: "counter", count: counter) }
+            guard counter <= CompactChangeID.counterMaximum else {
+                throw .tooLarge(what: "counter", count: counter)
+            }
             entries.append(Entry(replica: replica, counter: counter))
         }
     }
@@ -153,22 +155,22 @@ package struct VersionVector: Hashable, Sendable {
 
 /// A compact change ID (dot) that is valid within one store. The top 16 bits are the replica's index in the store's table, and
 /// the rest is the counter. Zero means no dot.
-struct LocalDot: Hashable, Comparable, Sendable {
+struct CompactChangeID: Hashable, Comparable, Sendable {
     static let counterMaximum: UInt64 = 1 << 48 - 1
-    static let none = LocalDot(raw: 0)
+    static let none = CompactChangeID(raw: 0)
 
     let raw: UInt64
 
     private init(raw: UInt64) { self.raw = raw }
 
     init(_ replica: Int, _ counter: UInt64) {
-        raw = UInt64(truncatingIfNeeded: replica) << 48 | counter & LocalDot.counterMaximum
+        raw = UInt64(truncatingIfNeeded: replica) << 48 | counter & CompactChangeID.counterMaximum
     }
 
     var replica: Int { Int(truncatingIfNeeded: raw >> 48) }
-    var counter: UInt64 { raw & LocalDot.counterMaximum }
+    var counter: UInt64 { raw & CompactChangeID.counterMaximum }
 
-    static func < (left: LocalDot, right: LocalDot) -> Bool { left.raw < right.raw }
+    static func < (left: CompactChangeID, right: CompactChangeID) -> Bool { left.raw < right.raw }
 }
 
 /// A hash that is the same in every process and on every machine. It doesn't resist deliberate collisions, because the replicas

@@ -8,7 +8,7 @@
 //   requesting replica reports that it has received or abandoned it.
 
 struct RaftClientSessions: Hashable {
-    struct Row: Hashable {
+    struct ReplicaSession: Hashable {
         var node: RaftNodeID
         var incarnation: UInt64
         /// The highest request number whose answer is no longer needed. `answers` starts with the next number.
@@ -28,7 +28,7 @@ struct RaftClientSessions: Hashable {
     }
 
     /// The session of each replica, sorted by node ID.
-    var rows: [Row] = []
+    var rows: [ReplicaSession] = []
 
     func status(of requestID: RaftRequestID) -> Status {
         guard let row = rows.first(where: { $0.node == requestID.node }),
@@ -56,11 +56,11 @@ struct RaftClientSessions: Hashable {
         let offset = rows.firstIndex { $0.node >= requestID.node } ?? rows.count
         if offset == rows.count || rows[offset].node != requestID.node {
             rows.insert(
-                Row(
+                ReplicaSession(
                     node: requestID.node, incarnation: requestID.incarnation, settled: requestID.settled,
                     answers: []), at: offset)
         } else if rows[offset].incarnation != requestID.incarnation {
-            rows[offset] = Row(
+            rows[offset] = ReplicaSession(
                 node: requestID.node, incarnation: requestID.incarnation, settled: requestID.settled,
                 answers: [])
         }

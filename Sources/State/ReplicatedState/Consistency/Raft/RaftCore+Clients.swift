@@ -69,7 +69,7 @@ extension RaftCore {
             node: id, incarnation: hardState.incarnation, number: request.number, settled: first - 1)
     }
 
-    mutating func completeRequest(_ number: UInt64, _ answer: [UInt8]) {
+    mutating func completeRequest(number: UInt64, answer: [UInt8]) {
         guard let offset = requests.list.firstIndex(where: { $0.number == number }) else { return }
         requests.list.remove(at: offset)
         if requests.list.isEmpty { requests.retryAt = nil }
@@ -84,7 +84,7 @@ extension RaftCore {
             let request = requests.list[offset]
             bytes += request.payload.count
             if leader == id {
-                executeAsLeader(requestID(of: request), request.payload)
+                executeRequestIfLeader(requestID(of: request), payload: request.payload)
             } else {
                 send(
                     .request(requestID(of: request), request.payload), to: leader,
@@ -101,7 +101,7 @@ extension RaftCore {
 
     // MARK: Requests at the leader
 
-    mutating func executeAsLeader(_ requestID: RaftRequestID, _ payload: [UInt8]) {
+    mutating func executeRequestIfLeader(_ requestID: RaftRequestID, payload: [UInt8]) {
         guard let leaderState, leaderState.transfer == nil,
             leaderState.uncommittedBytes < Limits.raftUncommittedBytesMaximum,
             log.members.allMembers.contains(requestID.node)
@@ -135,16 +135,16 @@ extension RaftCore {
                 send(.readIndex(context), to: leader)
             }
         }
-        assignReadIndexes()
+        assignReadIndexToNewReads()
     }
 
     mutating func handleReadIndexReply(context: UInt64, index: UInt64) {
         guard let offset = reads.attempts.firstIndex(where: { $0.context == context }) else { return }
         reads.attempts[offset].index = index
-        releaseCommittedReads()
+        emitReadsWithCommittedIndex()
     }
 
-    mutating func releaseCommittedReads() {
+    mutating func emitReadsWithCommittedIndex() {
         let due = reads.attempts.filter { $0.index.map { $0 <= commitIndex } ?? false }
         guard !due.isEmpty else { return }
         reads.attempts.removeAll { $0.index.map { $0 <= commitIndex } ?? false }
@@ -158,7 +158,7 @@ extension RaftCore {
     }
 
     /// Assigns a read index to the new reads. They share one heartbeat round, which starts after they arrived.
-    private mutating func assignReadIndexes() {
+    private mutating func assignReadIndexToNewReads() {
         guard var leaderState, leaderState.reads.contains(where: { $0.index == nil }),
             commitIndex >= leaderState.first || mutant == .readsBeforeStart
         else { return }

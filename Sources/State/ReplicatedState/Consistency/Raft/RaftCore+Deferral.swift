@@ -12,7 +12,7 @@ import Primitives
 
 extension RaftCore {
     /// Returns the indices of the peers whose replication is deferred until `leaderState.deferredUntil`.
-    mutating func selectPeersToDefer(at now: MonotonicTime) -> [Int] {
+    mutating func peersWithDeferredReplication(at now: MonotonicTime) -> [Int] {
         guard let duration = configuration.deferral, let leaderState else { return [] }
         let peerIndices = peersNotNeededForQuorum(leaderState)
         guard !peerIndices.isEmpty else {

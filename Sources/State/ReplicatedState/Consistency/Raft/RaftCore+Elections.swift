@@ -38,7 +38,7 @@ extension RaftCore {
     }
 
     /// Accepts the sender as this term's leader. Returns false if the term already has another leader.
-    mutating func acceptLeader(_ from: RaftNodeID, at now: MonotonicTime) -> Bool {
+    mutating func followLeaderUnlessConflicting(_ from: RaftNodeID, at now: MonotonicTime) -> Bool {
         guard leaderState == nil, leader == nil || leader == from else {
             emit(.fault("two leaders in term \(hardState.currentTerm)"))
             return false
@@ -81,7 +81,7 @@ extension RaftCore {
     }
 
     /// Joins `group`, unless this replica already belongs to a group.
-    package mutating func joinGroup(_ group: UInt64) {
+    package mutating func setRaftGroupIfUnset(_ group: UInt64) {
         guard hardState.group == 0 else { return }
         hardState.group = group
         persistHardState()
@@ -183,7 +183,7 @@ extension RaftCore {
         self.leaderState?.transfer = (best.id, now + configuration.electionTimeout * 2, false)
     }
 
-    mutating func continueLeadershipTransfer(at now: MonotonicTime) {
+    mutating func advanceLeadershipTransfer(at now: MonotonicTime) {
         guard let (target, until, isTimeoutNowSent) = leaderState?.transfer else { return }
         if until <= now {
             leaderState?.transfer = nil

@@ -64,7 +64,7 @@ extension RaftCore {
     /// Adjusts the membership on the leader: promotes learners that have caught up, replaces unresponsive voters, and removes an
     /// unresponsive witness. In a pair with a witness, demotes an unresponsive voter to learner. A leader that is no longer a
     /// voter steps down.
-    mutating func adjustMembership(at now: MonotonicTime) {
+    mutating func promoteOrDemoteMembersAsLeader(at now: MonotonicTime) {
         guard let leaderState else { return }
         var members = log.members
         if !members.isVoter(id), log.membersIndex <= commitIndex {

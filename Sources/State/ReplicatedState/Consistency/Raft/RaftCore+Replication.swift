@@ -6,7 +6,9 @@ extension RaftCore {
     /// Handles AppendEntries. An entry is written only if it conflicts with the log or extends it, because a delayed message must
     /// not truncate entries that have since been acknowledged.
     mutating func handleAppendEntries(_ append: RaftMessage.AppendEntries, from: RaftNodeID) {
-        guard installing == nil else { return acknowledgeEntries(through: 0, round: append.round, to: from) }
+        guard installing == nil else {
+            return acknowledgeEntriesOnceDurable(through: 0, round: append.round, to: from)
+        }
         if configuration.isWitness { return handleAppendEntriesAsWitness(append, from: from) }
         var index = append.previous.index
         var entries = append.entries[...]
@@ -15,7 +17,7 @@ extension RaftCore {
             // Skip the entries that the snapshot includes: they are committed, so they match.
             let known = log.base.index - index
             guard UInt64(entries.count) > known else {
-                return acknowledgeEntries(
+                return acknowledgeEntriesOnceDurable(
                     through: index + UInt64(entries.count), round: append.round, to: from)
             }
             entries = entries.dropFirst(Int(known))
@@ -23,7 +25,7 @@ extension RaftCore {
         } else if log.term(at: index) != append.previous.term,
             mutant != .skipsPrevious || index > log.last.index
         {
-            let matchHint = log.lastPossibleMatch(with: append.previous)
+            let matchHint = log.lastPossiblyMatchingPosition(atOrBefore: append.previous)
             let outcome = RaftMessage.AppendEntriesReply.Outcome.differs(
                 previous: index, matchHint: matchHint)
             return send(
@@ -44,11 +46,11 @@ extension RaftCore {
         }
         if mutant == .truncatesAlways, index >= commitIndex { truncateLog(from: index + 1) }
         advanceCommitIndex(to: min(append.leaderCommit, mutant == .commitsUnmatched ? log.last.index : index))
-        acknowledgeEntries(
+        acknowledgeEntriesOnceDurable(
             through: mutant == .matchesAll ? log.last.index : index, round: append.round, to: from)
     }
 
-    mutating func acknowledgeEntries(through index: UInt64, round: UInt64, to leader: RaftNodeID) {
+    mutating func acknowledgeEntriesOnceDurable(through index: UInt64, round: UInt64, to leader: RaftNodeID) {
         let record = index <= durableIndex ? hardStateRecord : written
         send(
             .appendEntriesReply(.init(round: round, outcome: .matches(index))), to: leader,
@@ -80,7 +82,7 @@ extension RaftCore {
                 isRepeated = !sessions.recordRequest(requestID, answer: answer) && mutant != .runsTwice
                 emit(.committed(index: commitIndex, entry, isRepeated: isRepeated))
                 if requestID.node == id, requestID.incarnation == hardState.incarnation {
-                    completeRequest(requestID.number, answer)
+                    completeRequest(number: requestID.number, answer: answer)
                 }
                 if let peerIndex = leaderState?.peerIndex(of: requestID.node) {
                     leaderState?.peers[peerIndex].awaited = commitIndex
@@ -93,7 +95,7 @@ extension RaftCore {
             }
         }
         guard commitIndex > before else { return }
-        releaseCommittedReads()
+        emitReadsWithCommittedIndex()
         leaveJointConsensus()
     }
 }
@@ -135,12 +137,14 @@ extension RaftCore {
             peer.isMatchInDoubt = false
             peer.matchIndex = 0
             peer.sentCommitIndex = 0
-            peer.startProbing(from: min(previous, log.lastPossibleMatch(with: matchHint).index + 1))
+            peer.startProbing(
+                from: min(previous, log.lastPossiblyMatchingPosition(atOrBefore: matchHint).index + 1))
         case .differs(let previous, let matchHint):
             guard previous > peer.matchIndex else { break }
             if case .sendingSnapshot = peer.mode { break }
             if case .probing = peer.mode, previous + 1 != peer.nextIndex { break }
-            peer.startProbing(from: min(previous, log.lastPossibleMatch(with: matchHint).index + 1))
+            peer.startProbing(
+                from: min(previous, log.lastPossiblyMatchingPosition(atOrBefore: matchHint).index + 1))
         }
         leaderState?.peers[peerIndex] = peer
         updateCommitIndex(at: now)
@@ -167,7 +171,7 @@ extension RaftCore {
             advanceCommitIndex(to: agreed)
         }
         answerConfirmedReads()
-        continueLeadershipTransfer(at: now)
+        advanceLeadershipTransfer(at: now)
     }
 
     mutating func sendHeartbeats(at now: MonotonicTime) {
@@ -175,7 +179,7 @@ extension RaftCore {
             return becomeFollower(nil, term: hardState.currentTerm, at: now)
         }
         leaderState?.heartbeatAt = now + configuration.heartbeatInterval
-        adjustMembership(at: now)
+        promoteOrDemoteMembersAsLeader(at: now)
         for peerIndex in leaderState?.peers.indices ?? 0..<0 {
             guard var peer = leaderState?.peers[peerIndex] else { break }
             if mutant != .neverRepeats, !congested.contains(peer.id) { peer.handleHeartbeatInterval() }
@@ -185,7 +189,7 @@ extension RaftCore {
     }
 
     mutating func replicateToFollowers(at now: MonotonicTime) {
-        let deferred = selectPeersToDefer(at: now)
+        let deferred = peersWithDeferredReplication(at: now)
         for peerIndex in leaderState?.peers.indices ?? 0..<0 {
             if !deferred.contains(peerIndex) { streamEntries(to: peerIndex) }
             guard let leaderState else { return }
@@ -270,11 +274,11 @@ extension RaftCore {
                 leaderState?.peers[peerIndex].isAwaitingReply = false
                 continue
             }
-            sendEntries(to: peerIndex, after: RaftLogPosition(index: peer.nextIndex - 1, term: term))
+            sendEntryBatch(toPeer: peerIndex, after: RaftLogPosition(index: peer.nextIndex - 1, term: term))
         }
     }
 
-    private mutating func sendEntries(to peerIndex: Int, after previous: RaftLogPosition) {
+    private mutating func sendEntryBatch(toPeer peerIndex: Int, after previous: RaftLogPosition) {
         guard let leaderState else { return }
         var peer = leaderState.peers[peerIndex]
         let entries = log.entries(from: previous.index + 1, bytes: configuration.batchBytes)

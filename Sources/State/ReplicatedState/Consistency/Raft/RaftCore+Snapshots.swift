@@ -15,7 +15,7 @@ extension RaftCore {
     /// Supplies the snapshot that the `snapshotWanted` effect requested.
     ///
     /// - Parameter state: the serialized application state, with exactly the committed entries applied.
-    package mutating func provideSnapshot(state: [UInt8]) {
+    package mutating func supplyRequestedSnapshot(state: [UInt8]) {
         guard leaderState != nil, let term = log.term(at: commitIndex) else { return }
         let last = RaftLogPosition(index: commitIndex, term: term)
         let snapshot = RaftSnapshot(
@@ -71,7 +71,7 @@ extension RaftCore {
     /// some recent entries stay in memory for lagging followers.
     package mutating func compactLog(through index: UInt64, keepsEntries: Bool = true) {
         var index = min(index, commitIndex)
-        let largest = log.indexBeforeSuffix(fittingBytes: configuration.bytesKept, through: index)
+        let largest = log.indexBeforeEntries(fittingInBytes: configuration.bytesKept, endingAt: index)
         if keepsEntries { index = max(index - min(index, configuration.entriesKept), largest) }
         if let snapshot = leaderState?.snapshot { index = min(index, snapshot.id.lastIncluded.index) }
         log.compact(through: index)
@@ -101,7 +101,7 @@ extension RaftCore {
         if last.index <= commitIndex || log.term(at: last.index) == last.term, mutant != .installsOlder {
             incomingSnapshot = nil
             advanceCommitIndex(to: last.index)
-            return acknowledgeEntries(through: last.index, round: chunk.round, to: from)
+            return acknowledgeEntriesOnceDurable(through: last.index, round: chunk.round, to: from)
         }
         if incomingSnapshot?.snapshot != chunk.snapshot { incomingSnapshot = (chunk.snapshot, []) }
         if let count = incomingSnapshot?.bytes.count, UInt64(count) == chunk.offset {
@@ -138,10 +138,10 @@ extension RaftCore {
         for request in requests.list {
             let requestID = requestID(of: request)
             if case .answered(let answer) = sessions.status(of: requestID) {
-                completeRequest(request.number, answer)
+                completeRequest(number: request.number, answer: answer)
             }
         }
-        releaseCommittedReads()
-        if let leader { acknowledgeEntries(through: commitIndex, round: 0, to: leader) }
+        emitReadsWithCommittedIndex()
+        if let leader { acknowledgeEntriesOnceDurable(through: commitIndex, round: 0, to: leader) }
     }
 }

@@ -30,7 +30,7 @@ import Primitives
 
 package struct RaftCore: Sendable {
     package let configuration: RaftConfiguration
-    @PlantedDefect package var mutant: RaftTestDefect
+    @TestOnlyDefect package var mutant: InjectedRaftDefect
 
     package internal(set) var hardState: RaftHardState
     var log: RaftLog
@@ -65,11 +65,11 @@ package struct RaftCore: Sendable {
     /// log indexes.
     private(set) var durableIndex: UInt64
     private var storing: [(record: UInt64, index: UInt64)] = []
-    private var held: [ActionAwaitingSync] = []
+    private var held: [ActionAwaitingDiskSync] = []
     private var effects: [RaftEffect] = []
     private var randomState: UInt64
 
-    private enum ActionAwaitingSync {
+    private enum ActionAwaitingDiskSync {
         case message(after: UInt64, to: RaftNodeID, RaftMessage)
         case ownVote(after: UInt64, term: UInt64)
 
@@ -221,7 +221,7 @@ package struct RaftCore: Sendable {
         switch message.body {
         case .readIndex(let context): handleReadIndexRequest(context: context, from: from)
         case .readIndexReply(let context, let index): handleReadIndexReply(context: context, index: index)
-        case .request(let requestID, let payload): executeAsLeader(requestID, payload)
+        case .request(let requestID, let payload): executeRequestIfLeader(requestID, payload: payload)
         case .requestVote, .appendEntries, .committed, .installSnapshot, .timeoutNow:
             guard isCurrent else { return send(.term, to: from, afterDurableRecord: hardStateRecord) }
             handleInCurrentTerm(message.body, from: from, at: now)
@@ -238,12 +238,14 @@ package struct RaftCore: Sendable {
         case .requestVoteReply(let vote):
             if vote.isGranted, vote.isPreVote == candidacy?.isPreVote { recordVote(from: from, at: now) }
         case .appendEntries(let append):
-            if acceptLeader(from, at: now) { handleAppendEntries(append, from: from) }
+            if followLeaderUnlessConflicting(from, at: now) { handleAppendEntries(append, from: from) }
         case .appendEntriesReply(let reply): handleAppendEntriesReply(reply, from: from, at: now)
         case .committed(let index):
-            if acceptLeader(from, at: now), installing == nil { advanceCommitIndex(to: index) }
+            if followLeaderUnlessConflicting(from, at: now), installing == nil {
+                advanceCommitIndex(to: index)
+            }
         case .installSnapshot(let chunk):
-            if acceptLeader(from, at: now) { handleInstallSnapshot(chunk, from: from) }
+            if followLeaderUnlessConflicting(from, at: now) { handleInstallSnapshot(chunk, from: from) }
         case .installSnapshotReply(let snapshot, let offset):
             handleInstallSnapshotReply(snapshot, offset: offset, from: from, at: now)
         case .timeoutNow:

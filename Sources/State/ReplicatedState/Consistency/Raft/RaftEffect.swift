@@ -17,7 +17,7 @@ package enum RaftEffect: Hashable, Sendable {
     case answered(number: UInt64, [UInt8])
     /// The reads with these IDs may now run on the committed state.
     case readable([UInt64])
-    /// After performing all other effects, call `provideSnapshot` with the committed state, because a follower needs compacted entries.
+    /// After performing all other effects, call `supplyRequestedSnapshot` with the committed state, because a follower needs compacted entries.
     case snapshotWanted
     /// Replace all data on disk with this snapshot, load its state, and call `finishSnapshotInstall`.
     case install(RaftSnapshot)
@@ -26,7 +26,7 @@ package enum RaftEffect: Hashable, Sendable {
 }
 
 /// Deliberate defects that the tests must detect.
-package enum RaftTestDefect: CaseIterable, DefectKind {
+package enum InjectedRaftDefect: CaseIterable, PlantedDefectKind {
     case none
     /// Defect: a leader commits entries of earlier terms by counting replicas.
     case commitsOldTerm

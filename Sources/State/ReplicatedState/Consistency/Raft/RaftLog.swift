@@ -72,14 +72,14 @@ struct RaftLog {
 
     /// Returns the latest position at which this log may agree with a log that contains `position`. That is the last position
     /// whose index and term don't exceed those of `position`.
-    func lastPossibleMatch(with position: RaftLogPosition) -> RaftLogPosition {
+    func lastPossiblyMatchingPosition(atOrBefore position: RaftLogPosition) -> RaftLogPosition {
         var index = min(position.index, last.index)
         while index > base.index, let term = term(at: index), term > position.term { index -= 1 }
         return RaftLogPosition(index: index, term: term(at: index) ?? 0)
     }
 
     /// Finds the longest run of entries that ends at `index` and fits in `bytes`. Returns the index just before that run.
-    func indexBeforeSuffix(fittingBytes bytes: Int, through index: UInt64) -> UInt64 {
+    func indexBeforeEntries(fittingInBytes bytes: Int, endingAt index: UInt64) -> UInt64 {
         var (start, left) = (min(index, last.index), bytes)
         while let entry = self[start], entry.approximateSize <= left {
             start = start - 1

@@ -157,7 +157,7 @@ package struct RaftPersistentState: Hashable, Sendable {
     }
 
     /// Returns whether `record` would replace an entry of a later term. Used only by the test defect `recoversByTerm`.
-    func hasEntryWithLaterTerm(than record: RaftDiskRecord) -> Bool {
+    func wouldOverwriteLaterTermEntry(_ record: RaftDiskRecord) -> Bool {
         guard case .entry(let index, let entry) = record, index > snapshot.lastIncluded.index else {
             return false
         }

@@ -37,7 +37,7 @@ package struct RaftStorage: Sendable {
         case install
     }
 
-    @PlantedDefect package var mutant: RaftTestDefect
+    @TestOnlyDefect package var mutant: InjectedRaftDefect
     private var log: StateLog
     private var persistentState = RaftPersistentState()
     private var stream: [UInt8] = []
@@ -57,7 +57,7 @@ package struct RaftStorage: Sendable {
     package var nextDeadline: MonotonicTime? { log.nextDeadline }
 
     package mutating func open(_ effects: inout [Effect]) {
-        withLog(&effects) { log, out in log.open(effects: &out) }
+        runLogOperation(&effects) { log, out in log.open(effects: &out) }
     }
 
     /// Appends a record without backpressure, because `RaftCore` has already applied the record. Backpressure is applied to
@@ -65,7 +65,7 @@ package struct RaftStorage: Sendable {
     package mutating func append(_ record: RaftDiskRecord, _ effects: inout [Effect]) {
         if case .hardState(let hardState) = record { self.hardState = hardState }
         do {
-            _ = try log.append(record.encoded(), type: record.type, isReserved: true)
+            _ = try log.appendRecord(record.encoded(), type: record.type, isReserved: true)
         } catch {
             effects.append(.crash("cannot save a record: \(error)"))
         }
@@ -78,20 +78,20 @@ package struct RaftStorage: Sendable {
             persistentState.snapshot = awaiting
             beginWritingSnapshot(persistentState, .install)
         }
-        withLog(&effects) { log, out in log.flush(at: now, effects: &out) }
+        runLogOperation(&effects) { log, out in log.flush(at: now, effects: &out) }
     }
 
     package mutating func handle(_ outcome: DiskJobOutcome, at now: MonotonicTime, _ effects: inout [Effect])
     {
-        withLog(&effects) { log, out in log.handle(outcome, at: now, effects: &out) }
+        runLogOperation(&effects) { log, out in log.handle(outcome, at: now, effects: &out) }
     }
 
     package mutating func handleDeadline(at now: MonotonicTime, _ effects: inout [Effect]) {
-        withLog(&effects) { log, out in log.handleDeadline(at: now, effects: &out) }
+        runLogOperation(&effects) { log, out in log.handleDeadline(at: now, effects: &out) }
     }
 
     package mutating func close(at now: MonotonicTime, _ effects: inout [Effect]) {
-        withLog(&effects) { log, out in log.close(at: now, effects: &out) }
+        runLogOperation(&effects) { log, out in log.close(at: now, effects: &out) }
     }
 
     // MARK: Snapshots
@@ -103,7 +103,7 @@ package struct RaftStorage: Sendable {
     }
 
     /// Replaces everything on disk except the hard state with `snapshot`. The `installed` effect reports completion.
-    package mutating func install(_ snapshot: RaftSnapshot) { awaiting = snapshot }
+    package mutating func scheduleSnapshotInstallation(_ snapshot: RaftSnapshot) { awaiting = snapshot }
 
     private mutating func beginWritingSnapshot(
         _ persistentState: RaftPersistentState, _ purpose: SnapshotPurpose
@@ -128,7 +128,7 @@ package struct RaftStorage: Sendable {
 
     // MARK: Handling the effects of the state log
 
-    private mutating func withLog(
+    private mutating func runLogOperation(
         _ effects: inout [Effect], _ input: (inout StateLog, inout [StateLogEffect]) -> Void
     ) {
         var given: [StateLogEffect] = []
@@ -187,7 +187,7 @@ package struct RaftStorage: Sendable {
     private mutating func replayRecord(type: UInt8, payload: [UInt8]) {
         decodeBufferedSnapshot()
         guard !isGapped, let record = try? RaftDiskRecord(type: type, payload),
-            (mutant == .recoversByTerm && persistentState.hasEntryWithLaterTerm(than: record))
+            (mutant == .recoversByTerm && persistentState.wouldOverwriteLaterTermEntry(record))
                 || persistentState.replay(record)
         else {
             isGapped = true

@@ -114,16 +114,16 @@ struct ACLSelector {
         let name = String(rule.dropFirst())
         let table = CommandTable.standard
         if name == "@all" {
-            setAllowed(table.numbered, allows)
+            setCommands(table.numbered, allowed: allows)
             return false
         }
         if name.hasPrefix("@") {
             guard let members = ACLSelector.members[String(name.dropFirst())] else { throw .unknown }
-            setAllowed(members, allows)
+            setCommands(members, allowed: allows)
             return commandRules[0].hasPrefix("+") != allows
         }
         if let command = table.command(fullName: ByteString(name)) {
-            setAllowed([command] + command.subcommands, allows)
+            setCommands([command] + command.subcommands, allowed: allows)
             return false
         }
         // Accept redis-server commands that aren't implemented here, so that rules written for redis-server still load.
@@ -139,7 +139,7 @@ struct ACLSelector {
         return false
     }
 
-    private mutating func setAllowed(_ commands: [RedisCommand], _ allows: Bool) {
+    private mutating func setCommands(_ commands: [RedisCommand], allowed allows: Bool) {
         for command in commands {
             allowed[command.number] = allows
             firstArguments[command.number] = nil

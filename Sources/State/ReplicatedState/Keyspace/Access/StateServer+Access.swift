@@ -56,7 +56,7 @@ extension StateServer {
     }
 
     /// Keeps `client` authenticated if its successful call `words` was an ACL SETUSER of its own user.
-    func keepAuthenticated(_ client: StateClient, afterCommand words: ContiguousArray<ByteString>) {
+    func keepAuthenticatedAfterOwnSETUSER(_ client: StateClient, command words: ContiguousArray<ByteString>) {
         guard words.count > 2, words[0].equalsKeyword("acl"), words[1].equalsKeyword("setuser"),
             words[2] == client.user
         else { return }
@@ -67,14 +67,14 @@ extension StateServer {
     // MARK: Permission checks
 
     /// Returns the reason why the current connection may not make this call, or nil if it may.
-    func denial(of command: RedisCommand, _ words: ContiguousArray<ByteString>) -> ACLDenial? {
+    func aclDenial(for command: RedisCommand, _ words: ContiguousArray<ByteString>) -> ACLDenial? {
         if let user = administration.users[current.user] { return user.denial(of: command, words) }
         return current.user == ACLUser.defaultName ? nil : ACLUser().denial(of: command, words)
     }
 
     /// Throws unless the current user may make the call in `keyspace.arguments`. The error text differs in scripts and in EXEC.
     mutating func checkUserPermissions(_ command: RedisCommand, isInExec: Bool = false) throws(RedisError) {
-        guard let denial = denial(of: command, keyspace.arguments) else { return }
+        guard let denial = aclDenial(for: command, keyspace.arguments) else { return }
         logDenial(denial, forUser: current.user, isInExec: isInExec)
         if let option = denial.sortOption {
             throw RedisError("\(option) option of SORT denied due to insufficient ACL permissions.")
@@ -119,7 +119,7 @@ extension StateServer {
     // MARK: Catalog changes
 
     /// Reloads the users and function libraries whose catalog entries have changed, and applies changed users to their connections.
-    mutating func reloadChangedCatalogEntries() {
+    mutating func reloadChangedUsersAndLibraries() {
         var hasUsers = false
         var hasLibraries = false
         for key in keyspace.catalog.changed {
@@ -137,12 +137,12 @@ extension StateServer {
         keyspace.catalog.changed = []
         if hasLibraries { rebuildFunctionIndex() }
         guard hasUsers else { return }
-        for id in clients.keys.sorted() { if let client = clients[id] { enforceUserRules(on: client) } }
-        updateCommandCheckFlags()
+        for id in clients.keys.sorted() { if let client = clients[id] { closeIfAccessRevoked(client) } }
+        refreshPerCommandCheckFlags()
     }
 
     /// Closes a connection whose user was deleted, or that would keep receiving data that it may no longer see.
-    private mutating func enforceUserRules(on client: StateClient) {
+    private mutating func closeIfAccessRevoked(_ client: StateClient) {
         guard let user = administration.users[client.user] else {
             if client.user != ACLUser.defaultName { closeAfterOutput(client) }
             return
@@ -153,7 +153,7 @@ extension StateServer {
         let isRefused =
             client.channels.contains { name in
                 !user.selectors.contains {
-                    $0.allowsChannel(ShardChannel.shardChannelName(of: name) ?? name, isPattern: false)
+                    $0.allowsChannel(ShardChannelNaming.shardChannelName(of: name) ?? name, isPattern: false)
                 }
             }
             || client.patterns.contains { name in
@@ -170,7 +170,7 @@ extension StateServer {
 
     /// Prefixes each call with `MESH.AS` and the client's user name. The name is empty if the client hasn't signed in. Calls by
     /// the default user get no prefix while that user's ACL is unmodified.
-    func prefixedWithUser(_ calls: ForwardedCalls, by client: StateClient) -> ForwardedCalls {
+    func addingUserPrefix(to calls: ForwardedCalls, for client: StateClient) -> ForwardedCalls {
         guard client.user != ACLUser.defaultName || administration.users[client.user] != nil else {
             return calls
         }
@@ -180,7 +180,7 @@ extension StateServer {
 
     /// Reads the user name from the `MESH.AS` prefix, and assigns that user to `guest`, the internal client that runs forwarded
     /// calls. Returns the calls without the prefix.
-    mutating func adoptForwardedUser(_ calls: ForwardedCalls) -> ForwardedCalls {
+    mutating func applyAndStripUserPrefix(_ calls: ForwardedCalls) -> ForwardedCalls {
         let first =
             calls.calls.first.flatMap { $0.transaction == nil ? $0.words : $0.transaction?.first } ?? []
         let isSigned = first.count > 2 && first[0] == StateServer.signature

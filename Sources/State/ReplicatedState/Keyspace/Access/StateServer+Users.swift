@@ -39,10 +39,10 @@ extension StateServer {
         try user.applyRules(words)
         let rules = user.rules
         guard rules.joinedWithSpaces.count <= Limits.stateUserRulesBytesMaximum else { throw tooLong }
-        keyspace.setCatalogEntry(
-            .user, name, isDefault && rules == ACLUser.unrestricted.rules ? nil : rules)
-        keepAuthenticated(current, afterCommand: keyspace.arguments)
-        reloadChangedCatalogEntries()
+        keyspace.setAndRecordCatalogEntry(
+            kind: .user, name: name, words: isDefault && rules == ACLUser.unrestricted.rules ? nil : rules)
+        keepAuthenticatedAfterOwnSETUSER(current, command: keyspace.arguments)
+        reloadChangedUsersAndLibraries()
         keyspace.reply.writeOK()
     }
 
@@ -52,8 +52,8 @@ extension StateServer {
             throw RedisError("The 'default' user cannot be removed")
         }
         let known = names.filter { administration.users[$0] != nil }.sorted()
-        for name in known { keyspace.setCatalogEntry(.user, name, nil) }
-        reloadChangedCatalogEntries()
+        for name in known { keyspace.setAndRecordCatalogEntry(kind: .user, name: name, words: nil) }
+        reloadChangedUsersAndLibraries()
         keyspace.reply.writeInteger(known.count)
     }
 
@@ -65,16 +65,16 @@ extension StateServer {
         for flag in user.flags { keyspace.reply.writeBulk(flag) }
         keyspace.reply.writeBulk("passwords")
         replyWithArray(user.passwords)
-        writeSelectorFields(user.selectors[0])
+        writeACLSelectorToReply(user.selectors[0])
         keyspace.reply.writeBulk("selectors")
         keyspace.reply.writeArrayHeader(user.selectors.count - 1)
         for selector in user.selectors.dropFirst() {
             keyspace.reply.writeMapHeader(3)
-            writeSelectorFields(selector)
+            writeACLSelectorToReply(selector)
         }
     }
 
-    private mutating func writeSelectorFields(_ selector: ACLSelector) {
+    private mutating func writeACLSelectorToReply(_ selector: ACLSelector) {
         let fields: [(String, [ByteString])] = [
             ("commands", selector.commandRules.map { ByteString($0) }), ("keys", selector.keys.map(\.rule)),
             ("channels", selector.channelRules),

@@ -3,10 +3,10 @@
 extension Keyspace {
     private struct BitFieldOperation {
         enum Kind { case get, set, increase }
-        enum Overflow { case wrap, saturate, fail }
+        enum OverflowMode { case wrap, saturate, fail }
 
         var kind: Kind
-        var overflow: Overflow
+        var overflow: OverflowMode
         var position: Int
         var field: BitFieldType
         var number: Int64 = 0
@@ -36,7 +36,7 @@ extension Keyspace {
     /// Parses the BITFIELD operations. Also returns the offset of the last bit that they write, or nil if they only read.
     private func parseBitFieldOperations() throws(RedisError) -> ([BitFieldOperation], last: Int?) {
         var steps: [BitFieldOperation] = []
-        var overflow = BitFieldOperation.Overflow.wrap
+        var overflow = BitFieldOperation.OverflowMode.wrap
         var last: Int?
         var position = 2
         while position < arguments.count {
@@ -73,7 +73,7 @@ extension Keyspace {
         return (steps, last)
     }
 
-    private func parseOverflowMode(_ index: Int) throws(RedisError) -> BitFieldOperation.Overflow {
+    private func parseOverflowMode(_ index: Int) throws(RedisError) -> BitFieldOperation.OverflowMode {
         if arguments[index].equalsKeyword("wrap") { return .wrap }
         if arguments[index].equalsKeyword("sat") { return .saturate }
         if arguments[index].equalsKeyword("fail") { return .fail }

@@ -51,7 +51,7 @@ extension Keyspace {
             var bytes = [UInt8](repeating: 0, count: least)
             _ = change(&bytes)
             addItem(key, .raw(ByteString(bytes)))
-            record(.editString(mutationKey(key), ByteString(bytes)))
+            recordMutation(.editString(databaseQualifiedKey(key), ByteString(bytes)))
             return notifyKeyEvent(.string, "setbit", key)
         }
         var count = 0
@@ -63,8 +63,8 @@ extension Keyspace {
             count += change(&bytes)
         }
         guard count > 0 else { return }
-        markChanged(at: existing)
-        record(.editString(mutationKey(key), whole))
+        didModifyItem(at: existing)
+        recordMutation(.editString(databaseQualifiedKey(key), whole))
         notifyKeyEvent(.string, "setbit", key)
     }
 
@@ -78,13 +78,13 @@ extension Keyspace {
             let start = try integerArgument(2)
             let end = try integerArgument(3)
             if start < 0, end < 0, start > end { return reply.writeInteger(0) }
-            let isBits = arguments.count == 5 ? try parseIsBitUnit(at: 4) : false
+            let isBits = arguments.count == 5 ? try parseUnitIsBits(atArgument: 4) : false
             bits = Keyspace.bitRange(start: start, end: end, byteCount: string.count, offsetsAreBits: isBits)
         }
         reply.writeInteger(Keyspace.countSetBits(in: bits, of: string.bytes))
     }
 
-    private func parseIsBitUnit(at index: Int) throws(RedisError) -> Bool {
+    private func parseUnitIsBits(atArgument index: Int) throws(RedisError) -> Bool {
         if arguments[index].equalsKeyword("bit") { return true }
         guard arguments[index].equalsKeyword("byte") else { throw .syntax }
         return false
@@ -136,7 +136,7 @@ extension Keyspace {
         var bits = 0..<string.count * 8
         if arguments.count > 3 {
             let start = try integerArgument(3)
-            let isBits = arguments.count == 6 ? try parseIsBitUnit(at: 5) : false
+            let isBits = arguments.count == 6 ? try parseUnitIsBits(atArgument: 5) : false
             let end = arguments.count > 4 ? try integerArgument(4) : -1
             bits = Keyspace.bitRange(start: start, end: end, byteCount: string.count, offsetsAreBits: isBits)
         }
@@ -191,7 +191,7 @@ extension Keyspace {
         }
         if combination == .not { for index in result.indices { result[index] = ~result[index] } }
         if length > 0 {
-            storeRawString(ByteString(result), under: arguments[2])
+            storeStringWithRawEncoding(ByteString(result), under: arguments[2])
         } else if deleteKey(arguments[2]) {
             notifyKeyEvent(.generic, "del", arguments[2])
         }
@@ -199,7 +199,7 @@ extension Keyspace {
     }
 
     /// Stores `bytes` like SET, but with the `raw` encoding even if they spell an integer.
-    mutating func storeRawString(_ bytes: ByteString, under key: ByteString) {
+    mutating func storeStringWithRawEncoding(_ bytes: ByteString, under key: ByteString) {
         let index = storeString(bytes, under: key, at: findItemIndex(key))
         replaceValue(at: index, .raw(bytes))
     }

@@ -31,14 +31,14 @@ extension Keyspace {
         } catch {
             throw RedisError("Bad data format")
         }
-        if case .stream(let stream) = value, !stream.groups.isEmpty { try checkConsumerGroupSupport() }
+        if case .stream(let stream) = value, !stream.groups.isEmpty { try requireAllReplicasSupportGroups() }
         let existed = deleteKey(key)
         if expiry > 0, !options.isAbsolute { expiry = expiry &+ now }
         if expiry != 0, expiry <= now {
             if existed { notifyKeyEvent(.generic, "del", key) }
             return reply.writeOK()
         }
-        insertValue(value, under: key, expiry: expiry == 0 ? Item.never : expiry)
+        insertValueAndRecordMutations(value, under: key, expiry: expiry == 0 ? Item.never : expiry)
         notifyKeyEvent(.generic, "restore", key)
         if let idle = options.idle, let index = findItemIndex(key) {
             databases[selected].items[index].value.lastAccessSecond = max(now / 1000 &- idle, 0)

@@ -21,11 +21,11 @@ extension Keyspace {
             return reply.writeInteger(0)
         }
         if time <= now {
-            removeItem(key, at: index, recording: .delete(mutationKey(key)))
+            removeItem(key, at: index, recording: .delete(databaseQualifiedKey(key)))
             notifyKeyEvent(.generic, "del", key)
         } else {
             setExpiry(key, at: index, time)
-            markChanged(at: index)
+            didModifyItem(at: index)
             notifyKeyEvent(.generic, "expire", key)
         }
         reply.writeInteger(1)
@@ -88,7 +88,7 @@ extension Keyspace {
             return reply.writeInteger(0)
         }
         setExpiry(arguments[1], at: index, Item.never)
-        markChanged(at: index)
+        didModifyItem(at: index)
         notifyKeyEvent(.generic, "persist", arguments[1])
         reply.writeInteger(1)
     }

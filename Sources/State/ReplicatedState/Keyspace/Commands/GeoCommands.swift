@@ -2,7 +2,7 @@
 
 extension Keyspace {
     /// Parses the longitude at argument `index` and the latitude that follows it.
-    func parseCoordinates(_ index: Int) throws(RedisError) -> Geohash.Coordinates {
+    func parseCoordinates(atArgument index: Int) throws(RedisError) -> Geohash.Coordinates {
         let longitude = try doubleArgument(index)
         let latitude = try doubleArgument(index + 1)
         guard let coordinates = Geohash.Coordinates(longitude, latitude) else {
@@ -42,7 +42,9 @@ extension Keyspace {
         var words = ContiguousArray(arguments[..<first])
         for index in stride(from: first, to: arguments.count, by: 3) {
             words.append(
-                ByteString(DecimalText.bytes(of: Int64(Geohash(try parseCoordinates(index)).interleavedBits)))
+                ByteString(
+                    DecimalText.bytes(
+                        of: Int64(Geohash(try parseCoordinates(atArgument: index)).interleavedBits)))
             )
             words.append(arguments[index + 2])
         }

@@ -70,7 +70,7 @@ extension Keyspace {
     {
         var query = GeoQuery()
         if form.contains(.byPlace) {
-            query.center = try parseCoordinates(2)
+            query.center = try parseCoordinates(atArgument: 2)
             try parseGeoRadius(4, &query)
         } else if form.contains(.byMember), let sorted {
             query.center = try place(of: arguments[2], in: sorted)
@@ -158,7 +158,7 @@ extension Keyspace {
             return 1
         }
         if word.equalsKeyword("fromlonlat"), left >= 2, !query.isByMember {
-            query.center = try parseCoordinates(index + 1)
+            query.center = try parseCoordinates(atArgument: index + 1)
             query.hasCenter = true
             return 2
         }
@@ -237,7 +237,7 @@ extension Keyspace {
             let score = query.storesDistance ? one.distance / query.unit : one.score
             sorted.set(one.member, score, limits: settings)
         }
-        if storeResultOrDeleteKey(.sorted(sorted), under: target, isEmpty: found.isEmpty) {
+        if storeResultOrDeleteKeyIfEmpty(.sorted(sorted), under: target, isEmpty: found.isEmpty) {
             notifyKeyEvent(.sorted, form.contains(.search) ? "geosearchstore" : "georadiusstore", target)
         }
         reply.writeInteger(found.count)

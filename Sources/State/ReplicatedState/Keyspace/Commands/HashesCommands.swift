@@ -39,9 +39,9 @@ extension Keyspace {
             let field = arguments[index]
             let value = arguments[index + 1]
             if object.set(field, value, limits: settings) { new += 1 }
-            record(.setField(mutationKey(key), field: field, value))
+            recordMutation(.setField(databaseQualifiedKey(key), field: field, value))
         }
-        markChanged(at: index)
+        didModifyItem(at: index)
         notifyKeyEvent(.hash, "hset", key)
         if repliesOK { reply.writeOK() } else { reply.writeInteger(new) }
     }
@@ -53,8 +53,8 @@ extension Keyspace {
         let (index, object) = try findOrCreateHash(key)
         guard object.table.index(of: field) == nil else { return reply.writeInteger(0) }
         object.set(field, value, limits: settings)
-        record(.setField(mutationKey(key), field: field, value))
-        markChanged(at: index)
+        recordMutation(.setField(databaseQualifiedKey(key), field: field, value))
+        didModifyItem(at: index)
         notifyKeyEvent(.hash, "hset", key)
         reply.writeInteger(1)
     }
@@ -64,12 +64,12 @@ extension Keyspace {
         guard let (index, object) = try findHashForWrite(key) else { return reply.writeInteger(0) }
         var count = 0
         for index in 2..<arguments.count where object.remove(arguments[index]) {
-            record(.removeField(mutationKey(key), field: arguments[index]))
+            recordMutation(.removeField(databaseQualifiedKey(key), field: arguments[index]))
             count += 1
         }
         if count > 0 {
             notifyKeyEvent(.hash, "hdel", key)
-            finishCollectionChange(key, at: index, isEmpty: object.table.isEmpty)
+            deleteIfEmptyOrMarkChanged(key, at: index, isEmpty: object.table.isEmpty)
         }
         reply.writeInteger(count)
     }
@@ -88,8 +88,8 @@ extension Keyspace {
         if over { throw .overflow }
         let (index, object) = try findOrCreateHash(key)
         object.set(field, ByteString(DecimalText.bytes(of: sum)), limits: settings)
-        record(.addToField(mutationKey(key), field: field, amount))
-        markChanged(at: index)
+        recordMutation(.addToField(databaseQualifiedKey(key), field: field, amount))
+        didModifyItem(at: index)
         notifyKeyEvent(.hash, "hincrby", key)
         reply.writeInteger(sum)
     }
@@ -109,8 +109,8 @@ extension Keyspace {
         guard sum.isFinite else { throw .notFinite }
         let (index, object) = try findOrCreateHash(key)
         object.set(field, sum.text, limits: settings)
-        record(.setField(mutationKey(key), field: field, sum.text))
-        markChanged(at: index)
+        recordMutation(.setField(databaseQualifiedKey(key), field: field, sum.text))
+        didModifyItem(at: index)
         notifyKeyEvent(.hash, "hincrbyfloat", key)
         reply.writeBulk(sum.text)
     }

@@ -59,7 +59,7 @@ extension Keyspace {
         // Store the elements added so far, even if the value then turned out to be corrupted.
         if isChanged {
             sum.invalidateCachedCount()
-            storeHyperLogLog(sum, key, at: existing)
+            storeHyperLogLog(sum, forKey: key, existingItemIndex: existing)
         }
         if isCorrupted { throw Keyspace.corrupted }
         if isChanged { notifyKeyEvent(.string, "pfadd", key) }
@@ -67,10 +67,12 @@ extension Keyspace {
     }
 
     /// Stores the HyperLogLog under `key`. Unlike SET, this preserves the key's expiry.
-    private mutating func storeHyperLogLog(_ sum: HyperLogLog, _ key: ByteString, at index: Int?) {
+    private mutating func storeHyperLogLog(
+        _ sum: HyperLogLog, forKey key: ByteString, existingItemIndex index: Int?
+    ) {
         let bytes = ByteString(sum.bytes)
         if let index { replaceValue(at: index, .raw(bytes)) } else { addItem(key, .raw(bytes)) }
-        record(.editString(mutationKey(key), bytes))
+        recordMutation(.editString(databaseQualifiedKey(key), bytes))
     }
 
     /// Implements PFCOUNT. Unlike Redis, it doesn't cache the count in the string, because that would be replicated as a write.
@@ -104,7 +106,7 @@ extension Keyspace {
             throw Keyspace.corrupted
         }
         sum.invalidateCachedCount()
-        storeHyperLogLog(sum, key, at: existing)
+        storeHyperLogLog(sum, forKey: key, existingItemIndex: existing)
         notifyKeyEvent(.string, "pfadd", key)
         reply.writeOK()
     }
@@ -120,7 +122,7 @@ extension Keyspace {
         do throws(HyperLogLog.CorruptEncoding) {
             if word.equalsKeyword("getreg") || word.equalsKeyword("todense") {
                 try sum.convertToDense()
-                if !wasDense { storeHyperLogLog(sum, key, at: index) }
+                if !wasDense { storeHyperLogLog(sum, forKey: key, existingItemIndex: index) }
             }
             if word.equalsKeyword("getreg") {
                 var values = [UInt8](repeating: 0, count: HyperLogLog.registers)

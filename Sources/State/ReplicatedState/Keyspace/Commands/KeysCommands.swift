@@ -83,58 +83,58 @@ extension Keyspace {
     ) {
         let home = selected
         let expiry = item(at: index).expiry
-        let name = mutationKey(source)
+        let name = databaseQualifiedKey(source)
         // For a large value, record a copy from the source key and then the source key's deletion, instead of the whole value.
-        let isCopied = shouldRecordAsLargeChange(value(at: index).storedElementCount)
+        let isCopied = shouldRecordAsLazyBatch(elementCount: value(at: index).storedElementCount)
         let value = removeItem(source, at: index, recording: isCopied ? nil : .delete(name))
         selected = database
-        insertValue(value, under: target, expiry: expiry, from: name)
+        insertValueAndRecordMutations(value, under: target, expiry: expiry, from: name)
         selected = home
-        if isCopied { record(.delete(name)) }
+        if isCopied { recordMutation(.delete(name)) }
     }
 
     /// Adds a complete value under a key that must not exist, and records the mutations that create it.
     ///
     /// - Parameter source: the key that the value was copied or moved from, in the form used in mutations.
-    mutating func insertValue(
+    mutating func insertValueAndRecordMutations(
         _ value: Value, under key: ByteString, expiry: Int64, isNew: Bool = true,
         from source: ByteString? = nil
     ) {
         let index = addItem(key, value, isNew: isNew)
-        if let source, shouldRecordAsLargeChange(value.storedElementCount) {
-            recordCopy(of: value, from: source, to: mutationKey(key))
+        if let source, shouldRecordAsLazyBatch(elementCount: value.storedElementCount) {
+            recordKeyCopy(of: value, from: source, to: databaseQualifiedKey(key))
         } else if isRecording {
-            recordFullValue(value, under: mutationKey(key))
+            recordMutationsCreating(value, under: databaseQualifiedKey(key))
         }
         setExpiry(key, at: index, expiry)
         switch value.kind {
-        case .list, .sorted, .stream: markKeyReady(key)
+        case .list, .sorted, .stream: scheduleRetryOfClientsBlocked(on: key)
         case .string, .hash, .set: break
         }
     }
 
     /// Records the mutations that create this value from scratch.
-    mutating func recordFullValue(_ value: Value, under key: ByteString) {
+    mutating func recordMutationsCreating(_ value: Value, under key: ByteString) {
         switch value {
-        case .integer, .text, .raw: record(.setString(key, value.string ?? .empty))
+        case .integer, .text, .raw: recordMutation(.setString(key, value.string ?? .empty))
         case .list(let list):
-            record(.insertElements(key, index: 0, (0..<list.ring.count).map { list.ring[$0] }))
+            recordMutation(.insertElements(key, index: 0, (0..<list.ring.count).map { list.ring[$0] }))
         case .hash(let hash):
             for index in 0..<hash.table.count {
-                record(.setField(key, field: hash.table[index].key, hash.table[index].value))
+                recordMutation(.setField(key, field: hash.table[index].key, hash.table[index].value))
             }
-        case .set(let set): set.forEachMember { record(.addMember(key, $0)) }
+        case .set(let set): set.forEachMember { recordMutation(.addMember(key, $0)) }
         case .sorted(let sorted):
             for index in 0..<sorted.table.count {
-                record(.setScore(key, member: sorted.table[index].key, sorted.table[index].value))
+                recordMutation(.setScore(key, member: sorted.table[index].key, sorted.table[index].value))
             }
         case .stream(let stream):
             for index in 0..<stream.count {
-                record(
+                recordMutation(
                     .setEntry(
                         key, id: stream[index].id.bytes, StreamEntryCoding.encodeFields(stream[index].words)))
             }
-            for mutation in stream.metadataMutations(of: key) { record(mutation) }
+            for mutation in stream.metadataMutations(of: key) { recordMutation(mutation) }
         }
     }
 
@@ -166,8 +166,9 @@ extension Keyspace {
             guard replaces else { return reply.writeInteger(0) }
             deleteKey(target)
         }
-        insertValue(
-            value.copied(), under: target, expiry: expiry, from: Keyspace.mutationKey(source, in: home))
+        insertValueAndRecordMutations(
+            value.copied(), under: target, expiry: expiry,
+            from: Keyspace.databaseQualifiedKey(source, in: home))
         notifyKeyEvent(.generic, "copy_to", target)
         reply.writeInteger(1)
     }
@@ -225,14 +226,14 @@ extension Keyspace {
             throw .syntax
         }
         if all {
-            recordDeletionOfAllKeys()
+            recordFlushAllPreservingCatalog()
             let home = selected
             clearAllDatabases()
             selected = home
         } else {
             let others = databases.indices.contains { $0 != selected && !databases[$0].items.isEmpty }
             if !others {
-                recordDeletionOfAllKeys()
+                recordFlushAllPreservingCatalog()
             } else if isRecording {
                 recordFlush(of: selected)
             }
@@ -244,13 +245,13 @@ extension Keyspace {
     /// Records the deletion of every key of one database. Call this before deleting the keys.
     mutating func recordFlush(of database: Int) {
         let items = databases[database].items
-        let change = LargeChange(.flush(database: database)) {
-            items.entries.map { .delete(Keyspace.mutationKey($0.key, in: database)) }
+        let change = LazyMutationBatch(.flush(database: database)) {
+            items.entries.map { .delete(Keyspace.databaseQualifiedKey($0.key, in: database)) }
         }
-        if shouldRecordAsLargeChange(items.count) {
-            recordLargeChange(change, elements: items.count)
+        if shouldRecordAsLazyBatch(elementCount: items.count) {
+            recordLazyBatch(change, elements: items.count)
         } else {
-            for mutation in change.mutations() { record(mutation) }
+            for mutation in change.mutations() { recordMutation(mutation) }
         }
     }
 
@@ -268,11 +269,11 @@ extension Keyspace {
         guard first >= 0, second >= 0, first < Limits.stateDatabases, second < Limits.stateDatabases else {
             throw .badDatabase
         }
-        if first != second { swapDatabaseContents(Int(first), Int(second)) }
+        if first != second { swapDatabasesAndRecordMutations(Int(first), Int(second)) }
         reply.writeOK()
     }
 
-    private mutating func swapDatabaseContents(_ a: Int, _ b: Int) {
+    private mutating func swapDatabasesAndRecordMutations(_ a: Int, _ b: Int) {
         let home = selected
         let items = databases[a].items
         let expiries = databases[a].expiries
@@ -287,8 +288,10 @@ extension Keyspace {
             let items = databases[to].items
             for index in 0..<items.count {
                 let key = items[index].key
-                if databases[from].items.index(of: key) == nil { record(.delete(mutationKey(key))) }
-                markChanged(key)
+                if databases[from].items.index(of: key) == nil {
+                    recordMutation(.delete(databaseQualifiedKey(key)))
+                }
+                didModifyKey(key)
             }
         }
         for database in [a, b] {
@@ -297,14 +300,14 @@ extension Keyspace {
             for index in 0..<items.count {
                 let key = items[index].key
                 let item = items[index].value
-                record(.delete(mutationKey(key)))
-                recordFullValue(item.value, under: mutationKey(key))
+                recordMutation(.delete(databaseQualifiedKey(key)))
+                recordMutationsCreating(item.value, under: databaseQualifiedKey(key))
                 if item.expiry != Item.never {
-                    record(.setExpiry(mutationKey(key), WallTime(milliseconds: item.expiry)))
+                    recordMutation(.setExpiry(databaseQualifiedKey(key), WallTime(milliseconds: item.expiry)))
                 }
-                markChanged(key)
+                didModifyKey(key)
             }
-            markAllBlockedKeysReady()
+            scheduleRetryOfAllBlockedClients()
         }
         selected = home
     }

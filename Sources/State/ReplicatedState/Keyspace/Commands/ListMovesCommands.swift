@@ -33,20 +33,22 @@ extension Keyspace {
             let element = from == .left ? object.ring.popFirst() : object.ring.popLast()
             if to == .left { object.ring.prepend(element) } else { object.ring.append(element) }
             if last > 0 {
-                record(.removeElements(mutationKey(source), index: from == .left ? 0 : last, count: 1))
-                record(.insertElements(mutationKey(source), index: to == .left ? 0 : last, [element]))
+                recordMutation(
+                    .removeElements(databaseQualifiedKey(source), index: from == .left ? 0 : last, count: 1))
+                recordMutation(
+                    .insertElements(databaseQualifiedKey(source), index: to == .left ? 0 : last, [element]))
             }
-            markChanged(at: index)
-            markKeyReady(source)
+            didModifyItem(at: index)
+            scheduleRetryOfClientsBlocked(on: source)
             notifyPush(source, to)
             notifyPop(source, from)
             return reply.writeBulk(element)
         }
-        let element = popKeepingEmptyList(source, object, from)
+        let element = popWithoutDeletingEmptyList(key: source, list: object, from: from)
         try pushListElement(element, to: destination, to)
         notifyPop(source, from)
         if let index = databases[selected].items.index(of: source) {
-            finishCollectionChange(source, at: index, isEmpty: object.ring.isEmpty)
+            deleteIfEmptyOrMarkChanged(source, at: index, isEmpty: object.ring.isEmpty)
         }
         reply.writeBulk(element)
     }
@@ -54,7 +56,7 @@ extension Keyspace {
     mutating func moveListElementOrBlock(from: ListEnd, to: ListEnd, timeout: Int64) throws(RedisError) {
         if try findListForWrite(arguments[1]) != nil { return try moveListElement(from: from, to: to) }
         guard mayWait else { return reply.writeNull() }
-        wait = BlockingCondition(
+        wait = BlockedCommandCondition(
             keys: [arguments[1]], purpose: .move(from: from, to: to, destination: arguments[2]),
             timeout: timeout)
     }
@@ -81,7 +83,7 @@ extension Keyspace {
             return reply.writeBulk(popListElement(key, at: index, object, end))
         }
         guard mayWait else { return reply.writeNullArray() }
-        wait = BlockingCondition(keys: keys, purpose: .pop(from: end), timeout: timeout)
+        wait = BlockedCommandCondition(keys: keys, purpose: .pop(from: end), timeout: timeout)
     }
 
     /// Implements LMPOP and BLMPOP. `first` is the index of the `numkeys` argument, which is 2 for BLMPOP.
@@ -99,7 +101,8 @@ extension Keyspace {
             return popListElementsAndReply(key, at: index, object, end, wanted)
         }
         guard first == 2, mayWait else { return reply.writeNullArray() }
-        wait = BlockingCondition(keys: keys, purpose: .popMany(from: end, count: wanted), timeout: timeout)
+        wait = BlockedCommandCondition(
+            keys: keys, purpose: .popMany(from: end, count: wanted), timeout: timeout)
     }
 
     /// Parses the optional `COUNT n` at the end of LMPOP and ZMPOP. The default is 1.
@@ -114,10 +117,12 @@ extension Keyspace {
     // MARK: Serving blocked clients
 
     /// Serves a blocked command from `key`, and writes the reply. Returns false if the key has nothing for it yet.
-    mutating func serveBlockedCommand(_ purpose: BlockingCondition.BlockedCommandKind, from key: ByteString)
+    mutating func tryCompleteBlockedCommand(
+        _ purpose: BlockedCommandCondition.BlockedCommandKind, usingKey key: ByteString
+    )
         -> Bool
     {
-        if case .readGroup(let read) = purpose { return serveBlockedRead(read, from: key) }
+        if case .readGroup(let read) = purpose { return serveBlockedXREADGROUP(read, key: key) }
         guard let index = findItemIndex(key) else { return false }
         switch (purpose, value(at: index)) {
         case (.pop(let end), .list(let object)):
@@ -144,7 +149,7 @@ extension Keyspace {
             reply.writeArrayHeader(min(count, object.count))
             popScoredMembers(key, at: index, object, highest: highest, count: count, nested: true)
         case (.read(let after, let count), .stream(let object)):
-            return serveBlockedRead(object, of: key, after: after[key] ?? .least, count: count)
+            return serveBlockedXREAD(stream: object, key: key, after: after[key] ?? .least, count: count)
         default: return false
         }
         return true

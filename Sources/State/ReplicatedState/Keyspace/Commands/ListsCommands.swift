@@ -17,7 +17,7 @@ extension Keyspace {
 
     // MARK: Pushing and popping
 
-    mutating func pushListArguments(to end: ListEnd, onlyExisting: Bool) throws(RedisError) {
+    mutating func executeListPush(to end: ListEnd, onlyIfListExists onlyExisting: Bool) throws(RedisError) {
         let key = arguments[1]
         var found = try findListForWrite(key)
         if found == nil {
@@ -41,10 +41,11 @@ extension Keyspace {
             for step in 2..<arguments.count {
                 elements.append(arguments[end == .left ? arguments.count + 1 - step : step])
             }
-            record(.insertElements(mutationKey(key), index: end == .left ? 0 : first, elements))
+            recordMutation(
+                .insertElements(databaseQualifiedKey(key), index: end == .left ? 0 : first, elements))
         }
-        markChanged(at: index)
-        markKeyReady(key)
+        didModifyItem(at: index)
+        scheduleRetryOfClientsBlocked(on: key)
         notifyPush(key, end)
         reply.writeInteger(object.ring.count)
     }
@@ -59,10 +60,12 @@ extension Keyspace {
             found = (addItem(key, .list(object)), object)
         }
         guard let (index, object) = found else { return }
-        record(.insertElements(mutationKey(key), index: end == .left ? 0 : object.ring.count, [element]))
+        recordMutation(
+            .insertElements(databaseQualifiedKey(key), index: end == .left ? 0 : object.ring.count, [element])
+        )
         if end == .left { object.ring.prepend(element) } else { object.ring.append(element) }
-        markChanged(at: index)
-        markKeyReady(key)
+        didModifyItem(at: index)
+        scheduleRetryOfClientsBlocked(on: key)
         notifyPush(key, end)
     }
 
@@ -78,16 +81,19 @@ extension Keyspace {
     mutating func popListElement(_ key: ByteString, at index: Int, _ object: ListObject, _ end: ListEnd)
         -> ByteString
     {
-        let element = popKeepingEmptyList(key, object, end)
+        let element = popWithoutDeletingEmptyList(key: key, list: object, from: end)
         notifyPop(key, end)
-        finishCollectionChange(key, at: index, isEmpty: object.ring.isEmpty)
+        deleteIfEmptyOrMarkChanged(key, at: index, isEmpty: object.ring.isEmpty)
         return element
     }
 
-    /// Pops one element, but leaves an emptied list in place. Call `finishCollectionChange` afterwards.
-    mutating func popKeepingEmptyList(_ key: ByteString, _ object: ListObject, _ end: ListEnd) -> ByteString {
-        record(
-            .removeElements(mutationKey(key), index: end == .left ? 0 : object.ring.count - 1, count: 1))
+    /// Pops one element, but leaves an emptied list in place. Call `deleteIfEmptyOrMarkChanged` afterwards.
+    mutating func popWithoutDeletingEmptyList(key: ByteString, list object: ListObject, from end: ListEnd)
+        -> ByteString
+    {
+        recordMutation(
+            .removeElements(
+                databaseQualifiedKey(key), index: end == .left ? 0 : object.ring.count - 1, count: 1))
         return end == .left ? object.ring.popFirst() : object.ring.popLast()
     }
 
@@ -97,11 +103,11 @@ extension Keyspace {
     ) {
         let taken = min(count, object.ring.count)
         let first = end == .left ? 0 : object.ring.count - taken
-        record(.removeElements(mutationKey(key), index: first, count: taken))
+        recordMutation(.removeElements(databaseQualifiedKey(key), index: first, count: taken))
         reply.writeArrayHeader(taken)
         for _ in 0..<taken { reply.writeBulk(end == .left ? object.ring.popFirst() : object.ring.popLast()) }
         notifyPop(key, end)
-        finishCollectionChange(key, at: index, isEmpty: object.ring.isEmpty)
+        deleteIfEmptyOrMarkChanged(key, at: index, isEmpty: object.ring.isEmpty)
     }
 
     mutating func executeListPop(from end: ListEnd) throws(RedisError) {
@@ -112,7 +118,7 @@ extension Keyspace {
         }
         guard let count else { return reply.writeBulk(popListElement(arguments[1], at: index, object, end)) }
         if count == 0 { return reply.writeEmptyArray() }
-        if deferIfLarge(touching: min(count, object.ring.count) / 4) { return }
+        if deferToBackgroundIfLarge(touching: min(count, object.ring.count) / 4) { return }
         popListElementsAndReply(arguments[1], at: index, object, end, count)
     }
 
@@ -206,8 +212,8 @@ extension Keyspace {
         if position < 0 { position = position &+ Int64(object.ring.count) }
         guard position >= 0, position < object.ring.count else { throw .outOfRange }
         object.ring[Int(position)] = arguments[3]
-        record(.setElement(mutationKey(key), index: Int(position), arguments[3]))
-        markChanged(at: index)
+        recordMutation(.setElement(databaseQualifiedKey(key), index: Int(position), arguments[3]))
+        didModifyItem(at: index)
         notifyKeyEvent(.list, "lset", key)
         reply.writeOK()
     }
@@ -223,8 +229,8 @@ extension Keyspace {
         }
         let target = isAfter ? position + 1 : position
         object.ring.insert(arguments[4], at: target)
-        record(.insertElements(mutationKey(key), index: target, [arguments[4]]))
-        markChanged(at: index)
+        recordMutation(.insertElements(databaseQualifiedKey(key), index: target, [arguments[4]]))
+        didModifyItem(at: index)
         notifyKeyEvent(.list, "linsert", key)
         reply.writeInteger(object.ring.count)
     }
@@ -235,7 +241,7 @@ extension Keyspace {
         let element = arguments[3]
         guard let (index, object) = try findListForWrite(key) else { return reply.writeInteger(0) }
         // Estimate the cost: comparing an element is far cheaper than removing it, and a queue's LREM with a count stops early.
-        if deferIfLarge(
+        if deferToBackgroundIfLarge(
             touching: wanted == 0
                 ? object.ring.count / 32 : min(Int(clamping: wanted.magnitude), object.ring.count))
         {
@@ -254,11 +260,11 @@ extension Keyspace {
         for step in positions.indices {
             let position = positions[wanted < 0 ? step : positions.count - 1 - step]
             object.ring.remove(position..<position + 1)
-            record(.removeElements(mutationKey(key), index: position, count: 1))
+            recordMutation(.removeElements(databaseQualifiedKey(key), index: position, count: 1))
         }
         if !positions.isEmpty {
             notifyKeyEvent(.list, "lrem", key)
-            finishCollectionChange(key, at: index, isEmpty: object.ring.isEmpty)
+            deleteIfEmptyOrMarkChanged(key, at: index, isEmpty: object.ring.isEmpty)
         }
         reply.writeInteger(positions.count)
     }
@@ -269,7 +275,7 @@ extension Keyspace {
         freeInBackgroundIfLarge(pages, elements: range.count)
     }
 
-    mutating func trimList() throws(RedisError) {
+    mutating func executeLTRIM() throws(RedisError) {
         let start = try integerArgument(2)
         let end = try integerArgument(3)
         let key = arguments[1]
@@ -278,14 +284,16 @@ extension Keyspace {
         let kept = Keyspace.clampedRange(start, end, count: count) ?? 0..<0
         if kept.upperBound < count {
             removeListRange(kept.upperBound..<count, of: object)
-            record(.removeElements(mutationKey(key), index: kept.upperBound, count: count - kept.upperBound))
+            recordMutation(
+                .removeElements(
+                    databaseQualifiedKey(key), index: kept.upperBound, count: count - kept.upperBound))
         }
         if kept.lowerBound > 0 {
             removeListRange(0..<kept.lowerBound, of: object)
-            record(.removeElements(mutationKey(key), index: 0, count: kept.lowerBound))
+            recordMutation(.removeElements(databaseQualifiedKey(key), index: 0, count: kept.lowerBound))
         }
         notifyKeyEvent(.list, "ltrim", key)
-        finishCollectionChange(key, at: index, isEmpty: object.ring.isEmpty)
+        deleteIfEmptyOrMarkChanged(key, at: index, isEmpty: object.ring.isEmpty)
         reply.writeOK()
     }
 }

@@ -84,20 +84,20 @@ extension Keyspace {
         if !hash.isListpack { hash.advanceRehash() }
         let table = hash.table
         var found: [ByteString] = []
-        func appendIfMatching(_ index: Int) {
+        func appendFieldIfMatching(_ index: Int) {
             if let pattern = options.pattern, !pattern.matches(table[index].key) { return }
             found.append(table[index].key)
             found.append(table[index].value)
         }
         if hash.isListpack {
-            for index in 0..<table.count { appendIfMatching(index) }
+            for index in 0..<table.count { appendFieldIfMatching(index) }
             cursor = 0
         } else {
             var seen = 0
             var rounds = options.count &* 10
             repeat {
                 cursor = table.scan(cursor) {
-                    appendIfMatching($0)
+                    appendFieldIfMatching($0)
                     seen += 1
                 }
                 rounds -= 1
@@ -132,7 +132,7 @@ extension Keyspace {
         if !sorted.isListpack { sorted.advanceRehash() }
         let table = sorted.table
         var found: [ByteString] = []
-        func appendIfMatching(_ member: ByteString, _ score: Double) {
+        func appendMemberIfMatching(_ member: ByteString, _ score: Double) {
             if let pattern = options.pattern, !pattern.matches(member) { return }
             found.append(member)
             found.append(
@@ -140,14 +140,14 @@ extension Keyspace {
                     ? Keyspace.listpackScoreText(score) : ByteString(DecimalText.formatScore(score)))
         }
         if sorted.isListpack {
-            sorted.tree.forEach(in: 0..<sorted.count) { appendIfMatching($1, $0) }
+            sorted.tree.forEach(in: 0..<sorted.count) { appendMemberIfMatching($1, $0) }
             cursor = 0
         } else {
             var seen = 0
             var rounds = options.count &* 10
             repeat {
                 cursor = table.scan(cursor) {
-                    appendIfMatching(table[$0].key, table[$0].value)
+                    appendMemberIfMatching(table[$0].key, table[$0].value)
                     seen += 1
                 }
                 rounds -= 1

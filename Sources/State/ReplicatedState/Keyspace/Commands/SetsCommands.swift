@@ -33,11 +33,13 @@ extension Keyspace {
             let isNew = object.add(arguments[index], limits: settings)
             // Replicate the addition even if the member already exists, because another replica may be removing that member
             // concurrently.
-            if isNew || settings.hasReplicas { record(.addMember(mutationKey(key), arguments[index])) }
+            if isNew || settings.hasReplicas {
+                recordMutation(.addMember(databaseQualifiedKey(key), arguments[index]))
+            }
             if isNew { count += 1 }
         }
         if count > 0 {
-            markChanged(at: index)
+            didModifyItem(at: index)
             notifyKeyEvent(.set, "sadd", key)
         }
         reply.writeInteger(count)
@@ -48,12 +50,12 @@ extension Keyspace {
         guard let (index, object) = try findSetForWrite(key) else { return reply.writeInteger(0) }
         var count = 0
         for index in 2..<arguments.count where object.remove(arguments[index]) {
-            record(.removeMember(mutationKey(key), arguments[index]))
+            recordMutation(.removeMember(databaseQualifiedKey(key), arguments[index]))
             count += 1
         }
         if count > 0 {
             notifyKeyEvent(.set, "srem", key)
-            finishCollectionChange(key, at: index, isEmpty: object.count == 0)
+            deleteIfEmptyOrMarkChanged(key, at: index, isEmpty: object.count == 0)
         }
         reply.writeInteger(count)
     }
@@ -66,15 +68,15 @@ extension Keyspace {
         let other = try findSetForWrite(target)
         if other?.object === object { return reply.writeInteger(object.contains(member) ? 1 : 0) }
         guard object.remove(member) else { return reply.writeInteger(0) }
-        record(.removeMember(mutationKey(source), member))
+        recordMutation(.removeMember(databaseQualifiedKey(source), member))
         notifyKeyEvent(.set, "srem", source)
         if let index = findItemIndex(source) {
-            finishCollectionChange(source, at: index, isEmpty: object.count == 0)
+            deleteIfEmptyOrMarkChanged(source, at: index, isEmpty: object.count == 0)
         }
         let (index, filled) = try findOrCreateSet(target)
         if filled.add(member, limits: settings) {
-            record(.addMember(mutationKey(target), member))
-            markChanged(at: index)
+            recordMutation(.addMember(databaseQualifiedKey(target), member))
+            didModifyItem(at: index)
             notifyKeyEvent(.set, "sadd", target)
         }
         reply.writeInteger(1)
@@ -117,27 +119,27 @@ extension Keyspace {
             return count == nil ? reply.writeNull() : reply.writeSetHeader(0)
         }
         if count == 0 { return reply.writeSetHeader(0) }
-        if deferIfLarge(touching: min(Int(count ?? 1), object.count)) { return }
+        if deferToBackgroundIfLarge(touching: min(Int(count ?? 1), object.count)) { return }
         if let count, count >= object.count {
             writeSetMembers(object)
             if object.count >= large.threshold, !settings.hasReplicas {
-                record(.delete(mutationKey(key)))
+                recordMutation(.delete(databaseQualifiedKey(key)))
             } else if isRecording {
-                object.forEachMember { record(.removeMember(mutationKey(key), $0)) }
+                object.forEachMember { recordMutation(.removeMember(databaseQualifiedKey(key), $0)) }
             }
             notifyKeyEvent(.set, "spop", key)
-            return finishCollectionChange(key, at: index, isEmpty: true)
+            return deleteIfEmptyOrMarkChanged(key, at: index, isEmpty: true)
         }
         let taken = Int(count ?? 1)
         if count != nil { reply.writeSetHeader(taken) }
         for _ in 0..<taken {
             let member = object[dice.nextInt(below: object.count)]
             _ = object.remove(member)
-            record(.removeMember(mutationKey(key), member))
+            recordMutation(.removeMember(databaseQualifiedKey(key), member))
             reply.writeBulk(member)
         }
         notifyKeyEvent(.set, "spop", key)
-        finishCollectionChange(key, at: index, isEmpty: object.count == 0)
+        deleteIfEmptyOrMarkChanged(key, at: index, isEmpty: object.count == 0)
     }
 
     mutating func replyWithRandomMembers() throws(RedisError) {
@@ -205,11 +207,13 @@ extension Keyspace {
     mutating func storeCombinedSets(_ operation: SetOperation) throws(RedisError) {
         let sets = try findSets(forArguments: 2..<arguments.count)
         let sizes = sets.map { $0?.count ?? 0 }
-        if deferIfLarge(touching: operation == .intersection ? sizes.min() ?? 0 : sizes.reduce(0, +)) {
+        if deferToBackgroundIfLarge(
+            touching: operation == .intersection ? sizes.min() ?? 0 : sizes.reduce(0, +))
+        {
             return
         }
         let result = combinedSet(operation, sets)
-        if storeResultOrDeleteKey(.set(result), under: arguments[1], isEmpty: result.count == 0) {
+        if storeResultOrDeleteKeyIfEmpty(.set(result), under: arguments[1], isEmpty: result.count == 0) {
             notifyKeyEvent(.set, "s\(operation.rawValue)store", arguments[1])
         }
         reply.writeInteger(result.count)
@@ -234,12 +238,13 @@ extension Keyspace {
     }
 
     /// Replaces the key's value with a command's result. If the result is empty, deletes the key and returns false.
-    mutating func storeResultOrDeleteKey(_ value: Value, under key: ByteString, isEmpty: Bool) -> Bool {
+    mutating func storeResultOrDeleteKeyIfEmpty(_ value: Value, under key: ByteString, isEmpty: Bool) -> Bool
+    {
         let existed = deleteKey(key)
         if isEmpty {
             if existed { notifyKeyEvent(.generic, "del", key) }
         } else {
-            insertValue(value, under: key, expiry: Item.never, isNew: !existed)
+            insertValueAndRecordMutations(value, under: key, expiry: Item.never, isNew: !existed)
         }
         return !isEmpty
     }

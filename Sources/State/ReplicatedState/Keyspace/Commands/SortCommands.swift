@@ -115,7 +115,7 @@ extension Keyspace {
     private mutating func storeSortResult(_ values: [ByteString?], under target: ByteString) {
         let list = ListObject()
         for value in values { list.ring.append(value ?? .empty) }
-        if storeResultOrDeleteKey(.list(list), under: target, isEmpty: values.isEmpty) {
+        if storeResultOrDeleteKeyIfEmpty(.list(list), under: target, isEmpty: values.isEmpty) {
             notifyKeyEvent(.list, "sortstore", target)
         }
     }

@@ -60,19 +60,22 @@ extension Keyspace {
 
     /// Implements ZUNION, ZINTER, ZDIFF and their variants. `first` is the index of the `numkeys` argument. If `stores` is true,
     /// the argument before `numkeys` names the key in which the result is stored.
-    mutating func combineSortedSets(
-        _ operation: SetOperation, keyCountAt first: Int, stores: Bool = false, onlyCounts: Bool = false
+    mutating func executeSortedSetOperation(
+        _ operation: SetOperation, numKeysIndex first: Int, storesResult stores: Bool = false,
+        onlyCounts: Bool = false
     ) throws(RedisError) {
         var combination = try parseSortedSetOperands(keyCountAt: first)
         try parseSetOperationOptions(
-            &combination, operation, from: first + 1 + combination.operands.count, stores, onlyCounts)
+            into: &combination, operation: operation, from: first + 1 + combination.operands.count,
+            storesResult: stores, onlyCounts: onlyCounts)
         let sizes = combination.operands.map { $0.operand?.count ?? 0 }
         let elements = operation == .intersection ? sizes.min() ?? 0 : sizes.reduce(0, +)
-        if stores, deferIfLarge(touching: elements) { return }
+        if stores, deferToBackgroundIfLarge(touching: elements) { return }
         let result = combinedSortedSet(operation, combination, onlyCounts)
         if stores {
             result.convertToListpackIfSmall(settings)
-            if storeResultOrDeleteKey(.sorted(result), under: arguments[1], isEmpty: result.count == 0) {
+            if storeResultOrDeleteKeyIfEmpty(.sorted(result), under: arguments[1], isEmpty: result.count == 0)
+            {
                 notifyKeyEvent(.sorted, "z\(operation.rawValue)store", arguments[1])
             }
             reply.writeInteger(result.count)
@@ -106,9 +109,9 @@ extension Keyspace {
     }
 
     private func parseSetOperationOptions(
-        _ combination: inout SetOperationArguments, _ operation: SetOperation, from start: Int,
-        _ stores: Bool,
-        _ onlyCounts: Bool
+        into combination: inout SetOperationArguments, operation: SetOperation, from start: Int,
+        storesResult stores: Bool,
+        onlyCounts: Bool
     ) throws(RedisError) {
         var position = start
         let weighs = operation != .difference && !onlyCounts
@@ -165,7 +168,7 @@ extension Keyspace {
     }
 
     private func computeUnion(_ combination: SetOperationArguments, into result: SortedSetObject) {
-        for (operand, weight) in operandsBySize(combination) {
+        for (operand, weight) in operandsSortedBySize(combination) {
             operand?.forEachMemberAndScore { member, score in
                 var weighted = score * weight
                 if weighted.isNaN { weighted = 0 }
@@ -178,7 +181,7 @@ extension Keyspace {
     }
 
     private func computeIntersection(_ combination: SetOperationArguments, into result: SortedSetObject) {
-        let ordered = operandsBySize(combination)
+        let ordered = operandsSortedBySize(combination)
         guard let least = ordered.first, let first = least.operand else { return }
         let limit = combination.limit == 0 ? Int.max : combination.limit
         first.forEachMemberAndScore { member, score in
@@ -194,7 +197,7 @@ extension Keyspace {
     }
 
     /// Returns the operands from smallest to largest, as Redis processes them, because floating-point sums depend on the order.
-    private func operandsBySize(_ combination: SetOperationArguments) -> [(
+    private func operandsSortedBySize(_ combination: SetOperationArguments) -> [(
         operand: SortedSetOperand?, weight: Double
     )] {
         combination.operands.enumerated().sorted { a, b in

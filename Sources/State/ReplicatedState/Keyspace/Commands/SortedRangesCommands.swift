@@ -18,7 +18,10 @@ struct ScoreBounds {
         if digits.count == 0 { return (0, isOpen) }
         // Unlike a score, a bound may be outside the range of a Double, and then counts as infinite or zero.
         if let value = digits.double { return (value, isOpen) }
-        guard let value = digits.withUnsafeBytes({ DecimalText.textIfNumeric($0).flatMap { Double($0) } }),
+        guard
+            let value = digits.withUnsafeBytes({
+                DecimalText.textIfPossiblyNumeric($0).flatMap { Double($0) }
+            }),
             !value.isNaN
         else { return nil }
         return (value, isOpen)
@@ -112,14 +115,14 @@ extension Keyspace {
         let (low, high) = isReversed && kind != .rank ? (first + 2, first + 1) : (first + 1, first + 2)
         let bounds = try parseRangeBounds(kind, lowAt: low, highAt: high)
         guard let object = try findSortedSetForRead(arguments[first]) else {
-            if stores { storeSortedSetRange([]) } else { reply.writeEmptyArray() }
+            if stores { storeZRANGESTOREResult([]) } else { reply.writeEmptyArray() }
             return
         }
         let ranks = selectedRanks(bounds, isReversed, options, object)
         var found: [(Double, ByteString)] = []
         object.tree.forEach(in: ranks) { found.append(($0, $1)) }
         if isReversed { found.reverse() }
-        if stores { return storeSortedSetRange(found) }
+        if stores { return storeZRANGESTOREResult(found) }
         writeScoredMembers(found, withScores: options.withScores)
     }
 
@@ -213,10 +216,10 @@ extension Keyspace {
         }
     }
 
-    private mutating func storeSortedSetRange(_ found: [(Double, ByteString)]) {
+    private mutating func storeZRANGESTOREResult(_ found: [(Double, ByteString)]) {
         let result = SortedSetObject(hash: hash)
         for (score, member) in found { result.set(member, score, limits: settings) }
-        if storeResultOrDeleteKey(.sorted(result), under: arguments[1], isEmpty: found.isEmpty) {
+        if storeResultOrDeleteKeyIfEmpty(.sorted(result), under: arguments[1], isEmpty: found.isEmpty) {
             notifyKeyEvent(.sorted, "zrangestore", arguments[1])
         }
         reply.writeInteger(found.count)
@@ -235,22 +238,22 @@ extension Keyspace {
         let key = arguments[1]
         guard let (index, object) = try findSortedSetForWrite(key) else { return reply.writeInteger(0) }
         let ranks = selectedRanks(bounds, false, SortedSetRangeOptions(), object)
-        if deferIfLarge(touching: ranks.count) { return }
+        if deferToBackgroundIfLarge(touching: ranks.count) { return }
         if ranks.count == object.count, ranks.count >= large.threshold, !settings.hasReplicas {
-            record(.delete(mutationKey(key)))
+            recordMutation(.delete(databaseQualifiedKey(key)))
             notifyKeyEvent(.sorted, "zremrangeby\(kind.rawValue)", key)
-            finishCollectionChange(key, at: index, isEmpty: true)
+            deleteIfEmptyOrMarkChanged(key, at: index, isEmpty: true)
             return reply.writeInteger(ranks.count)
         }
         var members: [ByteString] = []
         object.tree.forEach(in: ranks) { members.append($1) }
         for member in members {
             _ = object.remove(member)
-            record(.removeScored(mutationKey(key), member: member))
+            recordMutation(.removeScored(databaseQualifiedKey(key), member: member))
         }
         if !members.isEmpty {
             notifyKeyEvent(.sorted, "zremrangeby\(kind.rawValue)", key)
-            finishCollectionChange(key, at: index, isEmpty: object.count == 0)
+            deleteIfEmptyOrMarkChanged(key, at: index, isEmpty: object.count == 0)
         }
         reply.writeInteger(members.count)
     }

@@ -92,8 +92,8 @@ extension Keyspace {
             }
         }
         if new + updated > 0 {
-            if let index = findItemIndex(key) { markChanged(at: index) }
-            markKeyReady(key)
+            if let index = findItemIndex(key) { didModifyItem(at: index) }
+            scheduleRetryOfClientsBlocked(on: key)
             notifyKeyEvent(.sorted, options.adds ? "zincr" : "zadd", key)
         }
         guard options.adds else { return reply.writeInteger(options.counts ? new + updated : new) }
@@ -138,10 +138,10 @@ extension Keyspace {
     private mutating func recordScoreMutation(
         _ score: Double, of member: ByteString, _ key: ByteString, _ options: ZAddOptions
     ) {
-        record(
+        recordMutation(
             options.adds
-                ? .addToScore(mutationKey(key), member: member, score)
-                : .setScore(mutationKey(key), member: member, score))
+                ? .addToScore(databaseQualifiedKey(key), member: member, score)
+                : .setScore(databaseQualifiedKey(key), member: member, score))
     }
 
     // MARK: Removing
@@ -151,12 +151,12 @@ extension Keyspace {
         guard let (index, object) = try findSortedSetForWrite(key) else { return reply.writeInteger(0) }
         var count = 0
         for index in 2..<arguments.count where object.remove(arguments[index]) {
-            record(.removeScored(mutationKey(key), member: arguments[index]))
+            recordMutation(.removeScored(databaseQualifiedKey(key), member: arguments[index]))
             count += 1
         }
         if count > 0 {
             notifyKeyEvent(.sorted, "zrem", key)
-            finishCollectionChange(key, at: index, isEmpty: object.count == 0)
+            deleteIfEmptyOrMarkChanged(key, at: index, isEmpty: object.count == 0)
         }
         reply.writeInteger(count)
     }
@@ -168,7 +168,7 @@ extension Keyspace {
         guard let (index, object) = try findSortedSetForWrite(key) else { return reply.writeEmptyArray() }
         if count == 0 { return reply.writeEmptyArray() }
         let taken = min(count ?? 1, object.count)
-        if deferIfLarge(touching: taken) { return }
+        if deferToBackgroundIfLarge(touching: taken) { return }
         let nested = reply.isRESP3 && count != nil
         reply.writeArrayHeader(nested ? taken : taken * 2)
         popScoredMembers(key, at: index, object, highest: highest, count: taken, nested: nested)
@@ -181,13 +181,13 @@ extension Keyspace {
         for _ in 0..<min(count, object.count) {
             let (score, member) = object.tree[highest ? object.count - 1 : 0]
             _ = object.remove(member)
-            record(.removeScored(mutationKey(key), member: member))
+            recordMutation(.removeScored(databaseQualifiedKey(key), member: member))
             if nested { reply.writeArrayHeader(2) }
             reply.writeBulk(member)
             reply.writeDouble(score)
         }
         notifyKeyEvent(.sorted, highest ? "zpopmax" : "zpopmin", key)
-        finishCollectionChange(key, at: index, isEmpty: object.count == 0)
+        deleteIfEmptyOrMarkChanged(key, at: index, isEmpty: object.count == 0)
     }
 
     mutating func popScoredMemberOrBlock(highest: Bool) throws(RedisError) {
@@ -200,7 +200,7 @@ extension Keyspace {
             return popScoredMembers(key, at: index, object, highest: highest, count: 1, nested: false)
         }
         guard mayWait else { return reply.writeNullArray() }
-        wait = BlockingCondition(keys: keys, purpose: .popScore(highest: highest), timeout: timeout)
+        wait = BlockedCommandCondition(keys: keys, purpose: .popScore(highest: highest), timeout: timeout)
     }
 
     /// Implements ZMPOP and BZMPOP. `first` is the index of the `numkeys` argument, which is 2 for BZMPOP.
@@ -221,9 +221,9 @@ extension Keyspace {
                 key, at: index, object, highest: end.equalsKeyword("max"), count: wanted, nested: true)
         }
         guard first == 2, mayWait else { return reply.writeNullArray() }
-        let purpose = BlockingCondition.BlockedCommandKind.popScores(
+        let purpose = BlockedCommandCondition.BlockedCommandKind.popScores(
             highest: end.equalsKeyword("max"), count: wanted)
-        wait = BlockingCondition(keys: keys, purpose: purpose, timeout: timeout)
+        wait = BlockedCommandCondition(keys: keys, purpose: purpose, timeout: timeout)
     }
 
     // MARK: Reading

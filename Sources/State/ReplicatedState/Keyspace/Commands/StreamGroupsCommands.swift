@@ -1,84 +1,89 @@
 // XGROUP, and the basic operations that all consumer group commands use.
 
 /// A consumer group that a command is working on, with its stream and the stream's key.
-struct StreamGroupContext {
+struct ConsumerGroupContext {
     let key: ByteString
     let stream: StreamObject
-    let group: StreamGroup
+    let group: StreamConsumerGroup
 }
 
 extension Keyspace {
     // MARK: Basic operations on consumer groups
 
-    mutating func applyConsumerGroupChange(_ open: StreamGroupContext, _ change: ConsumerGroupRecord) {
+    mutating func applyAndRecordConsumerGroupChange(
+        _ open: ConsumerGroupContext, _ change: ConsumerGroupRecord
+    ) {
         open.stream.apply(change, toGroup: open.group.name)
         if isRecording {
-            record(change.asMutation(streamKey: mutationKey(open.key), groupName: open.group.name))
+            recordMutation(
+                change.asMutation(streamKey: databaseQualifiedKey(open.key), groupName: open.group.name))
         }
     }
 
     /// Counts a command's change to the group, and updates the key's memory footprint. As in Redis, clients that watch or track
     /// the key aren't notified.
-    mutating func recordConsumerGroupChanged(_ open: StreamGroupContext) {
+    mutating func countGroupChangeAndUpdateFootprint(_ open: ConsumerGroupContext) {
         changes &+= 1
-        if let index = databases[selected].items.index(of: open.key) { updateFootprint(at: index) }
+        if let index = databases[selected].items.index(of: open.key) { updateMemoryFootprint(at: index) }
     }
 
     /// Marks the consumer as seen now, and creates it if needed.
-    mutating func markConsumerSeen(_ consumer: ByteString, _ open: StreamGroupContext) {
+    mutating func updateConsumerSeenTime(_ consumer: ByteString, in open: ConsumerGroupContext) {
         if open.group.consumers[consumer] == nil {
             notifyKeyEvent(.stream, "xgroup-createconsumer", open.key)
         }
         if open.group.consumers[consumer]?.seen != now {
-            applyConsumerGroupChange(open, .consumer(consumer, seen: now))
+            applyAndRecordConsumerGroupChange(open, .consumer(consumer, seen: now))
         }
     }
 
     /// Sets the group's last-delivered position, so that no entry up to it remains to be delivered.
-    mutating func setGroupPosition(_ open: StreamGroupContext, to position: StreamGroup.ReadPosition) {
+    mutating func setGroupPosition(
+        _ open: ConsumerGroupContext, to position: StreamConsumerGroup.ReadPosition
+    ) {
         let starts = open.group.starts
-        applyConsumerGroupChange(open, .start(position.id, read: position.read))
+        applyAndRecordConsumerGroupChange(open, .start(position.id, read: position.read))
         for start in starts where start.id != position.id {
-            applyConsumerGroupChange(open, .start(start.id, read: nil))
+            applyAndRecordConsumerGroupChange(open, .start(start.id, read: nil))
         }
-        if open.group.progress != nil { applyConsumerGroupChange(open, .progress(nil)) }
+        if open.group.progress != nil { applyAndRecordConsumerGroupChange(open, .progress(nil)) }
     }
 
     /// Removes an entry from the pending list, without making it deliverable again. Returns false if it wasn't pending.
     @discardableResult
-    mutating func removePendingEntry(_ id: EntryID, _ open: StreamGroupContext) -> Bool {
+    mutating func removePendingEntry(_ id: EntryID, _ open: ConsumerGroupContext) -> Bool {
         guard let delivery = open.group.delivery(of: id) else { return false }
         if delivery.fingerprint != 0, open.stream.entry(id)?.fingerprint == delivery.fingerprint {
-            applyConsumerGroupChange(open, .done(id, fingerprint: delivery.fingerprint))
+            applyAndRecordConsumerGroupChange(open, .done(id, fingerprint: delivery.fingerprint))
         }
-        applyConsumerGroupChange(open, .delivery(id, nil))
+        applyAndRecordConsumerGroupChange(open, .delivery(id, nil))
         return true
     }
 
     /// Makes the consumer group forget that the entry `id` was acknowledged. If the acknowledgement applies to the entry's stored
     /// delivery record, that record is removed too.
-    mutating func removeAcknowledgementRecord(_ id: EntryID, _ open: StreamGroupContext) {
+    mutating func forgetAcknowledgement(of id: EntryID, in open: ConsumerGroupContext) {
         guard let done = open.group.done[id] else { return }
         if open.group.deliveries[id]?.fingerprint == done {
-            applyConsumerGroupChange(open, .delivery(id, nil))
+            applyAndRecordConsumerGroupChange(open, .delivery(id, nil))
         }
-        applyConsumerGroupChange(open, .done(id, fingerprint: nil))
+        applyAndRecordConsumerGroupChange(open, .done(id, fingerprint: nil))
     }
 
     /// Applies a stream's metadata record, such as consumer group state, from another replica or the log. A nil `value` removes
     /// the record.
-    mutating func applyStreamMetadata(
-        _ name: ByteString, _ value: ByteString?, to key: ByteString, at index: Int, _ stream: StreamObject
+    mutating func applyStreamMetadataRecord(
+        named name: ByteString, value: ByteString?, to key: ByteString, at index: Int, stream: StreamObject
     ) {
-        if name == StreamObject.removalsName { return stream.loadRemovalCounters(value) }
+        if name == StreamObject.removalsName { return stream.decodeDeletionCounters(from: value) }
         guard let (group, record) = ConsumerGroupRecord.decode(name, value) else { return }
         let before = stream.consumerGroup(named: group).map {
             (start: $0.start, consumers: $0.consumers.count)
         }
         stream.apply(record, toGroup: group)
         changes &+= 1
-        updateFootprint(at: index)
-        markKeyReady(key)
+        updateMemoryFootprint(at: index)
+        scheduleRetryOfClientsBlocked(on: key)
         switch (record, before, stream.consumerGroup(named: group)) {
         case (_, nil, _?): notifyKeyEvent(.stream, "xgroup-create", key)
         case (_, _?, nil): notifyKeyEvent(.stream, "xgroup-destroy", key)
@@ -92,7 +97,7 @@ extension Keyspace {
         }
     }
 
-    func checkConsumerGroupSupport() throws(RedisError) {
+    func requireAllReplicasSupportGroups() throws(RedisError) {
         guard strong.hasOlder else { return }
         throw RedisError(
             "a replica of this state runs mesh 0.1.0, which has no consumer groups: upgrade all replicas first"
@@ -109,20 +114,22 @@ extension Keyspace {
     }
 
     /// Returns the consumer group named by `arguments[3]`, or throws NOGROUP.
-    func consumerGroupFromArguments(of stream: StreamObject) throws(RedisError) -> StreamGroupContext {
+    func requireGroupNamedInXGroupArguments(of stream: StreamObject) throws(RedisError)
+        -> ConsumerGroupContext
+    {
         guard let group = stream.consumerGroup(named: arguments[3]) else {
             throw RedisError(
                 code: "NOGROUP", "No such consumer group '", arguments[3], "' for key name '", arguments[2],
                 "'")
         }
-        return StreamGroupContext(key: arguments[2], stream: stream, group: group)
+        return ConsumerGroupContext(key: arguments[2], stream: stream, group: group)
     }
 
     /// Implements XGROUP CREATE and XGROUP SETID.
     mutating func createOrRepositionGroup(creates: Bool) throws(RedisError) {
         var index = 5
         var makes = false
-        var read = StreamGroup.ReadPosition.unknown
+        var read = StreamConsumerGroup.ReadPosition.unknown
         while index < arguments.count {
             if creates, arguments[index].equalsKeyword("mkstream") {
                 makes = true
@@ -137,15 +144,19 @@ extension Keyspace {
         }
         let stream: StreamObject? =
             makes ? try findStreamForWrite(arguments[2])?.object : try existingStreamForXGroup()
-        var open: StreamGroupContext?
-        if !creates, let stream { open = try consumerGroupFromArguments(of: stream) }
+        var open: ConsumerGroupContext?
+        if !creates, let stream { open = try requireGroupNamedInXGroupArguments(of: stream) }
         guard arguments.count <= (creates ? 8 : 7) else { throw subcommandSyntaxError }
         let id: EntryID =
             arguments[4] == "$"
             ? stream?.last ?? .least
             : try Keyspace.parseStreamID(arguments[4], defaultSequence: 0, allowsMinAndMax: !creates)
-        let position = StreamGroup.ReadPosition(id: id, read: read)
-        if let open { resetGroup(open, to: position) } else { try createGroup(at: position, stream) }
+        let position = StreamConsumerGroup.ReadPosition(id: id, read: read)
+        if let open {
+            resetConsumerGroupPosition(open, to: position)
+        } else {
+            try createGroup(at: position, stream)
+        }
         reply.writeOK()
     }
 
@@ -155,7 +166,7 @@ extension Keyspace {
             "'. Try \(arguments[0].text.uppercased()) HELP.")
     }
 
-    private mutating func createGroup(at position: StreamGroup.ReadPosition, _ found: StreamObject?)
+    private mutating func createGroup(at position: StreamConsumerGroup.ReadPosition, _ found: StreamObject?)
         throws(RedisError)
     {
         let key = arguments[2]
@@ -164,62 +175,70 @@ extension Keyspace {
         guard stream.consumerGroup(named: name) == nil else {
             throw RedisError(coded: "BUSYGROUP Consumer Group name already exists")
         }
-        try checkConsumerGroupSupport()
-        if found == nil { insertValue(.stream(stream), under: key, expiry: Item.never) }
-        let open = StreamGroupContext(
-            key: key, stream: stream, group: stream.groups[name] ?? StreamGroup(name: name))
+        try requireAllReplicasSupportGroups()
+        if found == nil { insertValueAndRecordMutations(.stream(stream), under: key, expiry: Item.never) }
+        let open = ConsumerGroupContext(
+            key: key, stream: stream, group: stream.groups[name] ?? StreamConsumerGroup(name: name))
         // Remove records left over from an earlier group of this name. A replica may have written them while another replica
         // destroyed that group.
-        for removal in open.group.records(asRemovals: true) { applyConsumerGroupChange(open, removal) }
-        applyConsumerGroupChange(open, .start(position.id, read: position.read))
-        recordConsumerGroupChanged(open)
+        for removal in open.group.allRecords(asRemovals: true) {
+            applyAndRecordConsumerGroupChange(open, removal)
+        }
+        applyAndRecordConsumerGroupChange(open, .start(position.id, read: position.read))
+        countGroupChangeAndUpdateFootprint(open)
         notifyKeyEvent(.stream, "xgroup-create", key)
     }
 
     /// Resets the group to `position`, so that all later entries are delivered again.
-    private mutating func resetGroup(_ open: StreamGroupContext, to position: StreamGroup.ReadPosition) {
+    private mutating func resetConsumerGroupPosition(
+        _ open: ConsumerGroupContext, to position: StreamConsumerGroup.ReadPosition
+    ) {
         for id in open.group.done.keys.filter({ $0 > position.id }).sorted() {
-            removeAcknowledgementRecord(id, open)
+            forgetAcknowledgement(of: id, in: open)
         }
         for index in open.group.pending.positions(from: position.id) {
             let id = open.group.pending[index]
             guard id > position.id, var delivery = open.group.delivery(of: id), delivery.fingerprint != 0
             else { continue }
             delivery.fingerprint = 0
-            applyConsumerGroupChange(open, .delivery(id, delivery))
+            applyAndRecordConsumerGroupChange(open, .delivery(id, delivery))
         }
         setGroupPosition(open, to: position)
-        recordConsumerGroupChanged(open)
-        markKeyReady(open.key)
+        countGroupChangeAndUpdateFootprint(open)
+        scheduleRetryOfClientsBlocked(on: open.key)
         notifyKeyEvent(.stream, "xgroup-setid", open.key)
     }
 
     mutating func destroyConsumerGroup() throws(RedisError) {
         let stream = try existingStreamForXGroup()
-        guard let open = try? consumerGroupFromArguments(of: stream) else { return reply.writeInteger(0) }
-        for removal in open.group.records(asRemovals: true) { applyConsumerGroupChange(open, removal) }
-        recordConsumerGroupChanged(open)
-        markKeyReady(open.key)
+        guard let open = try? requireGroupNamedInXGroupArguments(of: stream) else {
+            return reply.writeInteger(0)
+        }
+        for removal in open.group.allRecords(asRemovals: true) {
+            applyAndRecordConsumerGroupChange(open, removal)
+        }
+        countGroupChangeAndUpdateFootprint(open)
+        scheduleRetryOfClientsBlocked(on: open.key)
         notifyKeyEvent(.stream, "xgroup-destroy", open.key)
         reply.writeInteger(1)
     }
 
     mutating func createConsumer() throws(RedisError) {
         let stream = try existingStreamForXGroup()
-        let open = try consumerGroupFromArguments(of: stream)
+        let open = try requireGroupNamedInXGroupArguments(of: stream)
         guard open.group.consumers[arguments[4]] == nil else { return reply.writeInteger(0) }
-        markConsumerSeen(arguments[4], open)
-        recordConsumerGroupChanged(open)
+        updateConsumerSeenTime(arguments[4], in: open)
+        countGroupChangeAndUpdateFootprint(open)
         reply.writeInteger(1)
     }
 
     mutating func deleteConsumer() throws(RedisError) {
         let stream = try existingStreamForXGroup()
-        let open = try consumerGroupFromArguments(of: stream)
+        let open = try requireGroupNamedInXGroupArguments(of: stream)
         guard let pending = open.group.consumers[arguments[4]]?.pending else { return reply.writeInteger(0) }
         for index in 0..<pending.count { removePendingEntry(pending[index], open) }
-        applyConsumerGroupChange(open, .consumer(arguments[4], seen: nil))
-        recordConsumerGroupChanged(open)
+        applyAndRecordConsumerGroupChange(open, .consumer(arguments[4], seen: nil))
+        countGroupChangeAndUpdateFootprint(open)
         notifyKeyEvent(.stream, "xgroup-delconsumer", open.key)
         reply.writeInteger(pending.count)
     }

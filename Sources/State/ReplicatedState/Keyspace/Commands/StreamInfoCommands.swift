@@ -22,14 +22,14 @@ extension Keyspace {
         writeField(name, text: ByteString(id.text))
     }
 
-    private mutating func writeField(_ name: String, list count: Int) {
+    private mutating func writeArrayFieldHeader(_ name: String, count: Int) {
         reply.writeBulk(name)
         reply.writeArrayHeader(count)
     }
 
     mutating func executeXInfoConsumers() throws(RedisError) {
         let stream = try existingStreamForXInfo()
-        let consumers = try consumerGroupFromArguments(of: stream).group.sortedConsumers
+        let consumers = try requireGroupNamedInXGroupArguments(of: stream).group.sortedConsumers
         reply.writeArrayHeader(consumers.count)
         for (name, consumer) in consumers {
             reply.writeMapHeader(3)
@@ -48,14 +48,16 @@ extension Keyspace {
             writeField("name", text: group.name)
             writeField("consumers", count: group.consumers.count)
             writeField("pending", count: group.pending.count)
-            writeGroupPosition(of: group, stream)
+            writeGroupReadProgressFields(of: group, in: stream)
         }
     }
 
-    private mutating func writeGroupPosition(of group: StreamGroup, _ stream: StreamObject) {
+    private mutating func writeGroupReadProgressFields(of group: StreamConsumerGroup, in stream: StreamObject)
+    {
         let position = group.position
         var (read, lag) = (
-            position.read == StreamGroup.ReadPosition.unknown ? nil : position.read, stream.lag(of: group)
+            position.read == StreamConsumerGroup.ReadPosition.unknown ? nil : position.read,
+            stream.lag(of: group)
         )
         // With replicas, compute the lag by counting the undelivered entries, because the replicas' `entries-read` counters can't
         // be summed.
@@ -98,15 +100,15 @@ extension Keyspace {
             }
             return
         }
-        writeField("entries", list: min(stream.count, most))
+        writeArrayFieldHeader("entries", count: min(stream.count, most))
         for index in 0..<min(stream.count, most) { writeStreamEntry(stream[index]) }
-        writeField("groups", list: groups.count)
+        writeArrayFieldHeader("groups", count: groups.count)
         for group in groups {
             reply.writeMapHeader(7)
             writeField("name", text: group.name)
-            writeGroupPosition(of: group, stream)
+            writeGroupReadProgressFields(of: group, in: stream)
             writePendingEntries(group.pending, of: group, most, withConsumer: true)
-            writeField("consumers", list: group.consumers.count)
+            writeArrayFieldHeader("consumers", count: group.consumers.count)
             for (name, consumer) in group.sortedConsumers {
                 reply.writeMapHeader(4)
                 writeField("name", text: name)
@@ -117,10 +119,10 @@ extension Keyspace {
     }
 
     private mutating func writePendingEntries(
-        _ pending: SortedEntryIDSet, of group: StreamGroup, _ most: Int, withConsumer: Bool
+        _ pending: SortedEntryIDSet, of group: StreamConsumerGroup, _ most: Int, withConsumer: Bool
     ) {
         writeField("pel-count", count: pending.count)
-        writeField("pending", list: min(pending.count, most))
+        writeArrayFieldHeader("pending", count: min(pending.count, most))
         for index in 0..<min(pending.count, most) {
             let delivery = group.delivery(of: pending[index])
             reply.writeArrayHeader(withConsumer ? 4 : 3)

@@ -2,13 +2,13 @@
 
 extension Keyspace {
     /// Returns the consumer group named by `arguments[2]` of the stream at `arguments[1]`, or throws NOGROUP.
-    private mutating func streamAndGroupFromArguments() throws(RedisError) -> StreamGroupContext {
+    private mutating func requireStreamAndGroupInArguments() throws(RedisError) -> ConsumerGroupContext {
         guard let stream = try findStreamForRead(arguments[1]),
             let group = stream.consumerGroup(named: arguments[2])
         else {
             throw .noSuchConsumerGroup(arguments[1], arguments[2])
         }
-        return StreamGroupContext(key: arguments[1], stream: stream, group: group)
+        return ConsumerGroupContext(key: arguments[1], stream: stream, group: group)
     }
 
     mutating func executeXACK() throws(RedisError) {
@@ -17,19 +17,21 @@ extension Keyspace {
         else {
             return reply.writeInteger(0)
         }
-        let open = StreamGroupContext(key: arguments[1], stream: stream, group: group)
+        let open = ConsumerGroupContext(key: arguments[1], stream: stream, group: group)
         var ids: [EntryID] = []
         for word in arguments[3...] { ids.append(try Keyspace.parseStreamID(word, defaultSequence: 0)) }
         var count = 0
         for id in ids where removePendingEntry(id, open) { count += 1 }
-        if count > 0 { recordConsumerGroupChanged(open) }
+        if count > 0 { countGroupChangeAndUpdateFootprint(open) }
         reply.writeInteger(count)
     }
 
     // MARK: XPENDING
 
     mutating func replyWithPendingEntries() throws(RedisError) {
-        guard arguments.count > 3 else { return writePendingSummary(try streamAndGroupFromArguments().group) }
+        guard arguments.count > 3 else {
+            return writePendingSummary(try requireStreamAndGroupInArguments().group)
+        }
         guard (6...9).contains(arguments.count) else { throw .syntax }
         var (first, idle): (Int, Int64) = (3, 0)
         if arguments[3].equalsKeyword("idle") {
@@ -39,12 +41,12 @@ extension Keyspace {
         let most = max(try integerArgument(first + 2), 0)
         let start = try parseStreamBound(first, isStart: true)
         let end = try parseStreamBound(first + 1, isStart: false)
-        let group = try streamAndGroupFromArguments().group
+        let group = try requireStreamAndGroupInArguments().group
         var pending = group.pending
         if first + 3 < arguments.count {
             pending = group.consumers[arguments[first + 3]]?.pending ?? SortedEntryIDSet()
         }
-        var found: [(EntryID, StreamGroup.Delivery)] = []
+        var found: [(EntryID, StreamConsumerGroup.Delivery)] = []
         for position in pending.positions(from: start, through: end) {
             guard found.count < most else { break }
             let id = pending[position]
@@ -62,7 +64,7 @@ extension Keyspace {
         }
     }
 
-    private mutating func writePendingSummary(_ group: StreamGroup) {
+    private mutating func writePendingSummary(_ group: StreamConsumerGroup) {
         reply.writeArrayHeader(4)
         reply.writeInteger(group.pending.count)
         guard group.pending.count > 0 else {
@@ -81,7 +83,7 @@ extension Keyspace {
         }
     }
 
-    private func isIdle(_ delivery: StreamGroup.Delivery, forAtLeast least: Int64) -> Bool {
+    private func isIdle(_ delivery: StreamConsumerGroup.Delivery, forAtLeast least: Int64) -> Bool {
         least == 0 || now &- delivery.time >= least
     }
 
@@ -103,24 +105,24 @@ extension Keyspace {
 
     /// Assigns an entry to the consumer named by `arguments[3]`.
     private mutating func claimEntry(
-        _ entry: StreamObject.Entry, _ claim: StreamClaimOptions, _ open: StreamGroupContext
+        _ entry: StreamObject.Entry, _ claim: StreamClaimOptions, _ open: ConsumerGroupContext
     ) {
-        markConsumerSeen(arguments[3], open)
+        updateConsumerSeenTime(arguments[3], in: open)
         let count = open.group.delivery(of: entry.id)?.count ?? 1
         // A claim must not change whether the group still has to deliver this entry as a new one, so store the fingerprint only
         // for an entry after the group's start that needs no delivery.
         let isRecorded = entry.id > open.group.start && !open.group.needsDelivery(entry)
-        let delivery = StreamGroup.Delivery(
+        let delivery = StreamConsumerGroup.Delivery(
             consumer: arguments[3], time: claim.time,
             count: claim.count >= 0 ? claim.count : claim.isJustID ? count : count &+ 1,
             fingerprint: isRecorded ? entry.fingerprint : 0)
-        applyConsumerGroupChange(open, .delivery(entry.id, delivery))
+        applyAndRecordConsumerGroupChange(open, .delivery(entry.id, delivery))
         if open.group.done[entry.id] != nil {
-            applyConsumerGroupChange(open, .done(entry.id, fingerprint: nil))
+            applyAndRecordConsumerGroupChange(open, .done(entry.id, fingerprint: nil))
         }
     }
 
-    private mutating func writeClaimedEntries(
+    private mutating func replyWithClaimedEntries(
         _ entries: [StreamObject.Entry], options claim: StreamClaimOptions
     ) {
         reply.writeArrayHeader(entries.count)
@@ -130,7 +132,7 @@ extension Keyspace {
     }
 
     mutating func executeXCLAIM() throws(RedisError) {
-        let open = try streamAndGroupFromArguments()
+        let open = try requireStreamAndGroupInArguments()
         let idle = max(try parseClaimInteger(4, "min-idle-time"), 0)
         var (ids, position): ([EntryID], Int) = ([], 5)
         while position < arguments.count,
@@ -162,7 +164,8 @@ extension Keyspace {
         }
         if claim.time < 0 || claim.time > now { claim.time = now }
         if last > open.group.position.id {
-            setGroupPosition(open, to: StreamGroup.ReadPosition(id: last, read: open.group.position.read))
+            setGroupPosition(
+                open, to: StreamConsumerGroup.ReadPosition(id: last, read: open.group.position.read))
         }
         var claimed: [StreamObject.Entry] = []
         for id in ids {
@@ -176,8 +179,8 @@ extension Keyspace {
             claimEntry(entry, claim, open)
             claimed.append(entry)
         }
-        recordConsumerGroupChanged(open)
-        writeClaimedEntries(claimed, options: claim)
+        countGroupChangeAndUpdateFootprint(open)
+        replyWithClaimedEntries(claimed, options: claim)
     }
 
     mutating func executeXAUTOCLAIM() throws(RedisError) {
@@ -196,7 +199,7 @@ extension Keyspace {
             }
             position += 1
         }
-        let open = try streamAndGroupFromArguments()
+        let open = try requireStreamAndGroupInArguments()
         var (claimed, deleted): ([StreamObject.Entry], [EntryID]) = ([], [])
         // Scan at most ten entries for each requested one.
         var next = open.group.pending.positions(from: start).lowerBound
@@ -216,10 +219,10 @@ extension Keyspace {
             claimEntry(entry, claim, open)
             claimed.append(entry)
         }
-        recordConsumerGroupChanged(open)
+        countGroupChangeAndUpdateFootprint(open)
         reply.writeArrayHeader(3)
         reply.writeBulk((next < open.group.pending.count ? open.group.pending[next] : .least).text)
-        writeClaimedEntries(claimed, options: claim)
+        replyWithClaimedEntries(claimed, options: claim)
         reply.writeArrayHeader(deleted.count)
         for id in deleted { reply.writeBulk(id.text) }
     }

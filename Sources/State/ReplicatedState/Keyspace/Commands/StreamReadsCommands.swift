@@ -78,7 +78,7 @@ extension Keyspace {
         return (try? parseStreamReadOptions(asGroup: true))?.member?.group
     }
 
-    mutating func readStreams(asGroup: Bool) throws(RedisError) {
+    mutating func executeXREAD(isXREADGROUP asGroup: Bool) throws(RedisError) {
         let options = try parseStreamReadOptions(asGroup: asGroup)
         let number = (arguments.count - options.keys) / 2
         let keys = Array(arguments[options.keys..<options.keys + number])
@@ -102,18 +102,18 @@ extension Keyspace {
         for (key, object, after) in streams {
             guard let object else { continue }
             if let read {
-                if deliverToConsumer(read, of: key, object, after: after) { served += 1 }
+                if deliverEntriesToConsumer(read, key: key, stream: object, after: after) { served += 1 }
             } else if writeStreamEntries(object, of: key, after: after, count: most) {
                 served += 1
             }
         }
-        guard served == 0 else { return insertReplyHeader(streamCount: served, at: start) }
+        guard served == 0 else { return insertStreamsReplyHeader(streamCount: served, atOffset: start) }
         guard let block = options.block, mayWait else { return reply.writeNullArray() }
         let count = options.count == 0 ? Keyspace.entriesAfterWait : most
         read?.count = count
         let after: [ByteString: EntryID] = Dictionary(streams.map { ($0.key, $0.after) }) { first, _ in first
         }
-        wait = BlockingCondition(
+        wait = BlockedCommandCondition(
             keys: keys, purpose: read.map { .readGroup($0) } ?? .read(after: after, count: count),
             timeout: block)
     }
@@ -138,7 +138,7 @@ extension Keyspace {
 
     // MARK: Replies
 
-    private mutating func insertReplyHeader(streamCount streams: Int, at start: Int) {
+    private mutating func insertStreamsReplyHeader(streamCount streams: Int, atOffset start: Int) {
         reply.bytes.insert(contentsOf: "\(reply.isRESP3 ? "%" : "*")\(streams)\r\n".utf8, at: start)
     }
 
@@ -163,29 +163,29 @@ extension Keyspace {
 
     /// Delivers new entries for `>`, and otherwise the consumer's pending entries above `after`. Returns false if there are no
     /// new entries for `>`.
-    private mutating func deliverToConsumer(
-        _ read: ConsumerGroupReadOptions, of key: ByteString, _ object: StreamObject, after: EntryID
+    private mutating func deliverEntriesToConsumer(
+        _ read: ConsumerGroupReadOptions, key: ByteString, stream object: StreamObject, after: EntryID
     ) -> Bool {
         guard let group = object.consumerGroup(named: read.group) else { return false }
-        let open = StreamGroupContext(key: key, stream: object, group: group)
+        let open = ConsumerGroupContext(key: key, stream: object, group: group)
         if let first = after.next {
-            markConsumerSeen(read.consumer, open)
-            redeliverPendingEntries(read, from: first, open)
+            updateConsumerSeenTime(read.consumer, in: open)
+            redeliverPendingEntries(options: read, startingAt: first, context: open)
         } else {
             let positions = object.undeliveredIndices(for: group, atMost: read.count)
             guard !positions.isEmpty else { return false }
-            markConsumerSeen(read.consumer, open)
-            deliverNewEntries(positions, read, open)
+            updateConsumerSeenTime(read.consumer, in: open)
+            deliverNewEntries(atIndices: positions, options: read, context: open)
         }
-        recordConsumerGroupChanged(open)
+        countGroupChangeAndUpdateFootprint(open)
         return true
     }
 
     private mutating func deliverNewEntries(
-        _ positions: [Int], _ read: ConsumerGroupReadOptions, _ open: StreamGroupContext
+        atIndices positions: [Int], options read: ConsumerGroupReadOptions, context open: ConsumerGroupContext
     ) {
         let stream = open.stream
-        let unknown = StreamGroup.ReadPosition.unknown
+        let unknown = StreamConsumerGroup.ReadPosition.unknown
         var position = open.group.position
         writeStreamHeader(of: open.key, entries: positions.count)
         for index in positions {
@@ -193,19 +193,20 @@ extension Keyspace {
             writeStreamEntry(entry)
             if entry.id > position.id {
                 let isCounted = position.read != unknown && !stream.mayHaveDeletedEntries(from: entry.id)
-                position.read = isCounted ? position.read &+ 1 : stream.entriesAddedCount(through: entry.id)
+                position.read =
+                    isCounted ? position.read &+ 1 : stream.countOfEntriesEverAdded(through: entry.id)
                 position.id = entry.id
             }
             let fingerprint = settings.hasReplicas ? entry.fingerprint : 0
             if read.needsAcknowledgement {
-                let delivery = StreamGroup.Delivery(
+                let delivery = StreamConsumerGroup.Delivery(
                     consumer: read.consumer, time: now, count: 1, fingerprint: fingerprint)
-                applyConsumerGroupChange(open, .delivery(entry.id, delivery))
+                applyAndRecordConsumerGroupChange(open, .delivery(entry.id, delivery))
             } else if settings.hasReplicas {
-                applyConsumerGroupChange(open, .done(entry.id, fingerprint: fingerprint))
+                applyAndRecordConsumerGroupChange(open, .done(entry.id, fingerprint: fingerprint))
             }
         }
-        if settings.hasReplicas { return applyConsumerGroupChange(open, .progress(position)) }
+        if settings.hasReplicas { return applyAndRecordConsumerGroupChange(open, .progress(position)) }
         // Set the group's position to the last entry that this call delivered, even if the old position was higher. A store that
         // used to be eventually consistent may still have undelivered entries below the old position.
         position.id = stream[positions[positions.count - 1]].id
@@ -213,7 +214,7 @@ extension Keyspace {
     }
 
     private mutating func redeliverPendingEntries(
-        _ read: ConsumerGroupReadOptions, from first: EntryID, _ open: StreamGroupContext
+        options read: ConsumerGroupReadOptions, startingAt first: EntryID, context open: ConsumerGroupContext
     ) {
         let pending = open.group.consumers[read.consumer]?.pending ?? SortedEntryIDSet()
         let positions = pending.positions(from: first).prefix(read.count)
@@ -227,40 +228,43 @@ extension Keyspace {
             }
             writeStreamEntry(entry)
             (delivery.time, delivery.count) = (now, delivery.count &+ 1)
-            applyConsumerGroupChange(open, .delivery(id, delivery))
+            applyAndRecordConsumerGroupChange(open, .delivery(id, delivery))
         }
     }
 
     // MARK: Serving blocked reads
 
     /// Replies to a blocked XREAD. Returns false if there are no entries for it yet.
-    mutating func serveBlockedRead(_ object: StreamObject, of key: ByteString, after: EntryID, count: Int)
+    mutating func serveBlockedXREAD(stream object: StreamObject, key: ByteString, after: EntryID, count: Int)
         -> Bool
     {
         let start = reply.bytes.count
         guard writeStreamEntries(object, of: key, after: after, count: count) else { return false }
-        insertReplyHeader(streamCount: 1, at: start)
+        insertStreamsReplyHeader(streamCount: 1, atOffset: start)
         return true
     }
 
     /// Replies to a blocked XREADGROUP. Returns false if it must keep waiting.
-    mutating func serveBlockedRead(_ read: ConsumerGroupReadOptions, from key: ByteString) -> Bool {
+    mutating func serveBlockedXREADGROUP(_ read: ConsumerGroupReadOptions, key: ByteString) -> Bool {
         let start = reply.bytes.count
         if let index = findItemIndex(key), case .stream(let object) = value(at: index),
             object.consumerGroup(named: read.group) != nil
         {
-            guard deliverToConsumer(read, of: key, object, after: .greatest) else { return false }
-            insertReplyHeader(streamCount: 1, at: start)
+            guard deliverEntriesToConsumer(read, key: key, stream: object, after: .greatest) else {
+                return false
+            }
+            insertStreamsReplyHeader(streamCount: 1, atOffset: start)
         } else {
             // The stream may still exist, because an expired key isn't removed while a background job has locked it.
-            guard let error = missingGroupError(of: read.group, key, in: selected) else { return false }
+            guard let error = deletedStreamOrGroupError(group: read.group, key: key, database: selected)
+            else { return false }
             reply.writeError(error.text)
         }
         return true
     }
 
     /// Returns the error for a blocked reader whose stream or group was deleted, or nil if both exist.
-    func missingGroupError(of group: ByteString, _ key: ByteString, in database: Int) -> RedisError? {
+    func deletedStreamOrGroupError(group: ByteString, key: ByteString, database: Int) -> RedisError? {
         guard case .stream(let object)? = databases[database].items[key]?.value else {
             return RedisError(coded: "UNBLOCKED the stream key no longer exists")
         }

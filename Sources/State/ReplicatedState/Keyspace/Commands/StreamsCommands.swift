@@ -8,7 +8,7 @@
 //   so that no two replicas generate the same ID. If two replicas concurrently add the same explicit ID, the later entry wins.
 //
 //   Entries from other replicas have IDs from those replicas' clocks. So a reader that requests the entries after the last ID
-//   that it saw can miss such an entry. A consumer group doesn't; see `StreamGroup`.
+//   that it saw can miss such an entry. A consumer group doesn't; see `StreamConsumerGroup`.
 
 import Primitives
 
@@ -55,13 +55,14 @@ extension Keyspace {
         let index = found?.index ?? addItem(key, .stream(object))
         let words = Array(arguments[(position + 1)...])
         object.setEntry(id, fieldsAndValues: words)
-        record(.setEntry(mutationKey(key), id: id.bytes, StreamEntryCoding.encodeFields(words)))
+        recordMutation(
+            .setEntry(databaseQualifiedKey(key), id: id.bytes, StreamEntryCoding.encodeFields(words)))
         notifyKeyEvent(.stream, "xadd", key)
         if let trimming, trimStreamEntries(key, object, trimming) > 0 {
             notifyKeyEvent(.stream, "xtrim", key)
         }
-        markChanged(at: index)
-        markKeyReady(key)
+        didModifyItem(at: index)
+        scheduleRetryOfClientsBlocked(on: key)
         reply.writeBulk(id.text)
     }
 
@@ -189,8 +190,8 @@ extension Keyspace {
                 excess = max(excess - (gone + excess) % streamNodeEntries, 0)
             }
         }
-        for _ in 0..<excess { removeStreamEntry(object[0].id, of: key, object) }
-        if excess > 0 { recordStreamRemovals(excess, of: key, object) }
+        for _ in 0..<excess { removeStreamEntry(object[0].id, key: key, from: object) }
+        if excess > 0 { updateStreamRemovalCounters(adding: excess, key: key, stream: object) }
         return excess
     }
 
@@ -206,40 +207,42 @@ extension Keyspace {
         guard let (index, object) = try findStreamForWrite(arguments[1]) else { return reply.writeInteger(0) }
         let count = trimStreamEntries(arguments[1], object, trimming)
         if count > 0 {
-            markChanged(at: index)
+            didModifyItem(at: index)
             notifyKeyEvent(.stream, "xtrim", arguments[1])
         }
         reply.writeInteger(count)
     }
 
     /// Removes an entry. The stream's last ID is preserved, even if it belongs to that entry.
-    private mutating func removeStreamEntry(_ id: EntryID, of key: ByteString, _ object: StreamObject) {
+    private mutating func removeStreamEntry(_ id: EntryID, key: ByteString, from object: StreamObject) {
         if id == object.last || object.count == 1 {
-            record(.setEntry(mutationKey(key), id: EntryID.least.bytes, object.last.bytes))
+            recordMutation(.setEntry(databaseQualifiedKey(key), id: EntryID.least.bytes, object.last.bytes))
             object.setLastID(object.last)
         }
         object.remove(id)
-        record(.removeEntry(mutationKey(key), id: id.bytes))
+        recordMutation(.removeEntry(databaseQualifiedKey(key), id: id.bytes))
         guard object.groups.values.contains(where: { $0.done[id] != nil }) else { return }
         for group in object.sortedGroups {
-            removeAcknowledgementRecord(id, StreamGroupContext(key: key, stream: object, group: group))
+            forgetAcknowledgement(of: id, in: ConsumerGroupContext(key: key, stream: object, group: group))
         }
     }
 
     /// Adds `count` to the stream's count of removed entries. Does nothing if another replica runs release 0.1.0, because that
     /// replica would lose the count.
-    private mutating func recordStreamRemovals(
-        _ count: Int, of key: ByteString, _ object: StreamObject, deleted: EntryID = .least
+    private mutating func updateStreamRemovalCounters(
+        adding count: Int, key: ByteString, stream object: StreamObject,
+        highestDeletedID deleted: EntryID = .least
     ) {
         guard !strong.hasOlder else { return }
         object.removed &+= Int64(count)
         object.highestDeleted = max(object.highestDeleted, deleted)
-        record(object.removalCountersMutation(of: mutationKey(key)))
+        recordMutation(object.removalCountersMutation(of: databaseQualifiedKey(key)))
         // Remove the acknowledgement records that remain when one replica acknowledged an entry while another replica removed the
         // entry.
         for group in object.sortedGroups where group.done.count > 2 * object.count {
             for id in group.done.keys.sorted() where !object.contains(id) {
-                removeAcknowledgementRecord(id, StreamGroupContext(key: key, stream: object, group: group))
+                forgetAcknowledgement(
+                    of: id, in: ConsumerGroupContext(key: key, stream: object, group: group))
             }
         }
     }
@@ -252,13 +255,14 @@ extension Keyspace {
         }
         var (count, highest) = (0, EntryID.least)
         for id in ids where object.contains(id) {
-            removeStreamEntry(id, of: arguments[1], object)
+            removeStreamEntry(id, key: arguments[1], from: object)
             count = count + 1
             highest = max(highest, id)
         }
         if count > 0 {
-            recordStreamRemovals(count, of: arguments[1], object, deleted: highest)
-            markChanged(at: index)
+            updateStreamRemovalCounters(
+                adding: count, key: arguments[1], stream: object, highestDeletedID: highest)
+            didModifyItem(at: index)
             notifyKeyEvent(.stream, "xdel", arguments[1])
         }
         reply.writeInteger(count)
@@ -290,13 +294,13 @@ extension Keyspace {
             throw valueTooSmallError("entries_added", "target stream length")
         }
         object.setLastID(id)
-        record(.setEntry(mutationKey(arguments[1]), id: EntryID.least.bytes, id.bytes))
+        recordMutation(.setEntry(databaseQualifiedKey(arguments[1]), id: EntryID.least.bytes, id.bytes))
         if added != nil || deleted != .least, !strong.hasOlder {
             if let added { object.removed = added - Int64(object.count) }
             if deleted != .least { object.highestDeleted = deleted }
-            record(object.removalCountersMutation(of: mutationKey(arguments[1])))
+            recordMutation(object.removalCountersMutation(of: databaseQualifiedKey(arguments[1])))
         }
-        markChanged(at: index)
+        didModifyItem(at: index)
         notifyKeyEvent(.stream, "xsetid", arguments[1])
         reply.writeOK()
     }

@@ -6,14 +6,14 @@ extension Keyspace {
         let more = arguments[2]
         guard let index = findItemIndex(key) else {
             addItem(key, Value(string: more))
-            record(.editString(mutationKey(key), more))
+            recordMutation(.editString(databaseQualifiedKey(key), more))
             notifyKeyEvent(.string, "append", key)
             return reply.writeInteger(more.count)
         }
         guard let length = value(at: index).stringLength else { throw .wrongType }
         guard length + more.count <= settings.stringBytesMaximum else { throw .tooLong }
         let whole = editString(at: index) { $0.append(contentsOf: more.bytes) }
-        record(.editString(mutationKey(key), whole))
+        recordMutation(.editString(databaseQualifiedKey(key), whole))
         notifyKeyEvent(.string, "append", key)
         reply.writeInteger(whole.count)
     }
@@ -39,14 +39,14 @@ extension Keyspace {
             }
             bytes.replaceSubrange(start..<start + piece.count, with: piece.bytes)
         }
-        record(.editString(mutationKey(key), whole))
+        recordMutation(.editString(databaseQualifiedKey(key), whole))
         notifyKeyEvent(.string, "setrange", key)
         reply.writeInteger(whole.count)
     }
 
     /// Modifies a string's bytes, in place unless they are shared, and returns the new string.
     ///
-    /// - Parameter notes: whether to mark the key as changed. If false, call `markChanged` afterwards if the bytes have changed.
+    /// - Parameter notes: whether to mark the key as changed. If false, call `didModifyItem` afterwards if the bytes have changed.
     mutating func editString(
         at index: Int, marksChanged notes: Bool = true, _ change: (inout [UInt8]) -> Void
     ) -> ByteString {
@@ -54,7 +54,7 @@ extension Keyspace {
         databases[selected].items[index].value.value = .integer(0)
         change(&whole.bytes)
         databases[selected].items[index].value.value = .raw(whole)
-        if notes { markChanged(at: index) }
+        if notes { didModifyItem(at: index) }
         return whole
     }
 

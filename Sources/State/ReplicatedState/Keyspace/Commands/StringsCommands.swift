@@ -61,25 +61,25 @@ extension Keyspace {
         _ bytes: ByteString, under key: ByteString, at existing: Int?, keepingExpiry: Bool = false
     ) -> Int {
         guard let existing else {
-            record(.setString(mutationKey(key), bytes))
+            recordMutation(.setString(databaseQualifiedKey(key), bytes))
             let index = addItem(key, Value(string: bytes))
-            recordMutationItemIndex(index)
+            recordItemIndexOfLastMutation(index)
             notifyKeyEvent(.string, "set", key)
             return index
         }
-        let old = databases[selected].items[existing].replaceWithString(
-            bytes, at: now, hasReplicas: settings.hasReplicas)
+        let old = databases[selected].items[existing].replaceValueKeepingExpiry(
+            withString: bytes, at: now, hasReplicas: settings.hasReplicas)
         adjustFootprint(by: old.growth)
         if let other = old.otherKind { freeInBackgroundIfLarge(other, elements: other.storedElementCount) }
         // Use the hash table's copy of the key in the recorded mutations, so that the copy in the command's arguments can be freed.
-        let stored = mutationKey(old.key)
+        let stored = databaseQualifiedKey(old.key)
         if old.otherKind != nil {
-            record(.delete(stored))
-            markKeyReady(key)
+            recordMutation(.delete(stored))
+            scheduleRetryOfClientsBlocked(on: key)
         }
-        record(.setString(stored, bytes))
-        recordMutationItemIndex(existing)
-        markChanged(key)
+        recordMutation(.setString(stored, bytes))
+        recordItemIndexOfLastMutation(existing)
+        didModifyKey(key)
         notifyKeyEvent(.string, "set", key)
         if old.expiry != Item.never {
             if !keepingExpiry {
@@ -87,13 +87,13 @@ extension Keyspace {
             } else if old.otherKind != nil {
                 // On the other replicas, the `delete` mutation recorded above also removes the key's expiry. So record the expiry
                 // again.
-                record(.setExpiry(stored, WallTime(milliseconds: old.expiry)))
+                recordMutation(.setExpiry(stored, WallTime(milliseconds: old.expiry)))
             }
         }
         return existing
     }
 
-    private mutating func recordMutationItemIndex(_ index: Int) {
+    private mutating func recordItemIndexOfLastMutation(_ index: Int) {
         if mutationPositions.count &+ 1 == mutations.count { mutationPositions.append(index) }
     }
 
@@ -103,7 +103,7 @@ extension Keyspace {
         reply.writeInteger(1)
     }
 
-    mutating func executeSETEX(milliseconds: Bool) throws(RedisError) {
+    mutating func executeSETEX(isInMilliseconds milliseconds: Bool) throws(RedisError) {
         let options = SetCommandOptions(amount: arguments[2], isMilliseconds: milliseconds)
         let expiry = try options.expiryTime(now: now, commandName: commandName)
         let index = storeString(arguments[3], under: arguments[1], at: findItemIndex(arguments[1]))
@@ -123,7 +123,7 @@ extension Keyspace {
     mutating func executeGETDEL() throws(RedisError) {
         guard let index = findItemIndexForRead(arguments[1]) else { return reply.writeNull() }
         try replyWithString(at: index)
-        removeItem(arguments[1], at: index, recording: .delete(mutationKey(arguments[1])))
+        removeItem(arguments[1], at: index, recording: .delete(databaseQualifiedKey(arguments[1])))
         notifyKeyEvent(.generic, "del", arguments[1])
     }
 
@@ -135,16 +135,16 @@ extension Keyspace {
         try replyWithString(at: index)
         if let expiry {
             if options.isAbsolute, expiry < now {
-                removeItem(arguments[1], at: index, recording: .delete(mutationKey(arguments[1])))
+                removeItem(arguments[1], at: index, recording: .delete(databaseQualifiedKey(arguments[1])))
                 notifyKeyEvent(.generic, "del", arguments[1])
             } else {
                 setExpiry(arguments[1], at: index, expiry)
-                markChanged(at: index)
+                didModifyItem(at: index)
                 notifyKeyEvent(.generic, "expire", arguments[1])
             }
         } else if options.persists, item(at: index).expiry != Item.never {
             setExpiry(arguments[1], at: index, Item.never)
-            markChanged(at: index)
+            didModifyItem(at: index)
             notifyKeyEvent(.generic, "persist", arguments[1])
         }
     }
@@ -156,7 +156,7 @@ extension Keyspace {
         for index in 1..<arguments.count { replyWithStringOrNull(findValueForRead(arguments[index])) }
     }
 
-    mutating func executeMSET(onlyNew: Bool) throws(RedisError) {
+    mutating func executeMSET(onlyIfNoKeyExists onlyNew: Bool) throws(RedisError) {
         guard arguments.count % 2 == 1 else { throw .wrongArgumentCount(commandName) }
         if onlyNew {
             for index in stride(from: 1, to: arguments.count, by: 2)
@@ -184,7 +184,7 @@ extension Keyspace {
         let (sum, over) = old.addingReportingOverflow(amount)
         if over { throw .overflow }
         if let index { replaceValue(at: index, .integer(sum)) } else { addItem(key, .integer(sum)) }
-        record(.addToString(mutationKey(key), amount))
+        recordMutation(.addToString(databaseQualifiedKey(key), amount))
         notifyKeyEvent(.string, "incrby", key)
         reply.writeInteger(sum)
     }
@@ -209,7 +209,7 @@ extension Keyspace {
         guard sum.isFinite else { throw .notFinite }
         let text = sum.text
         if let index { replaceValue(at: index, .text(text)) } else { addItem(key, .text(text)) }
-        record(.setString(mutationKey(key), text))
+        recordMutation(.setString(databaseQualifiedKey(key), text))
         notifyKeyEvent(.string, "incrbyfloat", key)
         reply.writeBulk(text)
     }
@@ -220,13 +220,15 @@ extension HashTable.Entry where Value == Keyspace.Item {
     ///
     /// A single method does all steps for speed. Each separate access from the keyspace to an item would repeat the copy-on-write
     /// uniqueness checks on three arrays.
-    fileprivate mutating func replaceWithString(_ bytes: ByteString, at now: Int64, hasReplicas: Bool) -> (
+    fileprivate mutating func replaceValueKeepingExpiry(
+        withString bytes: ByteString, at now: Int64, hasReplicas: Bool
+    ) -> (
         key: ByteString, otherKind: ReplicatedState.Value?, expiry: Int64, growth: Int
     ) {
         let otherKind = value.value.kind == .string ? nil : value.value
         value.value = ReplicatedState.Value(string: bytes)
         value.lastAccessSecond = now / 1000
-        let growth = value.updateFootprint(under: key, hasReplicas: hasReplicas)
+        let growth = value.recomputeMemoryFootprint(key: key, hasReplicas: hasReplicas)
         return (key, otherKind, value.expiry, growth)
     }
 }
@@ -289,7 +291,7 @@ extension Keyspace {
             } else if isGet, word.equalsKeyword("persist"), options.amount == nil, !options.keepsExpiry {
                 options.persists = true
             } else if let next, let unit = SetCommandOptions.parseExpiryUnit(word),
-                options.allowsExpiryUnit(unit)
+                options.canAddExpiryOption(unit: unit)
             {
                 (options.isMilliseconds, options.isAbsolute) = unit
                 options.amount = next
@@ -306,7 +308,7 @@ extension Keyspace {
 extension SetCommandOptions {
     /// Returns whether an expiry option with this unit is allowed. It may be repeated only with the same unit, and excludes
     /// KEEPTTL and PERSIST.
-    func allowsExpiryUnit(_ unit: (isMilliseconds: Bool, isAbsolute: Bool)) -> Bool {
+    func canAddExpiryOption(unit: (isMilliseconds: Bool, isAbsolute: Bool)) -> Bool {
         !keepsExpiry && !persists && (amount == nil || unit == (isMilliseconds, isAbsolute))
     }
 

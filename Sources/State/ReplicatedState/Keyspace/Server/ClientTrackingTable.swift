@@ -100,7 +100,7 @@ struct ClientTrackingTable {
             itemCount += 1
             return
         }
-        let position = readers[index].value.partitioningIndex { $0 >= client }
+        let position = readers[index].value.firstIndexByBinarySearch { $0 >= client }
         if position < readers[index].value.count, readers[index].value[position] == client { return }
         readers[index].value.insert(client, at: position)
         itemCount += 1
@@ -141,7 +141,7 @@ struct ClientTrackingTable {
 extension [ClientID] {
     /// Returns the index of the first element for which the predicate `isBehind` is true, or `count` if there is none. Uses
     /// binary search.
-    fileprivate func partitioningIndex(where isBehind: (ClientID) -> Bool) -> Int {
+    fileprivate func firstIndexByBinarySearch(where isBehind: (ClientID) -> Bool) -> Int {
         var low = 0
         var high = count
         while low < high {
@@ -153,7 +153,7 @@ extension [ClientID] {
 }
 
 /// A key that changed while client tracking was enabled.
-struct ChangedKey {
+struct TrackedKeyChange {
     let key: ByteString
     /// Whether the key expired, in which case no client caused the change.
     var hasExpired = false
@@ -167,6 +167,6 @@ extension Keyspace {
             isEmptied = true
             return
         }
-        touched.append(ChangedKey(key: key))
+        touched.append(TrackedKeyChange(key: key))
     }
 }

@@ -10,7 +10,7 @@ package struct ClientsWaitingForScript {
     package static let refusal = "BUSY a script is running and will finish within seconds: retry the request"
 
     /// Returns whether the client is idle: it has no outstanding requests or replies, and isn't in a transaction.
-    package func isIdle(_ id: ClientID) -> Bool {
+    package func isClientIdle(_ id: ClientID) -> Bool {
         guard id != current, let client = clients[id] else { return false }
         return client.isHungry && client.parser.isBetweenRequests && client.postponed.isEmpty
             && !client.isListed
@@ -21,7 +21,7 @@ package struct ClientsWaitingForScript {
     /// Returns the number and total size of the leading requests in an idle client's input that can be answered BUSY.
     ///
     /// A transaction is rejected entirely or not at all, because after a rejected MULTI its commands would run outside of it.
-    package static func requestsToRejectAsBusy(in input: UnsafeRawBufferPointer) -> (
+    package static func measureRequestsToRejectAsBusy(in input: UnsafeRawBufferPointer) -> (
         requests: Int, bytes: Int
     ) {
         var parser = RequestParser()

@@ -38,7 +38,7 @@ package struct ForwardedCalls: Hashable, Sendable {
         for _ in 0..<(try reader.readItemCount(of: "calls", minimumItemSize: 2)) {
             let flags = try reader.readFlags(bitCount: 2)
             guard flags != 2 else { throw .unknown(what: "flags", value: 2) }
-            var call = Call(words: try reader.readStrings())
+            var call = Call(words: try reader.readStringList())
             call.isDisturbed = flags == 3
             if flags > 0 {
                 var transaction: [[ByteString]] = []
@@ -98,7 +98,7 @@ package struct ForwardedCallsReply: Hashable, Sendable {
             replies.append(try reader.readBytes(try reader.readItemCount(of: "bytes")))
         }
         guard waits else { return }
-        let keys = try reader.readStrings()
+        let keys = try reader.readStringList()
         let code = try reader.readByte()
         guard let kind = Value.Kind(rawValue: code) else { throw .unknown(what: "type", value: UInt64(code)) }
         let timeout = try reader.readVarint()
@@ -128,7 +128,7 @@ extension CompactReader {
     }
 
     fileprivate mutating func readCommandWords() throws(CompactDecodingError) -> [ByteString] {
-        let words = try readStrings()
+        let words = try readStringList()
         guard !words.isEmpty else { throw .notCanonical(at: offset) }
         return words
     }

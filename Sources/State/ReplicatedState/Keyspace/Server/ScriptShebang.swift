@@ -45,7 +45,7 @@ struct ScriptShebang {
 }
 
 /// The restrictions on a running script's commands.
-struct ScriptRestrictions {
+struct RunningScriptRestrictions {
     var isReadOnly: Bool
     /// Whether memory was exhausted when the script began, and the script hasn't declared that it can run anyway.
     var isShortOfMemory: Bool

@@ -47,7 +47,7 @@ final class StateClient {
 
     /// The requests, in order, that must go through the Raft group before they are answered.
     var postponed: [PostponedCall] = []
-    var asking = PostponedCallsStatus.nothing
+    var asking = PostponedCallsProgress.nothing
     /// Whether reading further requests is suspended until the outstanding ones are answered.
     var isStalled = false
     /// The time at which the client's blocking command times out. The deadline stays the same when the command is retried.
@@ -77,7 +77,7 @@ final class StateClient {
     private(set) var isInTransaction = false
     private(set) var subscriptions = 0
 
-    var shardChannelCount: Int { channels.count { ShardChannel.shardChannelName(of: $0) != nil } }
+    var shardChannelCount: Int { channels.count { ShardChannelNaming.shardChannelName(of: $0) != nil } }
 
     enum ReplyMode {
         case all, none, allButNext, allButThis
@@ -91,7 +91,7 @@ final class StateClient {
     }
 
     struct BlockedState {
-        let wait: BlockingCondition
+        let wait: BlockedCommandCondition
         let database: Int
         let since: MonotonicTime
     }

@@ -31,7 +31,7 @@ package struct StateConfiguration: Sendable {
     /// Whether commands with the `protected` flag may run. This is meant to enable DEBUG for tests.
     package var allowsDebug = false
     package var keyspace = KeyspaceSettings()
-    package var system = StateSystemServices()
+    package var system = ServerClocksAndRandomness()
     /// The port that INFO reports.
     package var port: UInt16 = 6379
     /// Settings that are stored as text for CONFIG GET. Most have no effect.

@@ -2,8 +2,8 @@
 import Primitives
 
 /// The server's bookkeeping for background jobs.
-struct ServerJobState {
-    var command: CommandJob?
+struct BackgroundJobBookkeeping {
+    var command: BackgroundCommandJob?
     /// Parsed requests that are waiting for a lock, in arrival order. Their connections are stalled.
     var lockedOut: [(client: ClientID, words: ContiguousArray<ByteString>)] = []
     /// Keys that have blocked clients and have gained elements from a change that is still being applied in parts.
@@ -14,7 +14,7 @@ struct ServerJobState {
 }
 
 /// A job that runs a command on a scratch keyspace with copies of its keys. The originals stay readable meanwhile.
-final class CommandJob: BackgroundJob, @unchecked Sendable {
+final class BackgroundCommandJob: BackgroundJob, @unchecked Sendable {
     let client: ClientID
     var scratch: Keyspace
     /// The keys that the command has changed.
@@ -39,7 +39,7 @@ extension StateServer {
     // MARK: Locks
 
     /// Returns whether the client's current request must wait for a background job's lock.
-    mutating func mustWaitForLock(_ client: StateClient) -> Bool {
+    mutating func mustWaitForBackgroundJobLock(_ client: StateClient) -> Bool {
         guard let command = try? lookUpCurrentCommand() else { return false }
         guard let transaction = client.transaction else {
             return isBlockedByLock(command, keyspace.arguments)
@@ -63,12 +63,12 @@ extension StateServer {
         let keys = mayTouchAny ? [] : command.allKeys(in: arguments)
         if keys.isEmpty { return keyspace.large.blocksAccess(nil, writes: writes) }
         return keys.contains {
-            keyspace.large.blocksAccess($0, writes: writes) || writes && isSourceOfBlockedMove($0)
+            keyspace.large.blocksAccess($0, writes: writes) || writes && hasClientBlockedInBLMOVE(from: $0)
         }
     }
 
     /// Returns whether a client is blocked in BLMOVE on `key`, in which case a push to it also writes to another key.
-    private func isSourceOfBlockedMove(_ key: ByteString) -> Bool {
+    private func hasClientBlockedInBLMOVE(from key: ByteString) -> Bool {
         keyspace.databases.contains { database in
             (database.waiting[key] ?? []).contains {
                 if case .move? = clients[$0]?.blocked?.wait.purpose { true } else { false }
@@ -82,7 +82,7 @@ extension StateServer {
     }
 
     /// Retries the requests that were waiting, after a lock was released.
-    mutating func retryLockedRequests() {
+    mutating func retryRequestsWaitingForLock() {
         guard !background.lockedOut.isEmpty else { return }
         let requests = background.lockedOut
         background.lockedOut = []
@@ -91,7 +91,11 @@ extension StateServer {
             setCurrentClient(client)
             keyspace.arguments = words
             client.isStalled = false
-            if mustWaitForLock(client) { stallUntilUnlocked(client) } else { runCurrentRequest(client) }
+            if mustWaitForBackgroundJobLock(client) {
+                stallUntilUnlocked(client)
+            } else {
+                runCurrentRequest(client)
+            }
             woken.append(id)
         }
         processWokenClients()
@@ -106,7 +110,7 @@ extension StateServer {
         guard let command = keyspace.command else { return }
         guard client.replies == .all else {
             keyspace.mayWait = false
-            executeCommand(command)
+            executeValidatedCommand(command)
             keyspace.mayWait = true
             return
         }
@@ -124,10 +128,10 @@ extension StateServer {
         for key in keys {
             guard let index = keyspace.findItemIndex(key), scratch.findItemIndex(key) == nil else { continue }
             let item = keyspace.item(at: index)
-            scratch.setExpiryWithoutRecording(
+            scratch.setExpiryWithoutMutationRecord(
                 key, at: scratch.addItem(key, item.value.copied(), isNew: false), item.expiry)
         }
-        let job = CommandJob(client.id, scratch)
+        let job = BackgroundCommandJob(client.id, scratch)
         background.command = job
         keyspace.large.jobs.append(job)
         keyspace.large.commandLock = KeyLock(keys: Set(keys))
@@ -145,11 +149,11 @@ extension StateServer {
         setCurrentClient(client)
         keyspace.selected = job.scratch.selected
         for (_, key) in job.changed.compactMap(Keyspace.decodeMutationKey) {
-            keyspace.installJobResult(job.scratch.databases[keyspace.selected].items[key], under: key)
+            keyspace.storeBackgroundJobResult(job.scratch.databases[keyspace.selected].items[key], under: key)
         }
         let mutations = job.scratch.mutations
-        let change = LargeChange(nil, key: job.changed.count == 1 ? job.changed[0] : nil) { mutations }
-        keyspace.recordLargeChange(change, elements: mutations.count)
+        let change = LazyMutationBatch(nil, key: job.changed.count == 1 ? job.changed[0] : nil) { mutations }
+        keyspace.recordLazyBatch(change, elements: mutations.count)
         keyspace.events += job.scratch.events
         let start = keyspace.reply.bytes.count
         if start == 0 {
@@ -157,7 +161,7 @@ extension StateServer {
         } else {
             keyspace.reply.bytes += job.scratch.reply.bytes
         }
-        if job.scratch.reply.isTooLong { replaceOversizedReply(from: start) }
+        if job.scratch.reply.isTooLong { replaceOversizedReplyWithError(startingAt: start) }
         client.isStalled = false
         client.seen = keyspace.large.batch
         if keyspace.isTracked, let command = job.scratch.command { updateClientTracking(after: command) }
@@ -165,18 +169,18 @@ extension StateServer {
         serveBlockedClients()
         publishKeyspaceEvents()
         woken.append(job.client)
-        retryLockedRequests()
+        retryRequestsWaitingForLock()
         processWokenClients()
     }
 
     /// Applies one part of a change from another replica, while the change's keys are locked. Clients that are blocked on these
     /// keys are served after the last part.
-    mutating func applyPartialChange(_ mutations: [Mutation], isLast: Bool, now: Now) {
+    mutating func applyPartOfReplicatedChange(_ mutations: [Mutation], isLastPart isLast: Bool, now: Now) {
         setTime(now)
         keyspace.apply(mutations)
         for (database, key) in background.ready {
             keyspace.selected = database
-            keyspace.markKeyReady(key)
+            keyspace.scheduleRetryOfClientsBlocked(on: key)
         }
         background.ready = isLast ? [] : keyspace.ready
         if !isLast { keyspace.ready = [] }
@@ -186,7 +190,7 @@ extension StateServer {
     // MARK: Long replies
 
     /// Removes and returns the next piece of output that is too long to send at once. Returns nil if the client has no such output.
-    mutating func nextOutputPiece(for client: StateClient) -> ArraySlice<UInt8>? {
+    mutating func takeNextChunkOfLongOutput(for client: StateClient) -> ArraySlice<UInt8>? {
         let size = Limits.stateUnreadReplyBytesMaximum
         if client.output.count > 2 * size, keyspace.large.isEnabled, background.replies[client.id] == nil {
             background.replies[client.id] = client.output[...]
@@ -202,11 +206,11 @@ extension StateServer {
 
 extension Keyspace {
     /// Replaces a key with a background job's result, or deletes it if `item` is nil.
-    fileprivate mutating func installJobResult(_ item: Item?, under key: ByteString) {
+    fileprivate mutating func storeBackgroundJobResult(_ item: Item?, under key: ByteString) {
         if let index = databases[selected].items.index(of: key) { removeItem(key, at: index, recording: nil) }
         guard let item else { return }
-        setExpiryWithoutRecording(key, at: addItem(key, item.value, isNew: false), item.expiry)
-        if item.value.servableElementCount > 0 { markKeyReady(key) }
+        setExpiryWithoutMutationRecord(key, at: addItem(key, item.value, isNew: false), item.expiry)
+        if item.value.servableElementCount > 0 { scheduleRetryOfClientsBlocked(on: key) }
     }
 }
 

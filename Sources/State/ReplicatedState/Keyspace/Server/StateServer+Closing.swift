@@ -32,6 +32,6 @@ extension StateServer {
     mutating func closeAfterOutput(_ client: StateClient) {
         client.isClosing = true
         unblock(client)
-        if client !== current { markHasOutput(client) }
+        if client !== current { scheduleOutputFlush(for: client) }
     }
 }

@@ -108,7 +108,7 @@ extension StateServer {
             (configuration, keyspace.settings) = before
             throw error
         }
-        updateCommandCheckFlags()
+        refreshPerCommandCheckFlags()
         evictExcessTrackedKeys()
         keyspace.reply.writeOK()
     }
@@ -146,7 +146,7 @@ extension StateServer {
             }
             configuration.memoryMaximum = bytes
         case "notify-keyspace-events":
-            guard let events = KeyEventClasses(value) else {
+            guard let events = KeyspaceNotificationFlags(value) else {
                 throw configSetError(label, " - Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
             }
             keyspace.settings.events = events

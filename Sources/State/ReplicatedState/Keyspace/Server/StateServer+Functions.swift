@@ -74,10 +74,12 @@ extension StateServer {
                 "too many libraries (limit \(Limits.stateLibrariesMaximum)): use FUNCTION DELETE")
         }
         for library in sortedLibraries where all[library.name] == nil {
-            keyspace.setCatalogEntry(.library, library.name, nil)
+            keyspace.setAndRecordCatalogEntry(kind: .library, name: library.name, words: nil)
         }
-        for library in added { keyspace.setCatalogEntry(.library, library.name, library.words) }
-        reloadChangedCatalogEntries()
+        for library in added {
+            keyspace.setAndRecordCatalogEntry(kind: .library, name: library.name, words: library.words)
+        }
+        reloadChangedUsersAndLibraries()
     }
 
     mutating func executeFunctionDelete() throws(RedisError) {

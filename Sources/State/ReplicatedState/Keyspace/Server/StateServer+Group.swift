@@ -5,7 +5,7 @@
 //   Commands that concern only the connection (PING, SELECT, SUBSCRIBE, MULTI) are answered immediately. All others are
 //   postponed, and the replica collects them at the end of the event loop turn (`takeRaftRequests`), in one batch per connection.
 //   If any request of a batch may write, the Raft leader runs them all (`executeForwardedCalls`) and sends back the answers
-//   (`handleLeaderAnswer`). If they only read, they run locally once this replica has applied all previously acknowledged
+//   (`deliverOrDeferLeaderReply`). If they only read, they run locally once this replica has applied all previously acknowledged
 //   writes (`runPendingReads`). Meanwhile the connection's next requests wait, so that replies stay in order.
 //
 //   A blocking command doesn't wait at the leader. The leader replies with the keys that it is blocked on, and it is sent again
@@ -20,7 +20,7 @@ import Primitives
 
 /// A client request that must wait for the Raft group before it is answered.
 struct PostponedCall {
-    enum Route {
+    enum ExecutionMode {
         /// The request is forwarded to the leader, which runs it.
         case leader
         /// The request runs locally, once this replica has all acknowledged writes.
@@ -30,7 +30,7 @@ struct PostponedCall {
     }
 
     let words: ContiguousArray<ByteString>
-    let way: Route
+    let way: ExecutionMode
     /// Whether the reply is suppressed by CLIENT REPLY.
     var isSilent = false
     /// Whether this request ends its batch.
@@ -38,7 +38,7 @@ struct PostponedCall {
 }
 
 /// The progress of a client's postponed requests.
-enum PostponedCallsStatus {
+enum PostponedCallsProgress {
     case nothing
     /// The requests are queued, and will be collected at the end of the event loop turn.
     case listed
@@ -55,7 +55,7 @@ extension StateServer {
     // MARK: Postponing
 
     /// Queues the current request behind the client's postponed requests, if there are any. Returns whether it was queued.
-    mutating func postponeIfOthersPending() -> Bool {
+    mutating func postponeBehindEarlierRequests() -> Bool {
         guard !current.postponed.isEmpty else { return false }
         if let command = try? lookUpCurrentCommand(), let way = strongConsistencyRoute(for: command),
             !mustRunUnbatched(command)
@@ -75,7 +75,7 @@ extension StateServer {
     }
 
     /// Returns how the command must be run under strong consistency, or nil if it can be answered immediately.
-    mutating func strongConsistencyRoute(for command: RedisCommand) -> PostponedCall.Route? {
+    mutating func strongConsistencyRoute(for command: RedisCommand) -> PostponedCall.ExecutionMode? {
         switch command.name {
         case "watch", "auth": return .here
         case "hello": return keyspace.arguments.contains { $0.equalsKeyword("auth") } ? .here : nil
@@ -95,17 +95,17 @@ extension StateServer {
         return command.flags.isDisjoint(with: [.readonly, .readsCatalog]) ? nil : .here
     }
 
-    mutating func postponeCurrentRequest(_ command: RedisCommand, route way: PostponedCall.Route) {
+    mutating func postponeCurrentRequest(_ command: RedisCommand, route way: PostponedCall.ExecutionMode) {
         let client = current
         var call = PostponedCall(words: keyspace.arguments, way: way)
         call.isSilent = client.replies == .none || client.replies == .allButThis
         call.isLast = command.flags.contains(.blocking) || mustRunUnbatched(command)
         client.isStalled = call.isLast || client.postponed.count >= Limits.groupCallsMaximum
         client.postponed.append(call)
-        if case .nothing = client.asking { enqueueForRaft(client) }
+        if case .nothing = client.asking { enqueueClientForRaftSubmission(client) }
     }
 
-    mutating func enqueueForRaft(_ client: StateClient) {
+    mutating func enqueueClientForRaftSubmission(_ client: StateClient) {
         client.asking = .listed
         askers.append(client.id)
     }
@@ -151,7 +151,7 @@ extension StateServer {
         var wakes = false
         while count < client.postponed.count, client.postponed[count].way != .behind {
             if wakes, client.postponed[count].way == .here { break }
-            wakes = wakes || mayWakeBlockedClient(client.postponed[count], inDatabase: client.database)
+            wakes = wakes || writeMayUnblockLocalClient(client.postponed[count], inDatabase: client.database)
             needsLeader = needsLeader || client.postponed[count].way == .leader
             count += 1
             if client.postponed[count - 1].isLast { break }
@@ -162,7 +162,7 @@ extension StateServer {
         var calls = ForwardedCalls(version: client.version, database: client.database)
         for call in client.postponed.prefix(count) {
             if call.words[0].equalsKeyword("exec"), let transaction = client.transaction {
-                let watched = client.watched.map { Keyspace.mutationKey($0.key, in: $0.database) }
+                let watched = client.watched.map { Keyspace.databaseQualifiedKey($0.key, in: $0.database) }
                 var call = ForwardedCalls.Call(words: watched)
                 call.transaction = transaction.calls.map { expandingEvalSHA($0.arguments) }
                 call.isDisturbed = client.isDisturbed
@@ -171,19 +171,19 @@ extension StateServer {
                 calls.calls.append(.init(words: expandingEvalSHA(call.words)))
             }
         }
-        return .calls(client.id, isGuarded ? prefixedWithUser(calls, by: client) : calls)
+        return .calls(client.id, isGuarded ? addingUserPrefix(to: calls, for: client) : calls)
     }
 
-    /// Appends the leader's replies to the client's output, and continues with its next requests; see `handleLeaderAnswer`.
+    /// Appends the leader's replies to the client's output, and continues with its next requests; see `deliverOrDeferLeaderReply`.
     mutating func deliverLeaderReply(_ answer: ForwardedCallsReply, to id: ClientID) {
         guard let client = clients[id], case .sent(let count) = client.asking else { return }
         let expected = count - (answer.waiting == nil ? 0 : 1)
-        guard answer.replies.count == expected else { return disconnectOnReplyMismatch(on: client) }
+        guard answer.replies.count == expected else { return disconnectPartlyAnsweredClient(client) }
         setCurrentClient(client)
         for (call, reply) in zip(client.postponed, answer.replies) {
             if !call.isSilent { keyspace.reply.bytes += reply }
-            if isGuarded { updateAuthAndMonitors(afterReply: reply, to: call.words) }
-            if keyspace.isTracked { invalidateKeysReadAtLeader(call.words, of: client) }
+            if isGuarded { handleLeaderReply(reply, toCommand: call.words) }
+            if keyspace.isTracked { invalidateKeysReadByForwardedCall(call.words, of: client) }
             if call.words[0].equalsKeyword("exec") { endTransaction(client) }
         }
         client.database = answer.database
@@ -193,7 +193,7 @@ extension StateServer {
         client.postponed.removeFirst(expected)
         client.asking = .nothing
         if let waiting = answer.waiting {
-            blockForwardedCall(client, waiting)
+            blockClientUntilKeysReady(client, blockedCall: waiting)
         } else {
             client.waitDeadline = nil
             continuePostponedCalls(client)
@@ -206,9 +206,10 @@ extension StateServer {
     mutating func failPendingRequests(_ id: ClientID, _ text: String) {
         guard let client = clients[id], case .sent(let count) = client.asking else { return }
         let error = Array("-\(text)\r\n".utf8)
-        handleLeaderAnswer(
-            id,
-            ForwardedCallsReply(database: client.database, replies: Array(repeating: error, count: count)),
+        deliverOrDeferLeaderReply(
+            to: id,
+            reply: ForwardedCallsReply(
+                database: client.database, replies: Array(repeating: error, count: count)),
             now: now)
     }
 
@@ -248,7 +249,7 @@ extension StateServer {
     /// Runs the requests that were queued behind the answered ones, and queues the next batch for the Raft group.
     mutating func continuePostponedCalls(_ client: StateClient) {
         while let next = client.postponed.first, !client.isClosing, client.blocked == nil {
-            guard next.way == .behind else { return enqueueForRaft(client) }
+            guard next.way == .behind else { return enqueueClientForRaftSubmission(client) }
             setCurrentClient(client)
             // Temporarily take the remaining requests out of the queue, because running this request may postpone it again for
             // the Raft group, as with EXEC.
@@ -265,7 +266,7 @@ extension StateServer {
         woken.append(client.id)
     }
 
-    private mutating func disconnectOnReplyMismatch(on client: StateClient) {
+    private mutating func disconnectPartlyAnsweredClient(_ client: StateClient) {
         notices.append(
             "disconnected a client whose requests were only partly answered: update all replicas")
         closeAfterOutput(client)
@@ -273,15 +274,15 @@ extension StateServer {
 
     // MARK: Blocking commands
 
-    private mutating func blockForwardedCall(
-        _ client: StateClient, _ waiting: ForwardedCallsReply.BlockedCall
+    private mutating func blockClientUntilKeysReady(
+        _ client: StateClient, blockedCall waiting: ForwardedCallsReply.BlockedCall
     ) {
         if client.waitDeadline == nil, waiting.timeout > 0 {
             client.waitDeadline = now.monotonic + .milliseconds(UInt64(min(waiting.timeout, 1 << 53)))
         }
         keyspace.selected = client.database
         let group = client.postponed.first.flatMap { keyspace.consumerGroupName(inCommand: $0.words) }
-        keyspace.wait = BlockingCondition(
+        keyspace.wait = BlockedCommandCondition(
             keys: waiting.keys, purpose: .ask(waiting.kind, group: group), timeout: 0)
         blockCurrentClient()
         if let timeout = client.waitDeadline { timeouts.set(client.id, at: timeout) }
@@ -290,7 +291,7 @@ extension StateServer {
         let isRead = waiting.kind == .stream && group == nil
         if isRead
             || waiting.keys.contains(where: {
-                servableClientCount(of: $0, in: client.database, waiting.kind, group) > 0
+                servableBlockedClientCount(of: $0, in: client.database, waiting.kind, group) > 0
             })
         {
             retryBlockedRequest(client)
@@ -306,9 +307,9 @@ extension StateServer {
         _ asked: ForwardedCalls, now: Now, watchedKeysChanged isDisturbed: ([ByteString]) -> Bool
     ) -> ForwardedCallsReply {
         setTime(now)
-        let asked = adoptForwardedUser(asked)
+        let asked = applyAndStripUserPrefix(asked)
         keyspace.ends = keyspace.now
-        keyspace.beginSharingEvents()
+        keyspace.beginReplicatingKeyspaceEvents()
         defer { keyspace.ends = .min }
         guest.version = asked.version
         guest.database = asked.database
@@ -322,7 +323,8 @@ extension StateServer {
                 queueForwardedTransaction(transaction)
                 guest.isDisturbed =
                     call.isDisturbed
-                    || !call.words.isEmpty && (batchChangedAnyKey(call.words) || isDisturbed(call.words))
+                    || !call.words.isEmpty
+                        && (currentBatchHasChanged(anyOf: call.words) || isDisturbed(call.words))
                 keyspace.arguments = ["EXEC"]
             } else {
                 keyspace.arguments = ContiguousArray(call.words)
@@ -344,7 +346,7 @@ extension StateServer {
     }
 
     /// Whether an earlier request of this batch has changed one of the keys.
-    private func batchChangedAnyKey(_ keys: [ByteString]) -> Bool {
+    private func currentBatchHasChanged(anyOf keys: [ByteString]) -> Bool {
         keyspace.mutations.contains { !$0.changesConsumerGroup && $0.key.map(keys.contains) ?? true }
     }
 
@@ -376,7 +378,7 @@ extension StateServer {
     package mutating func expireKeysAsLeader(now: Now) {
         setTime(now)
         keyspace.ends = keyspace.now
-        keyspace.beginSharingEvents()
+        keyspace.beginReplicatingKeyspaceEvents()
         _ = keyspace.removeExpiredKeys(atMost: Limits.stateExpiriesAtOnce)
         keyspace.ends = .min
         keyspace.strong.sharedEvents = []
@@ -387,7 +389,7 @@ extension StateServer {
     // MARK: Rolling back a deposed leader
 
     /// Disconnects the clients whose replies depend on Raft log entries at or after `index`, because those entries were discarded.
-    package mutating func disconnectRolledBackClients(from index: UInt64, now: Now) {
+    package mutating func disconnectClientsOfDiscardedEntries(fromLogIndex index: UInt64, now: Now) {
         setTime(now)
         for id in clients.keys.sorted() {
             guard let client = clients[id], client.seen >= index else { continue }

@@ -31,15 +31,18 @@ struct LatencyHistory {
 extension StateServer {
     /// The thresholds, in nanoseconds, for the slow log and for LATENCY events.
     var slowLogThreshold: UInt64 {
-        StateServer.thresholdNanoseconds(
-            integerSetting("slowlog-log-slower-than"), disabledBelow: 0, unit: 1_000)
+        StateServer.thresholdInNanoseconds(
+            setting: integerSetting("slowlog-log-slower-than"), disabledBelow: 0, nanosecondsPerUnit: 1_000)
     }
     var latencyThreshold: UInt64 {
-        StateServer.thresholdNanoseconds(
-            integerSetting("latency-monitor-threshold"), disabledBelow: 1, unit: 1_000_000)
+        StateServer.thresholdInNanoseconds(
+            setting: integerSetting("latency-monitor-threshold"), disabledBelow: 1,
+            nanosecondsPerUnit: 1_000_000)
     }
 
-    private static func thresholdNanoseconds(_ count: Int, disabledBelow least: Int, unit: UInt64) -> UInt64 {
+    private static func thresholdInNanoseconds(
+        setting count: Int, disabledBelow least: Int, nanosecondsPerUnit unit: UInt64
+    ) -> UInt64 {
         count < least ? .max : UInt64(min(count, 1 << 40)) * unit
     }
 
@@ -49,7 +52,7 @@ extension StateServer {
         let duration = tick &- start
         statistics.calls[command.number].calls &+= 1
         statistics.calls[command.number].nanoseconds &+= duration
-        if duration >= observedDuration { logCommandForMonitoring(command, nanoseconds: duration) }
+        if duration >= observedDuration { logToMonitorsLatencyAndSlowLog(command, nanoseconds: duration) }
     }
 
     /// Counts an error by its code.
@@ -73,7 +76,9 @@ extension StateServer {
         }
     }
 
-    private mutating func logCommandForMonitoring(_ command: RedisCommand, nanoseconds duration: UInt64) {
+    private mutating func logToMonitorsLatencyAndSlowLog(
+        _ command: RedisCommand, nanoseconds duration: UInt64
+    ) {
         if !command.flags.contains(.skipMonitor) { queueMonitorLine(command, keyspace.arguments) }
         if duration >= latencyThreshold {
             recordLatencySample(
@@ -117,7 +122,7 @@ extension StateServer {
 
     // MARK: SLOWLOG
 
-    mutating func listSlowCalls() throws(RedisError) {
+    mutating func executeSlowLogGet() throws(RedisError) {
         try checkArgumentCount(atMost: 3)
         let count =
             keyspace.arguments.count == 3
@@ -136,9 +141,9 @@ extension StateServer {
         }
     }
 
-    mutating func countSlowCalls() { keyspace.reply.writeInteger(administration.slowCalls.count) }
+    mutating func executeSlowLogLen() { keyspace.reply.writeInteger(administration.slowCalls.count) }
 
-    mutating func resetSlowCalls() {
+    mutating func executeSlowLogReset() {
         administration.slowCalls = []
         keyspace.reply.writeOK()
     }
@@ -154,7 +159,7 @@ extension StateServer {
         administration.latencies[name] = event
     }
 
-    mutating func listLatencies() {
+    mutating func executeLatencyLatest() {
         keyspace.reply.writeArrayHeader(administration.latencies.count)
         for name in administration.latencies.keys.sorted() {
             guard let event = administration.latencies[name], let last = event.samples.last else { continue }
@@ -176,7 +181,7 @@ extension StateServer {
         }
     }
 
-    mutating func resetLatencies() {
+    mutating func executeLatencyReset() {
         let names = keyspace.arguments.dropFirst(2)
         let before = administration.latencies.count
         if names.isEmpty { administration.latencies = [:] }
@@ -191,7 +196,7 @@ extension StateServer {
         guard !current.isMonitor else { return }
         current.isMonitor = true
         administration.monitors.append(current.id)
-        updateCommandCheckFlags()
+        refreshPerCommandCheckFlags()
         keyspace.reply.writeOK()
     }
 
@@ -200,7 +205,7 @@ extension StateServer {
         client.isMonitor = false
         administration.monitors.removeAll { $0 == client.id }
         if administration.monitors.isEmpty { administration.monitorLines = [] }
-        updateCommandCheckFlags()
+        refreshPerCommandCheckFlags()
     }
 
     /// Queues a MONITOR line for a call of the current client. A forwarded call is shown on the replica that its client is
@@ -230,8 +235,8 @@ extension StateServer {
 
     /// Handles the Raft leader's reply to a command of the current client: updates the client's authentication, and shows the
     /// command to MONITOR clients.
-    func updateAuthAndMonitors(afterReply reply: [UInt8], to words: ContiguousArray<ByteString>) {
-        if reply.first == UInt8(ascii: "+") { keepAuthenticated(current, afterCommand: words) }
+    func handleLeaderReply(_ reply: [UInt8], toCommand words: ContiguousArray<ByteString>) {
+        if reply.first == UInt8(ascii: "+") { keepAuthenticatedAfterOwnSETUSER(current, command: words) }
         guard !administration.monitors.isEmpty else { return }
         if words[0].equalsKeyword("exec") {
             for call in current.transaction?.calls ?? [] { queueMonitorLine(call.command, call.arguments) }

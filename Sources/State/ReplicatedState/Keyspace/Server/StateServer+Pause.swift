@@ -17,13 +17,13 @@ extension StateServer {
         let end = now.monotonic + .milliseconds(UInt64(min(duration, 1 << 40)))
         let earlier = administration.pause
         administration.pause = (max(end, earlier?.end ?? end), isOfAll || earlier?.isOfAll == true)
-        updateCommandCheckFlags()
+        refreshPerCommandCheckFlags()
         keyspace.reply.writeOK()
     }
 
     mutating func unpauseClients() {
         endPause()
-        updateCommandCheckFlags()
+        refreshPerCommandCheckFlags()
         keyspace.reply.writeOK()
     }
 
@@ -37,7 +37,8 @@ extension StateServer {
     /// group isn't held.
     mutating func holdRequestIfPaused(_ client: StateClient) -> Bool {
         guard let pause = administration.pause, !isDeciding, client.isAuthenticated,
-            let command = try? lookUpCurrentCommand(), pause.isOfAll || mayWrite(command, keyspace.arguments)
+            let command = try? lookUpCurrentCommand(),
+            pause.isOfAll || countsAsWriteForClientPause(command, arguments: keyspace.arguments)
         else { return false }
         client.heldCall = keyspace.arguments
         client.isStalled = true
@@ -46,7 +47,7 @@ extension StateServer {
     }
 
     /// Runs the request that CLIENT PAUSE held, if it may run now. Returns whether the client's next requests may run too.
-    mutating func resumeHeldRequest(_ client: StateClient) -> Bool {
+    mutating func resumeRequestHeldByClientPause(_ client: StateClient) -> Bool {
         guard let words = client.heldCall, client.postponed.isEmpty, !client.isClosing,
             !administration.held.contains(client.id)
         else { return false }
@@ -56,17 +57,25 @@ extension StateServer {
         setCurrentClient(client)
         keyspace.arguments = words
         let hasLocks = keyspace.large.locksKeys || keyspace.large.holdsWriters
-        if hasLocks, mustWaitForLock(client) { stallUntilUnlocked(client) } else { runCurrentRequest(client) }
+        if hasLocks, mustWaitForBackgroundJobLock(client) {
+            stallUntilUnlocked(client)
+        } else {
+            runCurrentRequest(client)
+        }
         return !client.isStalled
     }
 
-    private func mayWrite(_ command: RedisCommand, _ words: ContiguousArray<ByteString>) -> Bool {
+    private func countsAsWriteForClientPause(
+        _ command: RedisCommand, arguments words: ContiguousArray<ByteString>
+    ) -> Bool {
         func scriptMayWrite(_ script: ByteString?) -> Bool {
             script.flatMap { try? ScriptShebang($0) }?.writesNothing != true
         }
         switch command.name {
         case "exec":
-            return current.transaction?.calls.contains { mayWrite($0.command, $0.arguments) } ?? false
+            return current.transaction?.calls.contains {
+                countsAsWriteForClientPause($0.command, arguments: $0.arguments)
+            } ?? false
         case "eval": return scriptMayWrite(words[1])
         case "evalsha": return scriptMayWrite(scripts[words[1]])
         case "fcall":

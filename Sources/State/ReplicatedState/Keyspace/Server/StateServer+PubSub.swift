@@ -4,7 +4,7 @@ import Primitives
 
 /// The channels of SSUBSCRIBE and SPUBLISH. This server has no shards, so they are ordinary channels with a marker prefix, and
 /// pattern subscriptions don't match them.
-enum ShardChannel {
+enum ShardChannelNaming {
     private static let marker = Array("\0mesh-shard:".utf8)
 
     static func internalChannelName(_ name: ByteString, isShard: Bool) -> ByteString {
@@ -22,7 +22,7 @@ extension StateServer {
 
     mutating func subscribe(isPattern: Bool, isShard: Bool = false) throws(RedisError) {
         for index in 1..<keyspace.arguments.count {
-            let name = ShardChannel.internalChannelName(keyspace.arguments[index], isShard: isShard)
+            let name = ShardChannelNaming.internalChannelName(keyspace.arguments[index], isShard: isShard)
             let has = isPattern ? current.patterns.contains(name) : current.channels.contains(name)
             if !has {
                 guard current.subscriptions < Limits.stateSubscriptionsMaximum else {
@@ -39,13 +39,13 @@ extension StateServer {
 
     mutating func unsubscribe(isPattern: Bool, isShard: Bool = false) {
         var names = keyspace.arguments.dropFirst().map {
-            ShardChannel.internalChannelName($0, isShard: isShard)
+            ShardChannelNaming.internalChannelName($0, isShard: isShard)
         }
         if names.isEmpty {
             names =
                 isPattern
                 ? current.patterns
-                : current.channels.filter { (ShardChannel.shardChannelName(of: $0) != nil) == isShard }
+                : current.channels.filter { (ShardChannelNaming.shardChannelName(of: $0) != nil) == isShard }
         }
         let kind = isPattern ? "punsubscribe" : isShard ? "sunsubscribe" : "unsubscribe"
         if names.isEmpty { return writeSubscriptionReply(kind, nil, isShard) }
@@ -64,7 +64,7 @@ extension StateServer {
         keyspace.reply.writePushHeader(3)
         keyspace.reply.writeBulk(kind)
         if let name {
-            keyspace.reply.writeBulk(ShardChannel.shardChannelName(of: name) ?? name)
+            keyspace.reply.writeBulk(ShardChannelNaming.shardChannelName(of: name) ?? name)
         } else {
             keyspace.reply.writeNull()
         }
@@ -94,7 +94,7 @@ extension StateServer {
     // MARK: Publishing
 
     mutating func executePUBLISH(isShard: Bool = false) {
-        let channel = ShardChannel.internalChannelName(keyspace.arguments[1], isShard: isShard)
+        let channel = ShardChannelNaming.internalChannelName(keyspace.arguments[1], isShard: isShard)
         let message = keyspace.arguments[2]
         let count = publish(message, to: channel)
         keyspace.reply.writeInteger(count)
@@ -105,7 +105,7 @@ extension StateServer {
     @discardableResult
     package mutating func publish(_ message: ByteString, to channel: ByteString) -> Int {
         var count = 0
-        let shard = ShardChannel.shardChannelName(of: channel)
+        let shard = ShardChannelNaming.shardChannelName(of: channel)
         for id in channels[channel] ?? [] {
             deliverPubSubMessage(
                 to: id, [(shard == nil ? "message" : "smessage", shard ?? channel), ("", message)])
@@ -184,8 +184,8 @@ extension StateServer {
 
     func channelNames(isShard: Bool) -> [ByteString] {
         isShard
-            ? channels.keys.compactMap(ShardChannel.shardChannelName)
-            : channels.keys.filter { ShardChannel.shardChannelName(of: $0) == nil }
+            ? channels.keys.compactMap(ShardChannelNaming.shardChannelName)
+            : channels.keys.filter { ShardChannelNaming.shardChannelName(of: $0) == nil }
     }
 
     mutating func countSubscribers(isShard: Bool = false) {
@@ -195,7 +195,7 @@ extension StateServer {
             let name = keyspace.arguments[index]
             keyspace.reply.writeBulk(name)
             keyspace.reply.writeInteger(
-                channels[ShardChannel.internalChannelName(name, isShard: isShard)]?.count ?? 0)
+                channels[ShardChannelNaming.internalChannelName(name, isShard: isShard)]?.count ?? 0)
         }
     }
 

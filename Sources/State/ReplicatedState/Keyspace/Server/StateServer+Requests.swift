@@ -10,14 +10,14 @@ extension StateServer {
     mutating func setCurrentClient(_ client: StateClient) {
         guard client !== current else { return }
         swap(&current.output, &keyspace.reply.bytes)
-        markHasOutput(current)
+        scheduleOutputFlush(for: current)
         current = client
         swap(&current.output, &keyspace.reply.bytes)
         keyspace.reply.version = client.version
         keyspace.selected = client.database
     }
 
-    mutating func markHasOutput(_ client: StateClient) {
+    mutating func scheduleOutputFlush(for client: StateClient) {
         guard !client.isListed, !client.output.isEmpty || client.isClosing, client !== nobody,
             client !== guest
         else { return }
@@ -27,7 +27,7 @@ extension StateServer {
 
     /// Runs a connection's requests until none is left or the connection has to wait.
     mutating func processRequests(_ client: StateClient) {
-        if client.isStalled, !resumeHeldRequest(client) { return }
+        if client.isStalled, !resumeRequestHeldByClientPause(client) { return }
         setCurrentClient(client)
         swap(&parser, &client.parser)
         defer {
@@ -45,7 +45,7 @@ extension StateServer {
             keyspace.reply.bytes.count < Limits.stateUnreadReplyBytesMaximum
         {
             client.isHungry = false
-            if isTurnFull { return deferToNextTurn(client) }
+            if isTurnFull { return deferClientToNextLoopIteration(client) }
             switch parser.next() {
             case .incomplete:
                 client.isHungry = true
@@ -58,7 +58,9 @@ extension StateServer {
                 return
             case .request:
                 swap(&keyspace.arguments, &parser.arguments)
-                if keyspace.large.locksKeys || keyspace.large.holdsWriters, mustWaitForLock(client) {
+                if keyspace.large.locksKeys || keyspace.large.holdsWriters,
+                    mustWaitForBackgroundJobLock(client)
+                {
                     return stallUntilUnlocked(client)
                 }
                 runCurrentRequest(client)
@@ -74,7 +76,7 @@ extension StateServer {
         client.unreadInput = unread
     }
 
-    private mutating func deferToNextTurn(_ client: StateClient) {
+    private mutating func deferClientToNextLoopIteration(_ client: StateClient) {
         guard !client.isWaiting else { return }
         client.isWaiting = true
         waiting.append(client.id)
@@ -103,8 +105,10 @@ extension StateServer {
         dispatchCurrentRequest()
         if keyspace.large.isDeferred { startCommandJob(for: client) }
         if keyspace.large.elements != elements, !isShared { client.seen = keyspace.large.batch }
-        if keyspace.reply.isTooLong { replaceOversizedReply(from: start) }
-        if mode != .all || client.replies != .all { applyReplyMode(client, mode, from: start) }
+        if keyspace.reply.isTooLong { replaceOversizedReplyWithError(startingAt: start) }
+        if mode != .all || client.replies != .all {
+            discardReplyIfSuppressed(for: client, previousMode: mode, replyStart: start)
+        }
         if !keyspace.disturbed.isEmpty { markWatchersDirty() }
         if !keyspace.ready.isEmpty { serveBlockedClients() }
         if !keyspace.events.isEmpty { publishKeyspaceEvents() }
@@ -113,7 +117,7 @@ extension StateServer {
     }
 
     /// Replaces the incomplete reply that was written since `start` with an error.
-    mutating func replaceOversizedReply(from start: Int) {
+    mutating func replaceOversizedReplyWithError(startingAt start: Int) {
         keyspace.reply.isTooLong = false
         keyspace.reply.bytes = Array(keyspace.reply.bytes.prefix(start))
         keyspace.reply.writeError(
@@ -122,8 +126,8 @@ extension StateServer {
     }
 
     /// Discards the reply if CLIENT REPLY has suppressed it. The confirmations of SUBSCRIBE and related commands are sent regardless.
-    private mutating func applyReplyMode(
-        _ client: StateClient, _ mode: StateClient.ReplyMode, from start: Int
+    private mutating func discardReplyIfSuppressed(
+        for client: StateClient, previousMode mode: StateClient.ReplyMode, replyStart start: Int
     ) {
         switch (mode, client.replies) {
         case (_, .none), (.allButThis, .allButThis):
@@ -139,7 +143,7 @@ extension StateServer {
 
     private mutating func dispatchCurrentRequest() {
         let isPostponed = isShared && !isDeciding
-        if isPostponed, postponeIfOthersPending() { return }
+        if isPostponed, postponeBehindEarlierRequests() { return }
         let command: RedisCommand
         do {
             command = try lookUpCurrentCommand()
@@ -153,7 +157,7 @@ extension StateServer {
         if isPostponed, let way = strongConsistencyRoute(for: command) {
             return postponeCurrentRequest(command, route: way)
         }
-        executeCommand(command)
+        executeValidatedCommand(command)
     }
 
     /// Whether the request looks like HTTP (`POST` or `Host:`). A program that fetches URLs for others can be tricked into
@@ -240,17 +244,17 @@ extension StateServer {
                     + "run it from a local connection, otherwise you need to set this option in the "
                     + "configuration file, and then restart the server.")
         }
-        if configuration.consistency != .none { try checkConsistencyAllows(command) }
-        if configuration.memoryMaximum > 0 { try checkMemoryAllows(command) }
-        if writeRefusal != nil { try checkDiskAllows(command) }
-        if current.subscriptions > 0, current.version == 2, !Self.runsWhileSubscribed(command) {
+        if configuration.consistency != .none { try enforceConsistencyRestrictions(on: command) }
+        if configuration.memoryMaximum > 0 { try rejectIfOverMemoryLimit(command) }
+        if writeRefusal != nil { try rejectWriteIfDiskIsFull(command) }
+        if current.subscriptions > 0, current.version == 2, !Self.isAllowedInSubscriberMode(command) {
             throw RedisError(
                 "Can't execute '\(command.name)': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / "
                     + "RESET are allowed in this context")
         }
     }
 
-    private mutating func checkDiskAllows(_ command: RedisCommand) throws(RedisError) {
+    private mutating func rejectWriteIfDiskIsFull(_ command: RedisCommand) throws(RedisError) {
         guard let writeRefusal else { return }
         var mayWrite = !command.flags.isDisjoint(with: [.write, .writesCatalog])
         if command.name == "exec", let transaction = current.transaction {
@@ -261,7 +265,7 @@ extension StateServer {
         if mayWrite { throw RedisError(coded: writeRefusal) }
     }
 
-    private mutating func checkMemoryAllows(_ command: RedisCommand) throws(RedisError) {
+    private mutating func rejectIfOverMemoryLimit(_ command: RedisCommand) throws(RedisError) {
         guard countedMemory > configuration.memoryMaximum else { return }
         var isRefused = command.flags.contains(.denyoom)
         if let transaction = current.transaction {
@@ -275,7 +279,7 @@ extension StateServer {
 
     /// Throws if the store's `consistency` setting doesn't support the command. Under eventual consistency, a conditional write
     /// is atomic only on this replica, so the `conditional` setting then allows it, warns about it or denies it.
-    private mutating func checkConsistencyAllows(_ command: RedisCommand) throws(RedisError) {
+    private mutating func enforceConsistencyRestrictions(on command: RedisCommand) throws(RedisError) {
         guard command.modes.contains(configuration.consistency.mode) else {
             throw RedisError(
                 "\(command.name.uppercased()) is not available under `consistency: "
@@ -295,7 +299,7 @@ extension StateServer {
         }
     }
 
-    private static func runsWhileSubscribed(_ command: RedisCommand) -> Bool {
+    private static func isAllowedInSubscriberMode(_ command: RedisCommand) -> Bool {
         switch command.name {
         case "ping", "subscribe", "unsubscribe", "psubscribe", "punsubscribe", "quit", "reset": true
         case "ssubscribe", "sunsubscribe": true
@@ -311,7 +315,7 @@ extension StateServer {
     }
 
     /// Runs a command that has passed all checks.
-    mutating func executeCommand(_ command: RedisCommand) {
+    mutating func executeValidatedCommand(_ command: RedisCommand) {
         // Assign only if the command has changed. The command is usually the same as the last one, and an assignment costs
         // reference counting.
         if keyspace.command !== command { keyspace.command = command }

@@ -24,7 +24,7 @@ extension StateServer {
         begin()
     }
 
-    mutating func rejectSaveCommand() throws(RedisError) {
+    mutating func rejectBlockingSAVE() throws(RedisError) {
         throw RedisError(
             "SAVE would block all clients: writes are already logged according to `fsync`; use"
                 + " BGSAVE to create a snapshot")

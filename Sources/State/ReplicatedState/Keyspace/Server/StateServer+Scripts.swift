@@ -134,7 +134,7 @@ extension StateServer {
 
     /// Returns the restrictions for a script with this header, or throws if it may not start now.
     private func checkScriptAllowed(_ header: ScriptShebang, _ isReadOnly: Bool) throws(RedisError)
-        -> ScriptRestrictions
+        -> RunningScriptRestrictions
     {
         let isFull = configuration.memoryMaximum > 0 && countedMemory > configuration.memoryMaximum
         let runsWithoutMemory = header.runsWithoutMemory || header.writesNothing
@@ -150,14 +150,14 @@ extension StateServer {
                     "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'"
             )
         }
-        return ScriptRestrictions(
+        return RunningScriptRestrictions(
             isReadOnly: isReadOnly || header.writesNothing, isShortOfMemory: isFull && !runsWithoutMemory,
             changesBefore: keyspace.changes)
     }
 
     /// Runs a command for a script, and returns the command's reply instead of sending it to the client.
     private mutating func runCommandFromScript(
-        _ words: ContiguousArray<ByteString>, _ version: UInt8, _ scriptRun: ScriptRestrictions
+        _ words: ContiguousArray<ByteString>, _ version: UInt8, _ scriptRun: RunningScriptRestrictions
     ) -> [UInt8] {
         guard !words.isEmpty else {
             return Array("-ERR Please specify at least one argument for this redis lib call\r\n".utf8)
@@ -191,8 +191,8 @@ extension StateServer {
             if isGuarded { try checkUserPermissions(command) }
             try checkCommandAllowedInScript(command, scriptRun)
             tick = configuration.system.clock()
-            executeCommand(command)
-            if keyspace.reply.isTooLong { replaceOversizedReply(from: 0) }
+            executeValidatedCommand(command)
+            if keyspace.reply.isTooLong { replaceOversizedReplyWithError(startingAt: 0) }
         } catch {
             countRejectedCall(error.text)
             keyspace.reply.writeError(error.text)
@@ -209,10 +209,10 @@ extension StateServer {
         guard command.acceptsArgumentCount(words.count) else {
             return Array("-ERR Wrong number of args for redis.acl_check_cmd()\r\n".utf8)
         }
-        return Array((denial(of: command, words) == nil ? ":1\r\n" : ":0\r\n").utf8)
+        return Array((aclDenial(for: command, words) == nil ? ":1\r\n" : ":0\r\n").utf8)
     }
 
-    private func checkCommandAllowedInScript(_ command: RedisCommand, _ scriptRun: ScriptRestrictions)
+    private func checkCommandAllowedInScript(_ command: RedisCommand, _ scriptRun: RunningScriptRestrictions)
         throws(RedisError)
     {
         if scriptRun.isReadOnly, !command.flags.isDisjoint(with: [.write, .mayReplicate]) {

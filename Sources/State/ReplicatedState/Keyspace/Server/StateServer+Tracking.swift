@@ -13,7 +13,7 @@ extension StateServer {
     // MARK: Commands
 
     mutating func executeClientTracking() throws(RedisError) {
-        let options = try parseTrackingOptions()
+        let options = try parseClientTrackingArguments()
         if keyspace.arguments[2].equalsKeyword("on") {
             try validateTrackingOptions(options)
             startTracking(options)
@@ -25,7 +25,7 @@ extension StateServer {
         keyspace.reply.writeOK()
     }
 
-    private func parseTrackingOptions() throws(RedisError) -> (ClientTrackingOptions, hasBoth: Bool) {
+    private func parseClientTrackingArguments() throws(RedisError) -> (ClientTrackingOptions, hasBoth: Bool) {
         let arguments = keyspace.arguments
         var options = ClientTrackingOptions()
         var optsIn = false
@@ -200,7 +200,9 @@ extension StateServer {
 
     /// Queues an invalidation for each key that a command may have read after being forwarded to the Raft leader. Such reads
     /// can't be tracked, because the leader doesn't know that the client caches keys.
-    mutating func invalidateKeysReadAtLeader(_ words: ContiguousArray<ByteString>, of client: StateClient) {
+    mutating func invalidateKeysReadByForwardedCall(
+        _ words: ContiguousArray<ByteString>, of client: StateClient
+    ) {
         guard client.tracking?.isBroadcast == false else { return }
         client.tracking?.caching = nil
         let queued = words[0].equalsKeyword("exec") ? client.transaction?.calls.map(\.arguments) : nil
@@ -247,7 +249,7 @@ extension StateServer {
             invalidations += tracking.clients.map { KeyInvalidationNotice(client: $0) }
         }
         guard !keyspace.touched.isEmpty else { return }
-        var touched: [ChangedKey] = []
+        var touched: [TrackedKeyChange] = []
         swap(&touched, &keyspace.touched)
         for change in touched {
             let author = change.hasExpired ? nil : client

@@ -54,7 +54,7 @@ extension StateServer {
             keyspace.arguments = arguments
             do throws(RedisError) {
                 if isGuarded { try checkUserPermissions(command, isInExec: true) }
-                executeCommand(command)
+                executeValidatedCommand(command)
             } catch {
                 countRejectedCall(error.text)
                 keyspace.reply.writeError(error.text)
@@ -75,7 +75,7 @@ extension StateServer {
             }
             current.watched.append((database, key))
             var watches = keyspace.databases[database].watched[key] ?? []
-            watches.append(Keyspace.KeyWatcher(client: current.id, wasExpired: keyspace.hasExpired(key)))
+            watches.append(Keyspace.WatchingClient(client: current.id, wasExpired: keyspace.hasExpired(key)))
             keyspace.databases[database].watched.set(key, watches)
         }
         keyspace.reply.writeOK()

@@ -76,7 +76,7 @@ extension StateServer {
                     if case .ask(let kind, let group) = blocked.wait.purpose {
                         guard
                             asked[group, default: 0]
-                                < servableClientCount(
+                                < servableBlockedClientCount(
                                     of: key, in: database, kind, group, atMost: asked[group, default: 0] + 1)
                         else { continue }
                         asked[group, default: 0] += 1
@@ -87,8 +87,8 @@ extension StateServer {
                     client.seen = max(client.seen, position)
                     keyspace.selected = database
                     let start = keyspace.reply.bytes.count
-                    let isServed = keyspace.serveBlockedCommand(blocked.wait.purpose, from: key)
-                    if keyspace.reply.isTooLong { replaceOversizedReply(from: start) }
+                    let isServed = keyspace.tryCompleteBlockedCommand(blocked.wait.purpose, usingKey: key)
+                    if keyspace.reply.isTooLong { replaceOversizedReplyWithError(startingAt: start) }
                     if isServed, keyspace.reply.bytes[start...].first == UInt8(ascii: "-") {
                         countError(ByteString(Array(keyspace.reply.bytes[(start + 1)...])))
                         if let command = client.lastCommand { statistics.calls[command.number].failed += 1 }

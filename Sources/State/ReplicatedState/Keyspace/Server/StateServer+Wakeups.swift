@@ -17,7 +17,7 @@ struct BlockedClientWakeups {
         let group: ByteString?
     }
 
-    struct HeldLeaderAnswer {
+    struct DeferredLeaderReply {
         let client: ClientID
         let answer: ForwardedCallsReply
         var waiters: [ClientID]
@@ -28,12 +28,12 @@ struct BlockedClientWakeups {
     /// The woken clients, each with the keys that it was blocked on. These clients' requests are being sent to the leader again.
     /// Results must not depend on this dictionary's iteration order.
     var woken: [ClientID: WokenClient] = [:]
-    var held: [HeldLeaderAnswer] = []
+    var held: [DeferredLeaderReply] = []
 }
 
 extension StateServer {
     /// Returns how many clients blocked on `key` for this type or consumer group could be served now.
-    func servableClientCount(
+    func servableBlockedClientCount(
         of key: ByteString, in database: Int, _ kind: Value.Kind, _ group: ByteString?, atMost most: Int = 1
     ) -> Int {
         let value = keyspace.databases[database].items[key]?.value
@@ -51,64 +51,70 @@ extension StateServer {
         wakeups.woken[client.id] = BlockedClientWakeups.WokenClient(
             database: blocked.database, keys: blocked.wait.keys, group: group)
         removeFromWaitQueues(client)
-        enqueueForRaft(client)
+        enqueueClientForRaftSubmission(client)
     }
 
     /// Delivers the Raft leader's answer to a client. The request's changes must already be committed and applied locally. If the
     /// request woke blocked clients, the answer is held until the woken clients have been served.
-    package mutating func handleLeaderAnswer(_ id: ClientID, _ answer: ForwardedCallsReply, now: Now) {
+    package mutating func deliverOrDeferLeaderReply(
+        to id: ClientID, reply answer: ForwardedCallsReply, now: Now
+    ) {
         setTime(now)
         if wakeups.woken.isEmpty {
             deliverLeaderReply(answer, to: id)
         } else if let woken = wakeups.woken[id] {
-            answerWokenClient(id, woken, answer)
+            deliverReplyToWokenClient(id, wakeup: woken, reply: answer)
         } else {
-            let waiters = wokenClients(waitingOnAnyOf: inFlightArguments(of: id))
+            let waiters = wokenClients(blockedOnKeysIn: argumentsOfInFlightRequests(of: id))
             guard waiters.isEmpty else {
                 return wakeups.held.append(
-                    BlockedClientWakeups.HeldLeaderAnswer(client: id, answer: answer, waiters: waiters))
+                    BlockedClientWakeups.DeferredLeaderReply(client: id, answer: answer, waiters: waiters))
             }
             deliverLeaderReply(answer, to: id)
         }
         processWokenClients()
     }
 
-    private mutating func answerWokenClient(
-        _ id: ClientID, _ woken: BlockedClientWakeups.WokenClient, _ given: ForwardedCallsReply
+    private mutating func deliverReplyToWokenClient(
+        _ id: ClientID, wakeup woken: BlockedClientWakeups.WokenClient, reply given: ForwardedCallsReply
     ) {
         var answer = given
         if let group = woken.group, answer.replies.first?.first == UInt8(ascii: "-") {
             for key in woken.keys {
-                guard let loss = keyspace.missingGroupError(of: group, key, in: woken.database) else {
+                guard
+                    let loss = keyspace.deletedStreamOrGroupError(
+                        group: group, key: key, database: woken.database)
+                else {
                     continue
                 }
                 answer.replies[0] = [UInt8(ascii: "-")] + loss.text.bytes + [13, 10]
             }
         }
-        let words = inFlightArguments(of: id)
+        let words = argumentsOfInFlightRequests(of: id)
         let moves =
             answer.waiting == nil && words.count > 2
             && (words[0].equalsKeyword("blmove") || words[0].equalsKeyword("brpoplpush"))
         wakeups.woken[id] = nil
         deliverLeaderReply(answer, to: id)
-        completeWakeup(woken, of: id, nextWaiters: moves ? wokenClients(waitingOnAnyOf: [words[2]]) : [])
+        finishWakeupAndReleaseReplies(
+            woken, of: id, nextWaiters: moves ? wokenClients(blockedOnKeysIn: [words[2]]) : [])
     }
 
     /// Cancels a client's wakeup, because it has disconnected or its request didn't go to the leader.
     mutating func cancelWakeup(of id: ClientID) {
         if let woken = wakeups.woken.removeValue(forKey: id) {
-            completeWakeup(woken, of: id, nextWaiters: [])
+            finishWakeupAndReleaseReplies(woken, of: id, nextWaiters: [])
         }
     }
 
     /// Finishes a client's wakeup. Offers the elements that the client didn't consume to the next blocked clients, and releases
     /// the answers that were held until this client was served.
-    private mutating func completeWakeup(
+    private mutating func finishWakeupAndReleaseReplies(
         _ woken: BlockedClientWakeups.WokenClient, of id: ClientID, nextWaiters next: [ClientID]
     ) {
         for key in woken.keys { keyspace.ready.append((woken.database, key)) }
         serveBlockedClients()
-        var free: [BlockedClientWakeups.HeldLeaderAnswer] = []
+        var free: [BlockedClientWakeups.DeferredLeaderReply] = []
         wakeups.held = wakeups.held.compactMap { held in
             guard held.waiters.contains(id) else { return held }
             var held = held
@@ -123,19 +129,19 @@ extension StateServer {
     }
 
     /// Returns all arguments of the client's in-flight requests.
-    private func inFlightArguments(of id: ClientID) -> [ByteString] {
+    private func argumentsOfInFlightRequests(of id: ClientID) -> [ByteString] {
         guard let client = clients[id], case .sent(let count) = client.asking else { return [] }
         return client.postponed.prefix(count).flatMap(\.words)
             + (client.transaction?.calls.flatMap(\.arguments) ?? [])
     }
 
-    private func wokenClients(waitingOnAnyOf words: [ByteString]) -> [ClientID] {
+    private func wokenClients(blockedOnKeysIn words: [ByteString]) -> [ClientID] {
         let named = Set(words)
         return wakeups.woken.filter { $0.value.keys.contains(where: named.contains) }.map(\.key).sorted()
     }
 
     /// Returns whether a write may wake a local blocked client. If so, later reads in the pipeline wait for the write's answer.
-    func mayWakeBlockedClient(_ call: PostponedCall, inDatabase database: Int) -> Bool {
+    func writeMayUnblockLocalClient(_ call: PostponedCall, inDatabase database: Int) -> Bool {
         guard call.way == .leader, !keyspace.databases[database].waiting.isEmpty else { return false }
         return call.words.dropFirst().contains { keyspace.databases[database].waiting.index(of: $0) != nil }
     }

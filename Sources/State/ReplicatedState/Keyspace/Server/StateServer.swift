@@ -62,7 +62,7 @@ package struct StateServer {
     var unreadInput = 0
     /// Connections whose requests are postponed until the next event loop turn, or until backpressure (`isHeld`) ends.
     var waiting: [ClientID] = []
-    var background = ServerJobState()
+    var background = BackgroundJobBookkeeping()
     /// The replica's memory use as of the last event loop turn. `replicationBytes` counts the keys' metadata, and `queuedBytes`
     /// the changes queued for the disk and other replicas.
     var replicationBytes = 0
@@ -79,13 +79,13 @@ package struct StateServer {
     /// The pseudo-client that the leader uses to run requests forwarded by other replicas. `guestWait` is the condition on which
     /// this client's last command blocked.
     let guest: StateClient
-    var guestWait: BlockingCondition?
+    var guestWait: BlockedCommandCondition?
     var wakeups = BlockedClientWakeups()
     /// The index of the last Raft entry applied to the keyspace, and of the last committed entry.
     package var position: UInt64 = 0
     package var committed: UInt64 = .max
 
-    let administration = AdministrativeState()
+    let administration = AdminCommandState()
     /// Whether commands need extra checks, because there are monitors, a pause is active, or ACL users have ever been defined.
     var isGuarded = false
     /// `tick` is the clock reading at the end of the last command. A command that runs for at least `observedDuration`
@@ -104,7 +104,7 @@ package struct StateServer {
     /// Messages waiting to be written to the sidecar's log.
     var notices: [String] = []
     var nextNotice = MonotonicTime(nanoseconds: 0)
-    var hooks = StateServerHooks()
+    var hooks = StateServerCallbacks()
     /// The error, with its code, that every write gets while changes can't be stored.
     package var writeRefusal: String?
 
@@ -138,7 +138,7 @@ package struct StateServer {
             expiresActively = false
         }
         setTime(now)
-        updateCommandCheckFlags()
+        refreshPerCommandCheckFlags()
     }
 
     // MARK: Connections
@@ -210,8 +210,8 @@ package struct StateServer {
     /// Runs due timers and unfinished work.
     package mutating func runDueWork(at now: Now) {
         setTime(now)
-        if !keyspace.catalog.changed.isEmpty { reloadChangedCatalogEntries() }
-        if let alarm, alarm <= now.monotonic { handlePauseAndIdleTimer() }
+        if !keyspace.catalog.changed.isEmpty { reloadChangedUsersAndLibraries() }
+        if let alarm, alarm <= now.monotonic { expirePauseAndCloseIdleClients() }
         while let id = timeouts.popDue(at: now.monotonic) {
             if let client = clients[id] { timeOutBlockedClient(client) }
         }
@@ -251,7 +251,7 @@ package struct StateServer {
                 listed.append(id)
                 continue
             }
-            if let piece = nextOutputPiece(for: client) {
+            if let piece = takeNextChunkOfLongOutput(for: client) {
                 statistics.outputBytes += piece.count
                 piece.withUnsafeBytes { visit(id, $0, false) }
                 listed.append(id)
@@ -278,12 +278,12 @@ package struct StateServer {
     /// Removes and returns the mutations recorded since the last call, in order.
     package mutating func takeMutations() -> [Mutation] {
         var taken: [Mutation] = []
-        keyspace.swapMutations(&taken)
+        keyspace.swapRecordedMutations(with: &taken)
         return taken
     }
 
     /// Returns the commands used since the last call that are atomic on this replica only. Each command is reported once.
-    package mutating func takeConditionalWriteWarnings() -> [String] {
+    package mutating func takeNonAtomicCommandWarnings() -> [String] {
         guard !warnings.isEmpty else { return [] }
         defer { warnings = [] }
         return warnings
@@ -307,7 +307,7 @@ package struct StateServer {
     package mutating func apply(_ mutations: [Mutation], now: Now) {
         setTime(now)
         keyspace.apply(mutations)
-        if !keyspace.catalog.changed.isEmpty { reloadChangedCatalogEntries() }
+        if !keyspace.catalog.changed.isEmpty { reloadChangedUsersAndLibraries() }
         markWatchersDirty()
         serveBlockedClients()
         publishKeyspaceEvents()
@@ -316,7 +316,7 @@ package struct StateServer {
 }
 
 /// Callbacks through which the sidecar adds data to INFO and implements the commands that need it.
-package struct StateServerHooks {
+package struct StateServerCallbacks {
     /// Additional sections of INFO, each with its lower-case name, heading and fields.
     package var sections: [(name: String, heading: String, fields: () -> [(String, String)])] = []
     /// Returns the number of replicas that have acknowledged all writes, which is the reply to WAIT.
@@ -339,7 +339,7 @@ package struct StateServerHooks {
 }
 
 extension StateServer {
-    package mutating func setHooks(_ hooks: StateServerHooks) { self.hooks = hooks }
+    package mutating func setHooks(_ hooks: StateServerCallbacks) { self.hooks = hooks }
 }
 
 struct ServerStatistics: Sendable {

@@ -94,10 +94,10 @@ extension CommandTable {
                 .adminCommand(
                     "latency|latest", 2, "2.8.13", [.noscript], "List the events `command` and `fast-command`"
                 ) {
-                    s throws(RedisError) in s.listLatencies()
+                    s throws(RedisError) in s.executeLatencyLatest()
                 },
                 .adminCommand("latency|reset", -2, "2.8.13", [.noscript], "Reset latency events") {
-                    s throws(RedisError) in s.resetLatencies()
+                    s throws(RedisError) in s.executeLatencyReset()
                 },
             ]),
         .adminCommand("monitor", 1, "1.0.0", [.noscript], "Show each command of this replica's clients") {
@@ -107,13 +107,13 @@ extension CommandTable {
             "slowlog", .server, "2.2.12", "Commands that took `slowlog-log-slower-than` or longer",
             [
                 .adminCommand("slowlog|get", -2, "2.2.12", [], "List the newest slow commands") {
-                    s throws(RedisError) in try s.listSlowCalls()
+                    s throws(RedisError) in try s.executeSlowLogGet()
                 },
                 .adminCommand("slowlog|len", 2, "2.2.12", [], "Count the slow commands") {
-                    s throws(RedisError) in s.countSlowCalls()
+                    s throws(RedisError) in s.executeSlowLogLen()
                 },
                 .adminCommand("slowlog|reset", 2, "2.2.12", [], "Clear the slow log") {
-                    s throws(RedisError) in s.resetSlowCalls()
+                    s throws(RedisError) in s.executeSlowLogReset()
                 },
             ]),
     ]

@@ -63,12 +63,12 @@ extension CommandTable {
             "lpush", -3, .list, "1.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW insert @1 0:1:0", acl: "write list fast",
             "Prepend one or multiple elements to a list",
-            .data { k throws(RedisError) in try k.pushListArguments(to: .left, onlyExisting: false) }),
+            .data { k throws(RedisError) in try k.executeListPush(to: .left, onlyIfListExists: false) }),
         RedisCommand(
             "lpushx", -3, .list, "2.2.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW insert @1 0:1:0", acl: "write list fast", conditional: .always,
             "Prepend an element to a list, only if the list exists",
-            .data { k throws(RedisError) in try k.pushListArguments(to: .left, onlyExisting: true) }),
+            .data { k throws(RedisError) in try k.executeListPush(to: .left, onlyIfListExists: true) }),
         RedisCommand(
             "lrange", 4, .list, "1.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read list slow", "Get a range of elements from a list",
@@ -84,7 +84,7 @@ extension CommandTable {
         RedisCommand(
             "ltrim", 4, .list, "1.0.0", [.write], keys: (1, 1, 1), specs: "RW delete @1 0:1:0",
             acl: "write list slow", "Trim a list to the specified range",
-            .data { k throws(RedisError) in try k.trimList() }),
+            .data { k throws(RedisError) in try k.executeLTRIM() }),
         RedisCommand(
             "rpop", -2, .list, "1.0.0", [.write, .fast], keys: (1, 1, 1),
             specs: "RW access delete @1 0:1:0", acl: "write list fast", conditional: .always,
@@ -100,11 +100,11 @@ extension CommandTable {
             "rpush", -3, .list, "1.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW insert @1 0:1:0", acl: "write list fast",
             "Append one or multiple elements to a list",
-            .data { k throws(RedisError) in try k.pushListArguments(to: .right, onlyExisting: false) }),
+            .data { k throws(RedisError) in try k.executeListPush(to: .right, onlyIfListExists: false) }),
         RedisCommand(
             "rpushx", -3, .list, "2.2.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW insert @1 0:1:0", acl: "write list fast", conditional: .always,
             "Append an element to a list, only if the list exists",
-            .data { k throws(RedisError) in try k.pushListArguments(to: .right, onlyExisting: true) }),
+            .data { k throws(RedisError) in try k.executeListPush(to: .right, onlyIfListExists: true) }),
     ]
 }

@@ -149,7 +149,7 @@ extension CommandTable {
         RedisCommand(
             "save", 1, .server, "1.0.0", [.admin, .noscript, .noAsyncLoading, .noMulti],
             acl: "admin slow dangerous", "Synchronously save the dataset to disk",
-            .server { s throws(RedisError) in try s.rejectSaveCommand() }),
+            .server { s throws(RedisError) in try s.rejectBlockingSAVE() }),
         RedisCommand(
             "swapdb", 3, .server, "4.0.0", [.write, .fast], acl: "keyspace write fast dangerous",
             "Swaps two Redis databases",

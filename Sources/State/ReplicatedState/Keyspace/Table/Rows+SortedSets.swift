@@ -38,12 +38,13 @@ extension CommandTable {
         RedisCommand(
             "zdiff", -3, .sortedSet, "6.2.0", [.readonly, .movableKeys], specs: "RO access @1 #0:1:1",
             acl: "read sortedset slow", "Subtract multiple sorted sets",
-            .data { k throws(RedisError) in try k.combineSortedSets(.difference, keyCountAt: 1) }),
+            .data { k throws(RedisError) in try k.executeSortedSetOperation(.difference, numKeysIndex: 1) }),
         RedisCommand(
             "zdiffstore", -4, .sortedSet, "6.2.0", [.write, .denyoom, .movableKeys], keys: (1, 1, 1),
             specs: "OW update @1 0:1:0 | RO access @2 #0:1:1", acl: "write sortedset slow",
             "Subtract multiple sorted sets and store the resulting sorted set in a new key",
-            .data { k throws(RedisError) in try k.combineSortedSets(.difference, keyCountAt: 2, stores: true)
+            .data { k throws(RedisError) in
+                try k.executeSortedSetOperation(.difference, numKeysIndex: 2, storesResult: true)
             }),
         RedisCommand(
             "zincrby", 4, .sortedSet, "1.2.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
@@ -53,20 +54,20 @@ extension CommandTable {
         RedisCommand(
             "zinter", -3, .sortedSet, "6.2.0", [.readonly, .movableKeys], specs: "RO access @1 #0:1:1",
             acl: "read sortedset slow", "Intersect multiple sorted sets",
-            .data { k throws(RedisError) in try k.combineSortedSets(.intersection, keyCountAt: 1) }),
+            .data { k throws(RedisError) in try k.executeSortedSetOperation(.intersection, numKeysIndex: 1) }),
         RedisCommand(
             "zintercard", -3, .sortedSet, "7.0.0", [.readonly, .movableKeys], specs: "RO access @1 #0:1:1",
             acl: "read sortedset slow",
             "Intersect multiple sorted sets and return the cardinality of the result",
             .data { k throws(RedisError) in
-                try k.combineSortedSets(.intersection, keyCountAt: 1, onlyCounts: true)
+                try k.executeSortedSetOperation(.intersection, numKeysIndex: 1, onlyCounts: true)
             }),
         RedisCommand(
             "zinterstore", -4, .sortedSet, "2.0.0", [.write, .denyoom, .movableKeys], keys: (1, 1, 1),
             specs: "OW update @1 0:1:0 | RO access @2 #0:1:1", acl: "write sortedset slow",
             "Intersect multiple sorted sets and store the resulting sorted set in a new key",
             .data { k throws(RedisError) in
-                try k.combineSortedSets(.intersection, keyCountAt: 2, stores: true)
+                try k.executeSortedSetOperation(.intersection, numKeysIndex: 2, storesResult: true)
             }
         ),
         RedisCommand(
@@ -175,11 +176,13 @@ extension CommandTable {
         RedisCommand(
             "zunion", -3, .sortedSet, "6.2.0", [.readonly, .movableKeys], specs: "RO access @1 #0:1:1",
             acl: "read sortedset slow", "Add multiple sorted sets",
-            .data { k throws(RedisError) in try k.combineSortedSets(.union, keyCountAt: 1) }),
+            .data { k throws(RedisError) in try k.executeSortedSetOperation(.union, numKeysIndex: 1) }),
         RedisCommand(
             "zunionstore", -4, .sortedSet, "2.0.0", [.write, .denyoom, .movableKeys], keys: (1, 1, 1),
             specs: "OW update @1 0:1:0 | RO access @2 #0:1:1", acl: "write sortedset slow",
             "Add multiple sorted sets and store the resulting sorted set in a new key",
-            .data { k throws(RedisError) in try k.combineSortedSets(.union, keyCountAt: 2, stores: true) }),
+            .data { k throws(RedisError) in
+                try k.executeSortedSetOperation(.union, numKeysIndex: 2, storesResult: true)
+            }),
     ]
 }

@@ -105,12 +105,12 @@ extension CommandTable {
             specs: "RO access @STREAMS:1 -1:1:2", acl: "read stream slow blocking",
             "Return never seen elements in multiple streams, with IDs greater than the ones reported by the "
                 + "caller for each stream. Can block.",
-            .data { k throws(RedisError) in try k.readStreams(asGroup: false) }),
+            .data { k throws(RedisError) in try k.executeXREAD(isXREADGROUP: false) }),
         RedisCommand(
             "xreadgroup", -7, .stream, "5.0.0", [.write, .blocking, .movableKeys],
             specs: "RO access @STREAMS:4 -1:1:2", acl: "write stream slow blocking", conditional: .always,
             "Read new entries, or the consumer's pending entries, in a consumer group. Can block.",
-            .data { k throws(RedisError) in try k.readStreams(asGroup: true) }),
+            .data { k throws(RedisError) in try k.executeXREAD(isXREADGROUP: true) }),
         RedisCommand(
             "xrevrange", -4, .stream, "5.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read stream slow",

@@ -67,18 +67,18 @@ extension CommandTable {
             specs: "OW update @1 -1:2:0", acl: "write string slow",
             tips: "request_policy:multi_shard response_policy:all_succeeded",
             "Set multiple keys to multiple values",
-            .data { k throws(RedisError) in try k.executeMSET(onlyNew: false) }),
+            .data { k throws(RedisError) in try k.executeMSET(onlyIfNoKeyExists: false) }),
         RedisCommand(
             "msetnx", -3, .string, "1.0.1", [.write, .denyoom], keys: (1, -1, 2),
             specs: "OW insert @1 -1:2:0", acl: "write string slow",
             tips: "request_policy:multi_shard response_policy:agg_min", conditional: .always,
             "Set multiple keys to multiple values, only if none of the keys exist",
-            .data { k throws(RedisError) in try k.executeMSET(onlyNew: true) }),
+            .data { k throws(RedisError) in try k.executeMSET(onlyIfNoKeyExists: true) }),
         RedisCommand(
             "psetex", 4, .string, "2.6.0", [.write, .denyoom], keys: (1, 1, 1),
             specs: "OW update @1 0:1:0", acl: "write string slow",
             "Set the value and expiration in milliseconds of a key",
-            .data { k throws(RedisError) in try k.executeSETEX(milliseconds: true) }),
+            .data { k throws(RedisError) in try k.executeSETEX(isInMilliseconds: true) }),
         RedisCommand(
             "set", -3, .string, "1.0.0", [.write, .denyoom], keys: (1, 1, 1),
             specs: "RW access update variable_flags @1 0:1:0", acl: "write string slow",
@@ -87,7 +87,7 @@ extension CommandTable {
         RedisCommand(
             "setex", 4, .string, "2.0.0", [.write, .denyoom], keys: (1, 1, 1), specs: "OW update @1 0:1:0",
             acl: "write string slow", "Set the value and expiration of a key",
-            .data { k throws(RedisError) in try k.executeSETEX(milliseconds: false) }),
+            .data { k throws(RedisError) in try k.executeSETEX(isInMilliseconds: false) }),
         RedisCommand(
             "setnx", 3, .string, "1.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "OW insert @1 0:1:0", acl: "write string fast", conditional: .always,

@@ -5,7 +5,7 @@
 //   A stream is a map from names to bytes. A name of 16 bytes is an entry's ID. A longer name identifies a group record, and
 //   consists of its kind, an ID, the group's name and possibly a consumer's name. Each record is set and removed independently,
 //   so the eventually consistent store merges groups like entries, without knowing about them. A group's state depends only on
-//   its records, not on their order; see `StreamGroup`.
+//   its records, not on their order; see `StreamConsumerGroup`.
 
 /// A single record of a consumer group's state. A nil value removes the record.
 enum ConsumerGroupRecord {
@@ -14,10 +14,10 @@ enum ConsumerGroupRecord {
     case start(EntryID, read: Int64?)
     /// The highest entry ID that the group has delivered. Eventual consistency uses this record, because deliveries there don't
     /// update the group's `start` record.
-    case progress(StreamGroup.ReadPosition?)
+    case progress(StreamConsumerGroup.ReadPosition?)
     /// The time at which the consumer last read or claimed entries.
     case consumer(ByteString, seen: Int64?)
-    case delivery(EntryID, StreamGroup.Delivery?)
+    case delivery(EntryID, StreamConsumerGroup.Delivery?)
     /// Marks the stream entry with this ID and content fingerprint as needing no further delivery: the entry was acknowledged, or
     /// was delivered with NOACK.
     case done(EntryID, fingerprint: UInt64?)
@@ -27,33 +27,33 @@ enum ConsumerGroupRecord {
 
     func asMutation(streamKey key: ByteString, groupName group: ByteString) -> Mutation {
         var (name, value) = (CompactWriter(), CompactWriter())
-        func writeRecordName(_ kind: UInt8, _ id: EntryID = .least) {
+        func writeRecordNamePrefix(_ kind: UInt8, _ id: EntryID = .least) {
             name.writeByte(kind)
             name.writeEntryID(id)
             name.writeString(group)
         }
         switch self {
         case .start(let id, let read):
-            writeRecordName(1, id)
+            writeRecordNamePrefix(1, id)
             if let read { value.writeSignedVarint(read) }
         case .progress(let position):
-            writeRecordName(2)
+            writeRecordNamePrefix(2)
             guard let position else { break }
             value.writeEntryID(position.id)
             value.writeSignedVarint(position.read)
         case .consumer(let consumer, let seen):
-            writeRecordName(3)
+            writeRecordNamePrefix(3)
             name.writeString(consumer)
             if let seen { value.writeSignedVarint(seen) }
         case .delivery(let id, let delivery):
-            writeRecordName(4, id)
+            writeRecordNamePrefix(4, id)
             guard let delivery else { break }
             value.writeString(delivery.consumer)
             value.writeSignedVarint(delivery.time)
             value.writeSignedVarint(delivery.count)
             value.writeVarint(delivery.fingerprint)
         case .done(let id, let fingerprint):
-            writeRecordName(5, id)
+            writeRecordNamePrefix(5, id)
             if let fingerprint { value.writeVarint(fingerprint) }
         }
         return value.bytes.isEmpty
@@ -76,12 +76,13 @@ enum ConsumerGroupRecord {
         case 1: record = .start(id, read: try? value.readSignedVarint())
         case 2 where id == .least:
             record = .progress(
-                try? StreamGroup.ReadPosition(id: value.readEntryID(), read: value.readSignedVarint()))
+                try? StreamConsumerGroup.ReadPosition(id: value.readEntryID(), read: value.readSignedVarint())
+            )
         case 3 where id == .least:
             guard let consumer = try? name.readString() else { return nil }
             record = .consumer(consumer, seen: try? value.readSignedVarint())
         case 4:
-            let delivery: StreamGroup.Delivery? = try? StreamGroup.Delivery(
+            let delivery: StreamConsumerGroup.Delivery? = try? StreamConsumerGroup.Delivery(
                 consumer: value.readString(), time: value.readSignedVarint(), count: value.readSignedVarint(),
                 fingerprint: value.readVarint())
             record = .delivery(id, delivery)

@@ -32,12 +32,12 @@ extension DumpWriter {
         writeNumber(id.sequence)
     }
 
-    private mutating func writeConsumerGroup(_ group: StreamGroup, of stream: StreamObject) {
+    private mutating func writeConsumerGroup(_ group: StreamConsumerGroup, of stream: StreamObject) {
         var position = group.position
         // The dump format stores only one last-delivered ID per group. If an entry with a lower ID arrived late and is still
         // undelivered, store an ID just below that entry's, so that the entry isn't skipped.
         if let due = stream.undeliveredIndices(for: group, atMost: 1).first, stream[due].id <= position.id {
-            position = StreamGroup.ReadPosition(id: stream[due].id.previous ?? .least, read: -1)
+            position = StreamConsumerGroup.ReadPosition(id: stream[due].id.previous ?? .least, read: -1)
         }
         writeString(group.name)
         writeStreamID(position.id)
@@ -118,7 +118,8 @@ extension DumpReader {
             let name = try readString()
             let start = try readStreamID()
             let read =
-                hasCounters ? Int64(bitPattern: try readNumber()) : stream.entriesAddedCount(through: start)
+                hasCounters
+                ? Int64(bitPattern: try readNumber()) : stream.countOfEntriesEverAdded(through: start)
             guard stream.groups[name] == nil else { throw BadData() }
             stream.apply(.start(start, read: read), toGroup: name)
             try readPendingEntries(of: name, stream)
@@ -135,12 +136,12 @@ extension DumpReader {
     }
 
     private mutating func readPendingEntries(of group: ByteString, _ stream: StreamObject) throws(BadData) {
-        var ownerless: [EntryID: StreamGroup.Delivery] = [:]
+        var ownerless: [EntryID: StreamConsumerGroup.Delivery] = [:]
         for _ in 0..<(try readCount()) {
             let id = try readBigEndianStreamID()
             let time = try readLittleEndian(8)
             let count = try readNumber()
-            ownerless[id] = StreamGroup.Delivery(
+            ownerless[id] = StreamConsumerGroup.Delivery(
                 consumer: .empty, time: Int64(bitPattern: time), count: Int64(bitPattern: count),
                 fingerprint: 0)
         }

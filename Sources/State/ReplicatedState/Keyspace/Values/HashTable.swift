@@ -143,11 +143,11 @@ struct HashTable<Value> {
         let entry: Entry
         if count <= Self.orderedMaximum {
             entry = pages[0].remove(at: index)
-            if index < count - 1 { decrementLinks(above: index) }
+            if index < count - 1 { decrementStoredEntryIndices(above: index) }
         } else {
             let last = count - 1
             if index != last {
-                redirectLink(from: last, to: index)
+                redirectChainPointer(from: last, to: index)
                 let mover = pages[pages.count - 1].removeLast()
                 entry = self[index]
                 self[index] = mover
@@ -198,15 +198,15 @@ struct HashTable<Value> {
 
     /// Removes an entry from its bucket's chain.
     private mutating func unlinkFromBucket(_ index: Int) {
-        replaceBucketLink(to: index, by: self[index].next)
+        replaceChainPointer(to: index, by: self[index].next)
     }
 
     /// Makes the bucket head or `next` field that points to entry `old` point to entry `new`.
-    private mutating func redirectLink(from old: Int, to new: Int) {
-        replaceBucketLink(to: old, by: Int32(truncatingIfNeeded: new))
+    private mutating func redirectChainPointer(from old: Int, to new: Int) {
+        replaceChainPointer(to: old, by: Int32(truncatingIfNeeded: new))
     }
 
-    private mutating func replaceBucketLink(to index: Int, by next: Int32) {
+    private mutating func replaceChainPointer(to index: Int, by next: Int32) {
         let hash = Int(self[index].hash)
         if isRehashing {
             let bucket = hash & (oldBuckets.count &- 1)
@@ -215,18 +215,19 @@ struct HashTable<Value> {
                     oldBuckets[bucket] = next
                     return
                 }
-                if replaceLinkInChain(after: oldBuckets[bucket], to: index, by: next) { return }
+                if replaceNextPointerInChain(after: oldBuckets[bucket], to: index, by: next) { return }
             }
         }
         let bucket = hash & (buckets.count &- 1)
         if Int(buckets[bucket]) == index {
             buckets[bucket] = next
         } else {
-            _ = replaceLinkInChain(after: buckets[bucket], to: index, by: next)
+            _ = replaceNextPointerInChain(after: buckets[bucket], to: index, by: next)
         }
     }
 
-    private mutating func replaceLinkInChain(after head: Int32, to index: Int, by next: Int32) -> Bool {
+    private mutating func replaceNextPointerInChain(after head: Int32, to index: Int, by next: Int32) -> Bool
+    {
         var walk = Int(head)
         while walk >= 0 {
             let following = Int(self[walk].next)
@@ -241,7 +242,7 @@ struct HashTable<Value> {
 
     /// Decrements every bucket head and `next` field that is greater than `index`. Called after a removal has shifted the later
     /// entries of a single-page table down.
-    private mutating func decrementLinks(above index: Int) {
+    private mutating func decrementStoredEntryIndices(above index: Int) {
         guard !buckets.isEmpty else { return }
         let limit = Int32(truncatingIfNeeded: index)
         for bucket in buckets.indices where buckets[bucket] > limit { buckets[bucket] &-= 1 }

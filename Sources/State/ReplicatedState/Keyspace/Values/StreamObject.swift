@@ -79,7 +79,7 @@ final class StreamObject {
     var highestDeleted = EntryID.least
     /// The consumer groups by name. Includes groups that don't exist for clients, because they have leftover records but no start
     /// position.
-    private(set) var groups: [ByteString: StreamGroup] = [:]
+    private(set) var groups: [ByteString: StreamConsumerGroup] = [:]
 
     init() {}
 
@@ -90,7 +90,7 @@ final class StreamObject {
         removed = other.removed
         highestDeleted = other.highestDeleted
         footprint = other.footprint
-        groups = other.groups.mapValues { StreamGroup(copying: $0) }
+        groups = other.groups.mapValues { StreamConsumerGroup(copying: $0) }
     }
 
     var count: Int { entries.count - start }
@@ -166,15 +166,15 @@ final class StreamObject {
 
     // MARK: Consumer groups
 
-    func consumerGroup(named name: ByteString) -> StreamGroup? {
+    func consumerGroup(named name: ByteString) -> StreamConsumerGroup? {
         groups[name].flatMap { $0.exists ? $0 : nil }
     }
 
-    var sortedGroups: [StreamGroup] { groups.values.sorted { $0.name < $1.name } }
+    var sortedGroups: [StreamConsumerGroup] { groups.values.sorted { $0.name < $1.name } }
 
     func apply(_ record: ConsumerGroupRecord, toGroup name: ByteString) {
         let known = groups[name]
-        let group = known ?? StreamGroup(name: name)
+        let group = known ?? StreamConsumerGroup(name: name)
         footprint -= known?.footprint ?? 0
         group.apply(record)
         switch record {
@@ -198,7 +198,7 @@ final class StreamObject {
         return .setEntry(key, id: StreamObject.removalsName, ByteString(writer.bytes))
     }
 
-    func loadRemovalCounters(_ value: ByteString?) {
+    func decodeDeletionCounters(from value: ByteString?) {
         var reader = CompactReader(value?.bytes ?? [])
         highestDeleted = (try? reader.readEntryID()) ?? .least
         removed = (try? reader.readSignedVarint()) ?? 0
@@ -209,7 +209,7 @@ final class StreamObject {
         var all: [Mutation] = [.setEntry(key, id: EntryID.least.bytes, last.bytes)]
         if removed != 0 || highestDeleted != .least { all.append(removalCountersMutation(of: key)) }
         for group in sortedGroups {
-            all += group.records().map { $0.asMutation(streamKey: key, groupName: group.name) }
+            all += group.allRecords().map { $0.asMutation(streamKey: key, groupName: group.name) }
         }
         return all
     }

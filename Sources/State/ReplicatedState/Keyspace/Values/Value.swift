@@ -335,7 +335,7 @@ package struct KeyspaceSettings: Sendable {
     /// The maximum total size of one request's arguments, in bytes.
     var requestBytesMaximum = Limits.stateRequestBytesMaximum
     /// The classes of keyspace events that are published.
-    var events: KeyEventClasses = []
+    var events: KeyspaceNotificationFlags = []
 
     /// This replica's offset within `streamSequenceStep`. The offset makes replicas generate different stream IDs. 0 means that
     /// there are no other writers, in which case the sequence numbers of stream IDs increase by one.

@@ -30,7 +30,9 @@ import Testing
             var waiting: [Mutation] = []
             for change in changes {
                 waiting.append(change)
-                if dice.nextInt(below: 3) == 0 { early.store.stagePlainStrings(&waiting, at: early.time) }
+                if dice.nextInt(below: 3) == 0 {
+                    early.store.stageLeadingSetStringMutations(&waiting, at: early.time)
+                }
             }
             let isSeen = early.store.version == late.store.version
             #expect(isSeen, "what is absorbed is unseen until the commit")
@@ -50,7 +52,7 @@ import Testing
         var replica = ModelReplica(1)
         let value = ByteString([UInt8](repeating: 1, count: 1 << 19))
         var waiting: [Mutation] = (0..<3).map { .setString(ByteString("key\($0)"), value) }
-        replica.store.stagePlainStrings(&waiting, at: replica.time)
+        replica.store.stageLeadingSetStringMutations(&waiting, at: replica.time)
         #expect(waiting.map(\.key) == ["key1", "key2"])
         let isAny = replica.store.commitMutations(waiting[...], at: replica.time)
         #expect(isAny && replica.store.keyCount == 3)
@@ -60,9 +62,9 @@ import Testing
     func keepTheirOrder() {
         var replica = ModelReplica(1)
         var waiting: [Mutation] = [.setString("a", "1"), .delete("a"), .setString("a", "2")]
-        replica.store.stagePlainStrings(&waiting, at: replica.time)
+        replica.store.stageLeadingSetStringMutations(&waiting, at: replica.time)
         #expect(waiting == [.delete("a"), .setString("a", "2")])
-        replica.store.stagePlainStrings(&waiting, at: replica.time)
+        replica.store.stageLeadingSetStringMutations(&waiting, at: replica.time)
         #expect(waiting.count == 2)
     }
 }

@@ -323,10 +323,11 @@ struct CRDTGoldenTests {
         group.run(1, .expire("k"))
         group.advance(59_999)
         #expect(
-            group.replicas[1].store.deleteOverdueExpiredKeys(at: ModelReplica.time(group.replicas[1].now))
+            group.replicas[1].store.deleteExpiredKeysPastGracePeriod(
+                at: ModelReplica.time(group.replicas[1].now))
                 == nil)
         group.advance(1)
-        let delta = group.replicas[1].store.deleteOverdueExpiredKeys(
+        let delta = group.replicas[1].store.deleteExpiredKeysPastGracePeriod(
             at: ModelReplica.time(group.replicas[1].now))
         group.deltas[1].append(try #require(delta))
         try group.sync()

@@ -18,8 +18,8 @@ struct CRDTPropertyTests {
 
     @Test(
         "the convergence check detects injected defects",
-        arguments: [ReplicatedStore.Mutant.ignoresDependencies, .removesUnseen])
-    func mutants(mutant: ReplicatedStore.Mutant) throws {
+        arguments: [ReplicatedStore.InjectedDefect.ignoresDependencies, .removesUnseen])
+    func mutants(mutant: ReplicatedStore.InjectedDefect) throws {
         let isNoticed = (0..<UInt64(40)).contains { seed in
             var history = RandomHistory(seed: seed, .everything, mutant: mutant)
             do { try history.run(steps: 120) } catch { return true }

@@ -28,9 +28,9 @@ private struct GossipScenario {
     let canLeave: Bool
 
     /// The deliberate bug in every replica.
-    let mutant: ReplicatedStore.Mutant
+    let mutant: ReplicatedStore.InjectedDefect
 
-    init(seed: UInt64, _ mutant: ReplicatedStore.Mutant = .none) throws {
+    init(seed: UInt64, _ mutant: ReplicatedStore.InjectedDefect = .none) throws {
         self.mutant = mutant
         network = ModelNetwork(4, seed: seed)
         network.keepsKeyspaces = true
@@ -205,10 +205,10 @@ extension ModelReplica {
     fileprivate func reimported(as name: [UInt8]) throws -> ModelReplica {
         let group: StateGroupID = try #require(StateGroupID(name))
         let contents = StateLogContents(
-            showing: store.mutationsForVisibleContents(), group: group, as: name, at: time, seed: 5)
+            showing: store.mutationsToPopulateKeyspace(), group: group, as: name, at: time, seed: 5)
         var replica = ModelReplica(ReplicaID(naming: name, epoch: 2).hash, epoch: 2)
-        for record in contents.records where record.type == StateReplica.RecordType.delta {
-            replica.keyspace.apply(try replica.store.joinDelta(encoded: record.payload, at: time))
+        for record in contents.records where record.type == StateReplica.LogRecordType.delta {
+            replica.keyspace.apply(try replica.store.mergeDelta(encoded: record.payload, at: time))
         }
         replica.store.finishRestoring()
         return replica
@@ -265,11 +265,11 @@ struct GossipScenarioTests {
     @Test(
         "the scenarios detect injected defects",
         arguments: [
-            ReplicatedStore.Mutant.ignoresDependencies, .removesUnseen, .advancesEarly, .sealsAlone,
+            ReplicatedStore.InjectedDefect.ignoresDependencies, .removesUnseen, .advancesEarly, .sealsAlone,
             .retiresEarly,
             .recallsForgotten,
         ])
-    func mutants(mutant: ReplicatedStore.Mutant) throws {
+    func mutants(mutant: ReplicatedStore.InjectedDefect) throws {
         let isNoticed = try (1...200).contains { seed in
             var scenario = try GossipScenario(seed: UInt64(seed), mutant)
             _ = try scenario.run(steps: 400)

@@ -34,13 +34,15 @@ struct MissedChangeTests {
         for index in 0..<4 where memory == .forgotten { network.replicas[index].store.retiredMaximum = 1 }
         network.pass(seconds: 1)
         network.write(0, .delete("deleted"))
-        for _ in 0..<10 where memory != .sealed || !network.replicas[0].store.hasAllChanges(of: Self.origin) {
+        for _ in 0..<10
+        where memory != .sealed || !network.replicas[0].store.hasFinalChanges(ofDepartedReplica: Self.origin)
+        {
             network.deliver()
             network.tick(deliverAll: false)
         }
         let sealer: ReplicatedStore = network.replicas[0].store
-        try #require(sealer.hasAllChanges(of: Self.origin))
-        try #require(sealer.isForgotten(Self.origin) == (memory == .forgotten))
+        try #require(sealer.hasFinalChanges(ofDepartedReplica: Self.origin))
+        try #require(sealer.hasRetiredAndDroppedReplica(Self.origin) == (memory == .forgotten))
         try #require(sealer.unacknowledgedSeals.isEmpty == (memory != .sealed))
         return network
     }
@@ -61,8 +63,8 @@ struct MissedChangeTests {
     func newcomer() throws {
         let network: ModelNetwork = try history(.retired, late: [.setString("late", "v")])
         var store: ReplicatedStore = ModelReplica(9).store
-        _ = try store.mergeImport(try network.snapshot(0), at: network.replicas[0].time)
-        #expect(store.hasAllChanges(of: Self.origin) && store.unacknowledgedSeals.isEmpty)
+        _ = try store.mergeImportedState(try network.snapshot(0), at: network.replicas[0].time)
+        #expect(store.hasFinalChanges(ofDepartedReplica: Self.origin) && store.unacknowledgedSeals.isEmpty)
         #expect(store.lastSeenCounter(of: store.replica) == 0)
     }
 
@@ -106,10 +108,10 @@ struct MissedChangeTests {
     func restart(_ memory: Memory) throws {
         var network: ModelNetwork = try history(memory, late: [.setString("late", "v")])
         network.parts = [0, 0, 0, 0]
-        for _ in 0..<2_000 where !network.replicas[2].store.hasAllChanges(of: Self.origin) {
+        for _ in 0..<2_000 where !network.replicas[2].store.hasFinalChanges(ofDepartedReplica: Self.origin) {
             if network.messages.isEmpty { network.tick(deliverAll: false) } else { network.deliver(1) }
         }
-        try #require(network.replicas[2].store.hasAllChanges(of: Self.origin))
+        try #require(network.replicas[2].store.hasFinalChanges(ofDepartedReplica: Self.origin))
         try network.restart(2)
         heal(&network)
         #expect(network.replicas.allSatisfy { $0.keyspace.string("late") == "v" })
@@ -120,12 +122,14 @@ struct MissedChangeTests {
         var network: ModelNetwork = try history(.sealed, late: [.setString("late", "v")])
         let index: Int = try #require(network.replicas[2].store.replicas.position(of: Self.origin))
         let time: HybridTimestamp = network.replicas[0].store.lastSeal
-        network.replicas[2].store.standings[index] = .sealed(by: LocalDot(0, 1), at: agreed, time: time)
+        network.replicas[2].store.standings[index] = .sealed(
+            by: CompactChangeID(0, 1), at: agreed, time: time)
         try network.restart(2)
         let store: ReplicatedStore = network.replicas[2].store
         let restored: Int = try #require(store.replicas.position(of: Self.origin))
         #expect(
-            store.standings[restored].sealedLastCounter(seenCounter: store.seen[restored])?.counter == agreed)
+            store.standings[restored].agreedLastCounterAndSealTime(seenCounter: store.seen[restored])?.counter
+                == agreed)
         let digest = GossipMessage.digest(network.gossips[2].makeDigest(of: store))
         #expect(try GossipMessage(encoded: digest.encoded()) == digest)
     }
@@ -151,7 +155,7 @@ struct MissedChangeTests {
         try network.restart(1)
         network.replicas[1].store.retiredMaximum = 1
         network.pass(seconds: 10)
-        try #require(network.replicas[1].store.isForgotten(Self.origin))
+        try #require(network.replicas[1].store.hasRetiredAndDroppedReplica(Self.origin))
         try network.restart(0, from: disk)
         network.pass(seconds: 10)
         let isConverged: Bool = network.isConverged

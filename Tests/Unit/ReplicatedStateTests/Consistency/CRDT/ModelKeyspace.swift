@@ -237,7 +237,7 @@ struct ModelReplica {
     }
 
     mutating func join(_ delta: Delta) throws {
-        keyspace.apply(try store.joinDelta(delta, at: ModelReplica.time(now)))
+        keyspace.apply(try store.mergeDelta(delta, at: ModelReplica.time(now)))
         store.joined = []
     }
 }

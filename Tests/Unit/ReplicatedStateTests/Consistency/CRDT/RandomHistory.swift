@@ -112,7 +112,7 @@ struct RandomHistory {
     var beforeSync: [ModelReplica] = []
     var settles = true
 
-    init(seed: UInt64, _ subject: RandomCommands.Subject, mutant: ReplicatedStore.Mutant = .none) {
+    init(seed: UInt64, _ subject: RandomCommands.Subject, mutant: ReplicatedStore.InjectedDefect = .none) {
         numbers = SeededNumbers(state: seed)
         group = ModelGroup(3 + numbers.below(3))
         commands = RandomCommands(numbers: SeededNumbers(state: seed &+ 1), subject: subject)

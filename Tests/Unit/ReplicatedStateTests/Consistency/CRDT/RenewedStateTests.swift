@@ -18,8 +18,8 @@ struct RenewedStateTests {
     private func replica(_ contents: StateLogContents, at now: Now) throws -> ModelReplica {
         let name = ReplicaID(naming: RenewedStateTests.name, epoch: 2)
         var replica = ModelReplica(name.hash, epoch: name.epoch)
-        for record in contents.records where record.type == StateReplica.RecordType.delta {
-            replica.keyspace.apply(try replica.store.joinDelta(encoded: record.payload, at: now))
+        for record in contents.records where record.type == StateReplica.LogRecordType.delta {
+            replica.keyspace.apply(try replica.store.mergeDelta(encoded: record.payload, at: now))
         }
         replica.store.finishRestoring()
         return replica
@@ -50,12 +50,12 @@ struct RenewedStateTests {
         #expect(network.refusals.contains(.join(.gone(old.store.replica))))
         #expect(network.replicas[0].keyspace.string("own") == nil)
 
-        let shown = network.replicas[3].store.mutationsForVisibleContents()
-        let renewed = try contents(network.replicas[3].store).reimported(
-            asReplica: RenewedStateTests.name, at: network.replicas[3].time, seed: 5)
+        let shown = network.replicas[3].store.mutationsToPopulateKeyspace()
+        let renewed = try contents(network.replicas[3].store).rewrittenAsNewReplicaLog(
+            named: RenewedStateTests.name, at: network.replicas[3].time, seed: 5)
         network.refusals = []
         network.replace(3, try replica(renewed, at: network.replicas[3].time))
-        #expect(network.replicas[3].store.mutationsForVisibleContents() == shown)
+        #expect(network.replicas[3].store.mutationsToPopulateKeyspace() == shown)
         for _ in 0..<8 { network.tick() }
         let isConverged = network.isConverged
         #expect(isConverged && network.refusals == [])
@@ -90,8 +90,8 @@ struct RenewedStateTests {
         network.deliver()
         if !hasTheirLog { for index in [0, 2] { try network.restart(index) } }
 
-        let renewed = try contents(left).reimported(
-            asReplica: RenewedStateTests.name, at: network.replicas[0].time, seed: 5)
+        let renewed = try contents(left).rewrittenAsNewReplicaLog(
+            named: RenewedStateTests.name, at: network.replicas[0].time, seed: 5)
         network.refusals = []
         network.parts = [0, 0, 0]
         network.replace(1, try replica(renewed, at: network.replicas[0].time))
@@ -120,7 +120,7 @@ struct RenewedStateTests {
         var broken = try contents(source.store)
         broken.chunks.removeLast()
         #expect(throws: UnreadableStateError.self) {
-            try broken.reimported(asReplica: RenewedStateTests.name, at: source.time, seed: 1)
+            try broken.rewrittenAsNewReplicaLog(named: RenewedStateTests.name, at: source.time, seed: 1)
         }
     }
 }

@@ -75,7 +75,7 @@ struct SealTests {
         for _ in 0..<10 { network.tick() }
         #expect(network.isConverged)
         for replica in network.replicas {
-            #expect(replica.store.mutationsForVisibleContents() == [.setField("h", field: "lost", "2")])
+            #expect(replica.store.mutationsToPopulateKeyspace() == [.setField("h", field: "lost", "2")])
         }
     }
 
@@ -101,7 +101,7 @@ struct SealTests {
         #expect(network.isConverged)
         for replica in network.replicas {
             #expect(
-                replica.store.mutationsForVisibleContents() == ["a", "b", "c"].map { .addMember("s", $0) })
+                replica.store.mutationsToPopulateKeyspace() == ["a", "b", "c"].map { .addMember("s", $0) })
         }
     }
 
@@ -181,7 +181,7 @@ struct SealTests {
         network.parts = [0, 0, 1]
         for _ in 0..<8 { network.tick() }
         #expect(network.replicas[0].keyspace.string("k") == "v")
-        #expect(network.replicas[0].store.hasAllChanges(of: left))
+        #expect(network.replicas[0].store.hasFinalChanges(ofDepartedReplica: left))
         #expect(network.replicas[0].store.version == network.replicas[1].store.version)
     }
 }

@@ -22,10 +22,10 @@ struct StateFuzzTests {
                 var state = StateStreamDecoder()
                 try state.append(numbers.below(3) == 0 ? numbers.mutated(bytes) : changed(bytes, &numbers))
                 guard state.isComplete else { continue }
-                _ = try other.store.mergeImport(state, at: ModelReplica.time(other.now))
+                _ = try other.store.mergeImportedState(state, at: ModelReplica.time(other.now))
                 merged += 1
                 // The store still works on its contents.
-                _ = other.store.mutationsForVisibleContents()
+                _ = other.store.mutationsToPopulateKeyspace()
                 _ = other.store.commitMutations([.deleteAll], at: ModelReplica.time(other.now))
                 other.store.collectGarbage()
                 _ = KeyRangeHashIndex(other.store).hash(of: .whole)
@@ -83,7 +83,7 @@ struct StateFuzzTests {
                 DepartedReplica(replica: replica, isRemoved: false),
                 DepartedReplica(replica: other, isRemoved: true),
             ],
-            seals: [ReplicaSeal(replica: other, counter: 5, by: Dot(replica, 12))])
+            seals: [DepartedReplicaSeal(replica: other, counter: 5, by: Dot(replica, 12))])
         let ranges = [
             RangeHashQuery(range: .whole, hash: nil),
             RangeHashQuery(range: KeyHashRange(depth: 3, prefix: 0xABC), hash: 8),

@@ -94,7 +94,7 @@ struct ModelNetwork {
         var replica = ModelReplica(name.hash, epoch: name.epoch)
         replica.store = try ReplicatedStore(replica: name, hash: ModelReplica.hash, restoring: state)
         replica.store.finishRestoring()
-        if keepsKeyspaces { replica.keyspace.apply(replica.store.mutationsForVisibleContents()) }
+        if keepsKeyspaces { replica.keyspace.apply(replica.store.mutationsToPopulateKeyspace()) }
         replace(index, replica)
     }
 
@@ -150,11 +150,13 @@ struct StateGossipTests {
         network.deliver()
         let before = network.messageCount
         network.write(0, .setString("k", "v"))
-        #expect(network.gossips[0].peerCount(acknowledging: 1, store: network.replicas[0].store) == 0)
+        #expect(
+            network.gossips[0].countPeersWithOwnChanges(through: 1, store: network.replicas[0].store) == 0)
         network.deliver()
         #expect(network.isConverged)
         #expect(network.messageCount - before == 4)
-        #expect(network.gossips[0].peerCount(acknowledging: 1, store: network.replicas[0].store) == 2)
+        #expect(
+            network.gossips[0].countPeersWithOwnChanges(through: 1, store: network.replicas[0].store) == 2)
     }
 
     @Test("loss, doubling and reordering are made good", arguments: 0..<UInt64(5))

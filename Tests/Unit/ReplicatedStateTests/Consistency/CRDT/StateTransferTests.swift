@@ -111,8 +111,8 @@ struct StateTransferTests {
         network.deliver()
         let ranges = network.replicas.map { KeyRangeHashIndex($0.store) }
         #expect(
-            network.replicas[1].store.mutationsForVisibleContents() == []
-                && network.replicas[2].store.mutationsForVisibleContents() != [])
+            network.replicas[1].store.mutationsToPopulateKeyspace() == []
+                && network.replicas[2].store.mutationsToPopulateKeyspace() != [])
         #expect(ranges[1].hash(of: .whole) != ranges[2].hash(of: .whole))
     }
 
@@ -145,7 +145,7 @@ struct StateTransferTests {
         restored.store = try ReplicatedStore(
             replica: restored.store.replica, hash: ModelReplica.hash, restoring: state)
         restored.store.finishRestoring()
-        restored.keyspace.apply(restored.store.mutationsForVisibleContents())
+        restored.keyspace.apply(restored.store.mutationsToPopulateKeyspace())
         #expect(restored.keyspace == old.keyspace)
         #expect(restored.store.stateHash() == old.store.stateHash())
         #expect(restored.store.version == old.store.version)
@@ -196,6 +196,6 @@ extension ModelReplica {
         var export = StateStreamEncoder(other.store)
         var state = StateStreamDecoder()
         while let piece = export.nextChunk(maximumSize: 1_000) { try state.append(piece) }
-        keyspace.apply(try store.mergeImport(state, at: ModelReplica.time(max(now, other.now))))
+        keyspace.apply(try store.mergeImportedState(state, at: ModelReplica.time(max(now, other.now))))
     }
 }

@@ -44,7 +44,7 @@ struct RaftLogTests {
         persistentState.snapshot.members = RaftMembership(voters: ids)
         persistentState.entries = [entry(1), entry(2)]
         persistentState.hardState.currentTerm = 3
-        for (mutant, expected) in [(.none, 0), (.commitsOldTerm, 2)] as [(RaftTestDefect, UInt64)] {
+        for (mutant, expected) in [(.none, 0), (.commitsOldTerm, 2)] as [(InjectedRaftDefect, UInt64)] {
             var now = MonotonicTime(nanoseconds: 1_000_000_000)
             var core = RaftCore(
                 RaftConfiguration(id: ids[0]), persistentState: persistentState, records: 0, at: now,

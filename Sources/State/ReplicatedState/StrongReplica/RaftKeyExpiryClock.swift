@@ -8,19 +8,19 @@
 
 import Primitives
 
-struct RaftGroupClock {
+struct RaftKeyExpiryClock {
     private var heard: (time: WallTime, at: MonotonicTime)?
 
     static let tolerance: Int64 = 5_000
 
     /// Records the Raft group's current time, as reported by the leader.
-    mutating func synchronize(_ time: WallTime, at now: Now) { heard = (time, now.monotonic) }
+    mutating func recordLeaderTime(_ time: WallTime, at now: Now) { heard = (time, now.monotonic) }
 
-    func groupTime(_ now: Now) -> Now {
+    func leaderAlignedTime(at now: Now) -> Now {
         guard let heard else { return now }
         let time = heard.time + (now.monotonic - heard.at)
         let (difference, over) = now.wall.milliseconds.subtractingReportingOverflow(time.milliseconds)
-        if !over, difference.magnitude <= UInt64(RaftGroupClock.tolerance) { return now }
+        if !over, difference.magnitude <= UInt64(RaftKeyExpiryClock.tolerance) { return now }
         return Now(monotonic: now.monotonic, wall: time)
     }
 }

@@ -2,7 +2,7 @@ import Primitives
 
 /// The server's state for administrative commands, such as ACL, SLOWLOG and MONITOR. Ordinary commands don't access this state
 /// while `StateServer.isGuarded` is false.
-final class AdministrativeState {
+final class AdminCommandState {
     // MARK: State loaded from the catalog
 
     /// The ACL users by name. The default user is included only while it differs from `ACLUser.unrestricted`.
@@ -35,7 +35,7 @@ final class AdministrativeState {
 }
 
 /// The server's access to clocks and randomness. The defaults are for simulations, in which commands take no time.
-package struct StateSystemServices: Sendable {
+package struct ServerClocksAndRandomness: Sendable {
     /// Returns monotonic time in nanoseconds, for measuring how long commands take.
     package var clock: @convention(c) () -> UInt64 = { 0 }
     /// Returns the system and user CPU time of the process, in microseconds.
@@ -53,7 +53,7 @@ extension StateServer {
     }
 
     /// Updates the flags that every command checks, from the users, monitors, pause and settings.
-    mutating func updateCommandCheckFlags() {
+    mutating func refreshPerCommandCheckFlags() {
         let isMonitored = !administration.monitors.isEmpty
         // Keep checking permissions once any user has existed, because a request may be in flight when the last user is removed.
         if !administration.users.isEmpty { administration.hasHadUsers = true }
@@ -65,7 +65,7 @@ extension StateServer {
     }
 
     /// Handles the `alarm` timer: ends an expired CLIENT PAUSE, and closes idle connections.
-    mutating func handlePauseAndIdleTimer() {
+    mutating func expirePauseAndCloseIdleClients() {
         if let pause = administration.pause, pause.end <= now.monotonic { endPause() }
         if let look = administration.nextIdleLook, look <= now.monotonic {
             administration.nextIdleLook = now.monotonic + .seconds(1)
@@ -78,6 +78,6 @@ extension StateServer {
                 closeAfterOutput(client)
             }
         }
-        updateCommandCheckFlags()
+        refreshPerCommandCheckFlags()
     }
 }

@@ -16,7 +16,7 @@
 //     ID, the new entry is due.
 
 /// A stream's consumer group. Its records are changed only through `StreamObject.apply`.
-final class StreamGroup {
+final class StreamConsumerGroup {
     struct ReadPosition {
         var id: EntryID
         /// The number of entries added to the stream up to `id`, or `unknown`.
@@ -59,7 +59,7 @@ final class StreamGroup {
 
     init(name: ByteString) { self.name = name }
 
-    init(copying other: StreamGroup) {
+    init(copying other: StreamConsumerGroup) {
         name = other.name
         starts = other.starts
         progress = other.progress
@@ -107,7 +107,7 @@ final class StreamGroup {
     }
 
     /// Returns all records of the group or, if `removing` is true, the records that remove them.
-    func records(asRemovals removing: Bool = false) -> [ConsumerGroupRecord] {
+    func allRecords(asRemovals removing: Bool = false) -> [ConsumerGroupRecord] {
         var all: [ConsumerGroupRecord] = starts.map { .start($0.id, read: removing ? nil : $0.read) }
         if let progress { all.append(.progress(removing ? nil : progress)) }
         for (name, consumer) in sortedConsumers where consumer.seen != nil {
@@ -129,13 +129,13 @@ final class StreamGroup {
             starts.insert(ReadPosition(id: id, read: read), at: starts.count { $0.id < id })
         case .progress(let position): progress = position
         case .consumer(let name, let seen): updateConsumer(name) { $0.seen = seen }
-        case .delivery(let id, let delivery): updateEntryRecords(id) { deliveries[id] = delivery }
-        case .done(let id, let fingerprint): updateEntryRecords(id) { done[id] = fingerprint }
+        case .delivery(let id, let delivery): updatePendingLists(forEntry: id) { deliveries[id] = delivery }
+        case .done(let id, let fingerprint): updatePendingLists(forEntry: id) { done[id] = fingerprint }
         }
     }
 
     /// Runs `body`, which changes the records of entry `id`, and then updates the pending lists to match.
-    private func updateEntryRecords(_ id: EntryID, _ body: () -> Void) {
+    private func updatePendingLists(forEntry id: EntryID, around body: () -> Void) {
         let before = delivery(of: id)?.consumer
         body()
         highestRecorded = max(highestRecorded, id)
@@ -179,7 +179,7 @@ struct SortedEntryIDSet {
 
 extension StreamObject {
     /// Returns the indices of the first `most` entries that the group has yet to deliver.
-    func undeliveredIndices(for group: StreamGroup, atMost most: Int) -> [Int] {
+    func undeliveredIndices(for group: StreamConsumerGroup, atMost most: Int) -> [Int] {
         guard let behind = group.start.next else { return [] }
         var found: [Int] = []
         var position = position(of: max(behind, group.searchFrom))
@@ -192,17 +192,17 @@ extension StreamObject {
     }
 
     /// Returns the number of entries that the group has yet to deliver.
-    func undeliveredCount(for group: StreamGroup) -> Int {
+    func undeliveredCount(for group: StreamConsumerGroup) -> Int {
         guard let first = undeliveredIndices(for: group, atMost: 1).first else { return 0 }
         let unrecorded = max(group.highestRecorded.next.map(position) ?? count, first)
         return (first..<unrecorded).count { group.needsDelivery(self[$0]) } + count - unrecorded
     }
 
     /// Returns the number of entries added to the stream up to `id`, or `ReadPosition.unknown` if that can't be determined.
-    func entriesAddedCount(through id: EntryID) -> Int64 {
+    func countOfEntriesEverAdded(through id: EntryID) -> Int64 {
         if totalAddedCount == 0 || id == last || count == 0 && id < last { return totalAddedCount }
         guard id < last, highestDeleted == .least || highestDeleted < self[0].id, id <= self[0].id else {
-            return StreamGroup.ReadPosition.unknown
+            return StreamConsumerGroup.ReadPosition.unknown
         }
         return removed &+ (id == self[0].id ? 1 : 0)
     }
@@ -213,12 +213,13 @@ extension StreamObject {
     }
 
     /// Returns the number of entries that the group has yet to read, computed from the counters, or nil if it can't be determined.
-    func lag(of group: StreamGroup) -> Int64? {
+    func lag(of group: StreamConsumerGroup) -> Int64? {
         guard totalAddedCount != 0 else { return 0 }
         let position = group.position
         let isCounted =
-            position.read != StreamGroup.ReadPosition.unknown && !mayHaveDeletedEntries(from: position.id)
-        let read = isCounted ? position.read : entriesAddedCount(through: position.id)
-        return read == StreamGroup.ReadPosition.unknown ? nil : totalAddedCount &- read
+            position.read != StreamConsumerGroup.ReadPosition.unknown
+            && !mayHaveDeletedEntries(from: position.id)
+        let read = isCounted ? position.read : countOfEntriesEverAdded(through: position.id)
+        return read == StreamConsumerGroup.ReadPosition.unknown ? nil : totalAddedCount &- read
     }
 }

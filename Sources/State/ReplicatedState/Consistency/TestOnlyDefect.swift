@@ -1,13 +1,13 @@
 // Deliberate defects, with which the tests prove that their checks work. A release build contains none of them.
 
-package protocol DefectKind: Equatable, Sendable {
+package protocol PlantedDefectKind: Equatable, Sendable {
     /// The value that selects no defect.
     static var none: Self { get }
 }
 
 /// The defect that a test has selected. In a release build the value is a constant, so the compiler removes each defect's code.
 @propertyWrapper
-package struct PlantedDefect<Kind: DefectKind>: Sendable {
+package struct TestOnlyDefect<Kind: PlantedDefectKind>: Sendable {
     #if DEBUG
         package var wrappedValue: Kind = .none
     #else

@@ -4,19 +4,19 @@ import Primitives
 
 /// The interface through which the I/O layer drives a replica. Requirements that are called in every event loop turn are
 /// `mutating`, because a non-mutating call through the protocol copies the whole replica.
-package protocol SharedState: SendableMetatype {
+package protocol StateStoreReplica: SendableMetatype {
     var isServing: Bool { get }
     /// A short description of the replica, for log messages.
     var summary: String { get }
 
     // MARK: Lifecycle
 
-    mutating func open(at now: Now, effects: inout [StateReplica.Effect])
+    mutating func openLog(at now: Now, effects: inout [StateReplica.Effect])
     /// Prepares for shutdown. The process will exit soon, but keeps running for a moment.
     mutating func beginShutdown(at now: Now, effects: inout [StateReplica.Effect])
     mutating func close(at now: Now, effects: inout [StateReplica.Effect])
     mutating func handle(_ outcome: DiskJobOutcome, at now: Now, effects: inout [StateReplica.Effect])
-    mutating func endEventLoopTurn(at now: Now, effects: inout [StateReplica.Effect])
+    mutating func runEndOfLoopIterationWork(at now: Now, effects: inout [StateReplica.Effect])
     /// Removes and returns the jobs to run on other threads after a turn; see BackgroundWorkState.swift.
     mutating func takeBackgroundJobs() -> [BackgroundJob]
     mutating func nextDeadline(at now: Now) -> MonotonicTime?
@@ -27,7 +27,8 @@ package protocol SharedState: SendableMetatype {
     /// Sets a callback that is given the current keepalive, or nil if none is needed. The keepalive is to be sent while a slow
     /// call into this replica is running.
     mutating func setKeepaliveHandler(_ give: @escaping (RaftKeepalive?) -> Void)
-    mutating func acceptClient(from address: String, to local: String, at now: Now) -> ClientID?
+    mutating func acceptClient(remoteAddress address: String, localAddress local: String, at now: Now)
+        -> ClientID?
     mutating func receive(_ bytes: UnsafeRawBufferPointer, from client: ClientID, at now: Now)
     mutating func handleClientClosed(_ client: ClientID, at now: Now)
     mutating func setClientPaused(_ client: ClientID, _ isPaused: Bool)
@@ -50,12 +51,12 @@ package protocol SharedState: SendableMetatype {
     mutating func receive(
         _ message: [UInt8], from peer: InstanceID, at now: Now, effects: inout [StateReplica.Effect])
     /// Delivers a message that another workload has published to the local clients.
-    mutating func deliverPublished(_ text: ByteString, on channel: ByteString)
+    mutating func deliverPublishedMessage(_ text: ByteString, on channel: ByteString)
 }
 
-extension StateReplica: SharedState {
+extension StateReplica: StateStoreReplica {
     package var role: String? { nil }
-    package mutating func deliverPublished(_ text: ByteString, on channel: ByteString) {
+    package mutating func deliverPublishedMessage(_ text: ByteString, on channel: ByteString) {
         if isServing { server.publish(text, to: channel) }
     }
 
@@ -67,7 +68,7 @@ extension StateReplica: SharedState {
     }
 }
 
-extension StrongReplica: SharedState {
+extension StrongReplica: StateStoreReplica {
     package var role: String? {
         guard isServing, let core, core.leader != nil else { return "waiting" }
         if core.isLeader { return "leader" }

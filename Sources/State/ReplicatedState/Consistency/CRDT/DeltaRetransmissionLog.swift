@@ -4,7 +4,7 @@ import Primitives
 ///
 /// The log's size is bounded. Above the bound, the oldest deltas of the origin with the most bytes are dropped. A replica that
 /// lacks them is brought up to date by reconciliation.
-package struct DeltaLog: Sendable {
+package struct DeltaRetransmissionLog: Sendable {
     package struct EncodedDelta: Sendable {
         package let from: UInt64
         package let to: UInt64
@@ -24,7 +24,7 @@ package struct DeltaLog: Sendable {
     var bytesMaximum = Limits.deltaLogBytesMaximum
 
     /// The log's approximate size in memory.
-    package var approximateMemorySize: Int { byteCount + recordCount * DeltaLog.recordWeight }
+    package var approximateMemorySize: Int { byteCount + recordCount * DeltaRetransmissionLog.recordWeight }
     private static let recordWeight = 64
 
     mutating func append(_ record: EncodedDelta, forOrigin origin: Int) {

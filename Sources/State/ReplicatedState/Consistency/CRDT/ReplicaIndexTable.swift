@@ -1,7 +1,7 @@
 import Primitives
 
 /// Maps each replica that a store knows to a small index. Dots (change ids) contain that index instead of the replica's id.
-struct ReplicaTable: Sendable {
+struct ReplicaIndexTable: Sendable {
     private(set) var names: [ReplicaID] = []
     private var positions: [ReplicaID: Int] = [:]
     /// The indices of removed replicas, whose entries in `names` are `nobody`.
@@ -16,8 +16,8 @@ struct ReplicaTable: Sendable {
     private static let fewMaximum = 16
 
     func position(of replica: ReplicaID) -> Int? {
-        guard names.count <= ReplicaTable.fewMaximum else { return positions[replica] }
-        guard replica != ReplicaTable.nobody else { return nil }
+        guard names.count <= ReplicaIndexTable.fewMaximum else { return positions[replica] }
+        guard replica != ReplicaIndexTable.nobody else { return nil }
         return names.firstIndex(of: replica)
     }
 
@@ -38,7 +38,7 @@ struct ReplicaTable: Sendable {
     /// Frees a replica's index. No dot (change id) of that replica may still be in use.
     mutating func removeReplica(at index: Int) {
         positions[names[index]] = nil
-        names[index] = ReplicaTable.nobody
+        names[index] = ReplicaIndexTable.nobody
         free.append(index)
         removals += 1
     }
@@ -52,13 +52,13 @@ struct ReplicaTable: Sendable {
         positions[replica] = index
     }
 
-    func globalDot(_ dot: LocalDot) -> Dot { Dot(names[dot.replica], dot.counter) }
+    func globalDot(_ dot: CompactChangeID) -> Dot { Dot(names[dot.replica], dot.counter) }
 
     /// Converts a dot (change id) to the form that has the replica's index instead of its id. Returns `none` if the replica is
     /// unknown, because no stored value can have such a dot.
-    func localDot(_ dot: Dot?) -> LocalDot {
+    func dotWithReplicaIndex(_ dot: Dot?) -> CompactChangeID {
         guard let dot, let position = position(of: dot.replica) else { return .none }
-        return LocalDot(position, dot.counter)
+        return CompactChangeID(position, dot.counter)
     }
 
     /// Returns whether `one` wins over the concurrently written value `other`. The value type may decide the winner. Otherwise

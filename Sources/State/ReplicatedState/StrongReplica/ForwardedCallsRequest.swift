@@ -4,7 +4,7 @@ import Primitives
 
 /// A request to the Raft leader with the calls of a replica's clients, in order. A request without calls makes the leader remove
 /// expired keys.
-struct RaftLeaderRequest: Hashable, Sendable {
+struct ForwardedCallsRequest: Hashable, Sendable {
     private static let version: UInt8 = 1
 
     /// The index of the last Raft log entry that the sending replica had applied. The replica hasn't checked whether later
@@ -24,7 +24,7 @@ struct RaftLeaderRequest: Hashable, Sendable {
 
     func encoded() -> [UInt8] {
         var out = CompactWriter()
-        out.writeByte(RaftLeaderRequest.version)
+        out.writeByte(ForwardedCallsRequest.version)
         out.writeVarint(seen)
         out.writeVarint(UInt64(calls.count))
         for call in calls { call.encode(into: &out) }
@@ -32,7 +32,7 @@ struct RaftLeaderRequest: Hashable, Sendable {
     }
 
     init(encoded bytes: [UInt8]) throws(CompactDecodingError) {
-        var reader = try CompactReader(bytes, version: RaftLeaderRequest.version)
+        var reader = try CompactReader(bytes, version: ForwardedCallsRequest.version)
         seen = try reader.readLogIndex()
         calls = []
         for _ in 0..<(try reader.readItemCount(of: "clients", minimumItemSize: 3)) {
@@ -41,7 +41,7 @@ struct RaftLeaderRequest: Hashable, Sendable {
         try reader.requireEnd()
     }
 
-    static func encodeAnswers(_ answers: [ForwardedCallsReply]) -> [UInt8] {
+    static func encodeLeaderReplies(_ answers: [ForwardedCallsReply]) -> [UInt8] {
         var out = CompactWriter()
         out.writeByte(version)
         out.writeVarint(UInt64(answers.count))
@@ -73,7 +73,7 @@ struct TimedMutationBatch: Hashable, Sendable {
     }
 
     func encoded() -> [UInt8] {
-        var out = TimedMutationBatch.writerWithHeader(time)
+        var out = TimedMutationBatch.makeWriterWithHeader(time: time)
         out.bytes += Mutation.encoded(mutations)
         return out.bytes
     }
@@ -84,7 +84,7 @@ struct TimedMutationBatch: Hashable, Sendable {
         mutations = try Mutation.decodeAll(from: &reader)
     }
 
-    private static func writerWithHeader(_ time: WallTime) -> CompactWriter {
+    private static func makeWriterWithHeader(time: WallTime) -> CompactWriter {
         var out = CompactWriter()
         out.writeByte(version)
         out.writeSignedVarint(time.milliseconds)
@@ -93,7 +93,7 @@ struct TimedMutationBatch: Hashable, Sendable {
 
     /// Encodes a whole keyspace incrementally, without building a second copy of it as mutations.
     static func encodeSnapshot(of keyspace: Keyspace, at time: WallTime) -> [UInt8] {
-        var out = writerWithHeader(time)
+        var out = makeWriterWithHeader(time: time)
         var last: ByteString?
         keyspace.forEachSnapshotBatch(batchBytes: Limits.stateChunkBytesMaximum) { piece in
             for mutation in piece { mutation.encode(into: &out, previousKey: &last) }
