@@ -93,7 +93,7 @@ struct RunningProject {
         return services.flatMap { service -> [ServiceContainer] in
             let key: String = PlacementOrder.storeKey(of: service.workload)
             guard
-                let order = OrderScope.allCases.lazy.compactMap({
+                let order = DeploymentOrderScope.allCases.lazy.compactMap({
                     StoredOrders.order(key, $0, in: directories.paths)
                 }).first(where: { $0.spec != nil }),
                 let spec = order.spec

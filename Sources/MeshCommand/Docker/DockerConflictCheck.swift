@@ -54,7 +54,7 @@ struct DockerConflictCheck {
     }
 
     private func isStopped(_ name: WorkloadName) -> Bool {
-        OrderScope.allCases.contains {
+        DeploymentOrderScope.allCases.contains {
             StoredOrders.order(PlacementOrder.storeKey(of: name), $0, in: request.paths)?.subject.isStopped
                 == true
         }

@@ -59,12 +59,13 @@ struct DomainOverview {
         }
     }
 
-    private var assignments: [(Slot, DomainHosts.Host, HostStatus.Assignment)] {
+    private var assignments: [(Slot, DomainHosts.Host, HostStatus.InstanceAssignment)] {
         hosts.flatMap { host in host.hostStatus.assignments.map { ($0.key, host, $0.value) } }
             .sorted { ($0.0, $0.1.hostStatus.host) < ($1.0, $1.1.hostStatus.host) }
     }
 
-    private static func stateText(_ claim: HostStatus.Assignment, _ host: DomainHosts.Host) -> String {
+    private static func stateText(_ claim: HostStatus.InstanceAssignment, _ host: DomainHosts.Host) -> String
+    {
         guard host.isAlive else { return "host doesn't answer" }
         return switch claim.standing {
         case .starting: "starting"

@@ -127,7 +127,7 @@ struct Drain: Command {
             let left = try HostStatusLookup.remainingWorkloads(on: host, hosts)
             if left.isEmpty { return [] }
             let view = try hosts.placerSnapshot()
-            func waits(_ name: WorkloadName) -> [DisruptionBudgetWait] {
+            func waits(_ name: WorkloadName) -> [BudgetBlockedDisruption] {
                 view.placementReports(for: name).filter { $0.host == host }.flatMap(\.waits)
             }
             for wait in left.flatMap(waits).map(\.wording)

@@ -92,7 +92,7 @@ enum SignatureRenewal {
 
     /// Requests the stored deployment order that follows `key`. Returns `.done` on an error, because a runner of an earlier
     /// release doesn't support this request.
-    private static func nextOrder(after key: String, _ runner: RunnerClient) -> RunnerAnswer {
+    private static func nextOrder(after key: String, _ runner: RunnerClient) -> RunnerResponse {
         (try? runner.sendRequest(.orderAfter(key))) ?? .done
     }
 

@@ -131,10 +131,11 @@ extension DomainHosts.Host {
     }
 
     fileprivate var runningSlots: [Slot] {
-        hostStatus.details.instances?.map { $0.managedWorkload(at: KeyFiles.nowInWholeSeconds()) }.filter {
-            $0.state == .running
-        }.map(
-            \.slot)
+        hostStatus.details.instances?.map { $0.makeManagedWorkloadRow(at: KeyFiles.nowInWholeSeconds()) }
+            .filter {
+                $0.state == .running
+            }.map(
+                \.slot)
             ?? hostStatus.assignments.filter { $0.value.standing != .completed }.map(\.key)
     }
 }

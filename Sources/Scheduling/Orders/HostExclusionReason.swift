@@ -12,7 +12,7 @@ package enum HostExclusionReason: Hashable, Sendable {
     case clone(file: String)
 
     /// Returns `removed` if the domain no longer trusts this host's issuer (its intermediate certificate authority), and otherwise nil.
-    package init?(of issuer: Certificate, _ trust: OrderVerifier) {
+    package init?(of issuer: Certificate, _ trust: DeploymentOrderVerifier) {
         let key = issuer.signingKey.keyID
         let roster = trust.bundle.roster
         let isManager = roster.managers.contains { $0.hostKeyID == key }
@@ -29,7 +29,9 @@ package enum HostExclusionReason: Hashable, Sendable {
 
     /// Like `init(of:_:)`, but also detects a cloned disk. `cloned` is the content of `MeshPaths.cloneFile`. The machine counts
     /// as a clone while that content equals the key ID of `issuer`.
-    package init?(of issuer: Certificate, _ trust: OrderVerifier, cloned: [UInt8]?, _ paths: MeshPaths) {
+    package init?(
+        of issuer: Certificate, _ trust: DeploymentOrderVerifier, cloned: [UInt8]?, _ paths: MeshPaths
+    ) {
         let clone: HostExclusionReason? =
             cloned == issuer.signingKey.keyID ? .clone(file: paths.cloneFile) : nil
         guard let reason = HostExclusionReason(of: issuer, trust) ?? clone else { return nil }

@@ -3,7 +3,7 @@
 // An order has one of three encodings:
 //
 //   [ [body, signature], certificate ]         for the whole domain; both parts are byte strings
-//   [ [body, signature], certificate, seal ]   a redacted body, with the whole order encrypted in `seal` (`OrderEncryptionLayer`)
+//   [ [body, signature], certificate, seal ]   a redacted body, with the whole order encrypted in `seal` (`DeploymentOrderEncryptor`)
 //   [ time, subject, options… ]                unsigned, and only for the host where the order was issued
 //
 // The certificate is of the kind `placement`, is signed by a root, and names the workloads that its key may deploy. The domain's
@@ -15,7 +15,7 @@ import Primitives
 import Workloads
 
 package struct PlacementOrder: Hashable, Sendable {
-    package enum Subject: Hashable, Sendable {
+    package enum DeploymentAction: Hashable, Sendable {
         /// Runs the workload, or keeps it stopped. `turn` is a restart counter: changing it restarts the workload's programs.
         indirect case run(WorkloadSpec, isStopped: Bool, turn: UInt64)
         case remove(WorkloadName)
@@ -28,9 +28,9 @@ package struct PlacementOrder: Hashable, Sendable {
     /// The time of issue, in milliseconds. The issuer chooses a time after that of every order it knows, so the time also serves
     /// as a sequence number.
     package var issuedAt: WallTime
-    package var subject: Subject
+    package var subject: DeploymentAction
     /// The host that issued the order and the orders that preceded it. Nil in orders of earlier releases.
-    package var origin: Origin?
+    package var origin: IssueHistory?
     /// Whether the order stops the workload only until a command has finished. Published ports stay open, and new connections wait.
     package var isPause = false
     /// Overrides the spec's stop timeout for the instances that this order stops. With 0, they get SIGKILL immediately.
@@ -52,7 +52,7 @@ package struct PlacementOrder: Hashable, Sendable {
         max(UInt64(clamping: issuedAt.milliseconds), hostRun ?? 0)
     }
 
-    package struct Origin: Hashable, Sendable {
+    package struct IssueHistory: Hashable, Sendable {
         /// The host on which the order was issued.
         package var host: String
         /// For each host that issued an earlier deployment order in this history, the issue time of its latest such order.
@@ -67,7 +67,7 @@ package struct PlacementOrder: Hashable, Sendable {
         }
     }
 
-    package init(domain: TrustDomainID?, issuedAt: WallTime, subject: Subject) {
+    package init(domain: TrustDomainID?, issuedAt: WallTime, subject: DeploymentAction) {
         self.domain = domain
         self.issuedAt = issuedAt
         self.subject = subject
@@ -103,7 +103,7 @@ package struct PlacementOrder: Hashable, Sendable {
     package var fallbackTime: WallTime { issuedAt + .milliseconds(1) }
 
     /// Returns whether the order concerns a different machine that previously had this host's name.
-    package func concernsPreviousMachine(currentIssuerKeyID issuerKeyID: [UInt8]) -> Bool {
+    package func isForEarlierHostWithSameName(currentIssuerKeyID issuerKeyID: [UInt8]) -> Bool {
         hostKeyID.map { $0 != issuerKeyID } ?? false
     }
 
@@ -111,13 +111,13 @@ package struct PlacementOrder: Hashable, Sendable {
     ///
     /// - Parameter digest: the expected order's `subject.digest`. Encoded bytes and issue times can't be compared, because both
     ///   change when an order is encrypted or signed again.
-    package func mayReplace(_ current: PlacementOrder?, expecting digest: UInt64) -> Bool {
+    package func isReplacingExpectedOrder(_ current: PlacementOrder?, expectedDigest digest: UInt64) -> Bool {
         (current?.subject.digest ?? 0) == digest
     }
 
     /// Returns whether this order overwrites a concurrent change: `other` has a different spec, was issued on another host, and
     /// was unknown to this order's author.
-    package func overwritesUnseenChange(_ other: PlacementOrder) -> Bool {
+    package func overwritesConcurrentSpecChange(_ other: PlacementOrder) -> Bool {
         guard let origin, let host = other.origin?.host, host != origin.host, hasDifferentSpec(from: other)
         else {
             return false
@@ -142,7 +142,7 @@ package struct PlacementOrder: Hashable, Sendable {
 }
 
 /// The hosts that an order is for.
-package enum OrderScope: String, Hashable, Sendable, CaseIterable {
+package enum DeploymentOrderScope: String, Hashable, Sendable, CaseIterable {
     /// Only the host on which the order was issued.
     case host
     case domain
@@ -185,7 +185,7 @@ extension PlacementOrder {
 
     /// Returns this order signed with another key. The issue time advances as little as possible, so that a concurrent change
     /// still supersedes the order.
-    package func signedAgain(by key: SigningKeyPair, certificate: Certificate, in bundle: TrustBundle)
+    package func signedWithNewKey(_ key: SigningKeyPair, certificate: Certificate, in bundle: TrustBundle)
         -> [UInt8]
     {
         var order = self
@@ -211,7 +211,7 @@ extension PlacementOrder {
 
     package init(unsigned bytes: [UInt8]) throws(CBORError) {
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "order")
-        try self.init(domain: nil, issuedAt: fields.wallTime(0), subject: Subject(fields.item(1)))
+        try self.init(domain: nil, issuedAt: fields.wallTime(0), subject: DeploymentAction(fields.item(1)))
         setStopOptions(stopTimeout: fields[2]?.asUnsigned, isUnstarted: fields.isTrue(3))
         isPause = fields.isTrue(4)
     }
@@ -286,7 +286,7 @@ extension PlacementOrder {
         let domain = try fields.bytes(FieldKey.domain, "domain", as: TrustDomainID.init)
         try self.init(
             domain: domain, issuedAt: fields.wallTime(FieldKey.issuedAt, "issued at"),
-            subject: Subject(fields.item(FieldKey.subject, "subject")))
+            subject: DeploymentAction(fields.item(FieldKey.subject, "subject")))
         isPause = fields.isTrue(FieldKey.isPause)
         restartsInPlace = fields.isTrue(FieldKey.restartsInPlace)
         setStopOptions(
@@ -297,12 +297,12 @@ extension PlacementOrder {
         guard let parts = try? CBORFields(array: fields[FieldKey.origin]), let host = parts[0]?.asText,
             parts[1]?.asMembers != nil
         else { return }
-        origin = Origin(host: host, after: nil)
+        origin = IssueHistory(host: host, after: nil)
         origin?.predecessors = try parts.textKeyedMap(1, "predecessors", as: \.asWallTime)
     }
 }
 
-extension PlacementOrder.Subject {
+extension PlacementOrder.DeploymentAction {
     /// The workload's spec in the case `run`, even if the workload is stopped. Nil in the other cases.
     package var spec: WorkloadSpec? { if case .run(let spec, _, _) = self { spec } else { nil } }
 

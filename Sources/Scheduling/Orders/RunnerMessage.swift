@@ -52,7 +52,7 @@ package enum RunnerRequest: Hashable, Sendable {
     case commit
 }
 
-package enum RunnerAnswer: Hashable, Sendable {
+package enum RunnerResponse: Hashable, Sendable {
     case list([ManagedWorkload])
     case done
     /// The request was rejected, with a description of the problem and its fix.
@@ -61,7 +61,7 @@ package enum RunnerAnswer: Hashable, Sendable {
     case order([UInt8]?)
     /// The status of each host, and whether it is responding.
     case hosts([HostStatusWithLiveness])
-    case placed(PlacedWorkloadList)
+    case placed(DeployedWorkloadList)
     /// Asks the receiver to write an entry to the state that the hosts share. An entry with the key `beat` is only broadcast, not
     /// stored.
     case tell(key: String, value: [UInt8])
@@ -164,19 +164,19 @@ package struct ManagedWorkload: Hashable, Sendable {
 
 extension RunnerRequest {
     package func encoded() -> [UInt8] {
-        func workloadRequestItem(_ kind: UInt64, _ name: WorkloadName) -> CBOR {
+        func encodeWorkloadRequest(_ kind: UInt64, _ name: WorkloadName) -> CBOR {
             .array([.unsigned(kind), .text(name.namespace), .text(name.name)])
         }
         let item: CBOR =
             switch self {
             case .list: .array([.unsigned(1)])
             case .keep(let spec, let restarts): .array([.unsigned(2), .bytes(spec), .bool(restarts)])
-            case .forget(let name): workloadRequestItem(5, name)
+            case .forget(let name): encodeWorkloadRequest(5, name)
             case .restart(let slot): .array([.unsigned(120), slot.item])
             case .takePart: .array([.unsigned(6)])
             case .place(let order): .array([.unsigned(7), .bytes(order)])
-            case .order(let name): workloadRequestItem(8, name)
-            case .formerOrder(let name): workloadRequestItem(13, name)
+            case .order(let name): encodeWorkloadRequest(8, name)
+            case .formerOrder(let name): encodeWorkloadRequest(13, name)
             case .orderAfter(let key): .array([.unsigned(40), .text(key)])
             case .placeFormer(let order): .array([.unsigned(41), .bytes(order)])
             case .hosts: .array([.unsigned(9)])
@@ -223,7 +223,7 @@ extension RunnerRequest {
     }
 }
 
-extension RunnerAnswer {
+extension RunnerResponse {
     package func encoded() -> [UInt8] {
         let item: CBOR =
             switch self {
@@ -249,7 +249,7 @@ extension RunnerAnswer {
         case (4, 1): self = .order(fields[0]?.asBytes)
         case (5, 1): self = try .hosts(fields.array(0, "hosts").map(HostStatusWithLiveness.init))
         case (7, 2): self = try .tell(key: fields.text(0, "key"), value: fields.bytes(1, "value"))
-        case (8, 1): self = try .placed(PlacedWorkloadList(fields.item(0)))
+        case (8, 1): self = try .placed(DeployedWorkloadList(fields.item(0)))
         case (9, 1): self = try .revision(fields.unsigned(0, "revision"))
         case (10, 1): self = try .outdated(fields.text(0, "key"))
         default: throw fields.invalidFieldError()

@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 extension WorkloadSpec {
-    /// Creates a spec with the settings that the runner needs. `embedding(_:runningSpec:)` adds the config itself.
+    /// Creates a spec with the settings that the runner needs. `embeddingConfiguration(_:runningSpec:)` adds the config itself.
     package init(settingsOf configuration: WorkloadConfiguration, source: String, directory: String) {
         self.init(
             workload: configuration.workload, configuration: [], source: source, directory: directory)
@@ -27,7 +27,7 @@ extension WorkloadSpec {
     ///
     /// - Parameter former: the spec that the programs currently run with, if they switch to the new spec without a restart;
     ///   otherwise nil.
-    package func embedding(_ original: WorkloadConfiguration, runningSpec former: WorkloadSpec?)
+    package func embeddingConfiguration(_ original: WorkloadConfiguration, runningSpec former: WorkloadSpec?)
         -> WorkloadSpec
     {
         var (spec, configuration) = (self, original)

@@ -3,7 +3,7 @@
 //
 // Theory of operation
 //
-//   Each heartbeat carries a `RunnerRunIdentity`. A runner may receive a heartbeat with its own host's name and the identity of a
+//   Each heartbeat carries a `RunnerProcessIdentity`. A runner may receive a heartbeat with its own host's name and the identity of a
 //   later run. It then includes a MAC of that run's random number in its next heartbeats. Only a machine with the host's key can
 //   compute the MAC, and it is valid for no other run. So another host can't make this one withdraw, although it can write any
 //   heartbeat.
@@ -12,7 +12,7 @@ import Identity
 import Primitives
 
 /// Identifies one run of a host's runner, distinguishing it from all other runs with the same host name.
-package struct RunnerRunIdentity: Hashable, Sendable {
+package struct RunnerProcessIdentity: Hashable, Sendable {
     package var number: UInt64
     /// The run's start time by the wall clock, in milliseconds.
     package var start: UInt64
@@ -40,7 +40,7 @@ package struct RunnerRunIdentity: Hashable, Sendable {
 
 package struct ClonedHostDetector: Sendable {
     /// The identity of this run, which is sent in this host's heartbeats.
-    package private(set) var own: RunnerRunIdentity
+    package private(set) var own: RunnerProcessIdentity
     /// Whether this machine is a clone. Set when a runner with the same host name, which started earlier, proves that it is still
     /// alive.
     package private(set) var isClone = false
@@ -48,7 +48,7 @@ package struct ClonedHostDetector: Sendable {
     private var lastHeard: UInt64?
 
     /// Creates a detector for the run `own`. The MAC key is derived from `secret`, which only this host may know.
-    package init(_ own: RunnerRunIdentity, secret: [UInt8]) {
+    package init(_ own: RunnerProcessIdentity, secret: [UInt8]) {
         self.own = own
         key = HMACSHA256.authenticationCode(of: Array("mesh/1 clone of a host".utf8), key: secret)
     }
@@ -56,17 +56,17 @@ package struct ClonedHostDetector: Sendable {
     /// Handles a received heartbeat that carries this host's own name. `other` identifies the runner process that sent it.
     ///
     /// - Returns: whether the sender is another, newly seen runner process, which should be sent a heartbeat immediately.
-    package mutating func observeRun(_ other: RunnerRunIdentity) -> Bool {
+    package mutating func handleHeartbeatWithOwnHostName(from other: RunnerProcessIdentity) -> Bool {
         // Ignore this runner's own heartbeats. Also ignore a runner with a different restoration time: that is a conflict between
         // a restored host and its original, which `HostRestoredFromBackupRecord` settles.
         guard other.number != own.number, other.restoration == own.restoration else { return false }
-        if other.code == authenticationCode(for: own) { isClone = true }
-        if (own.start, own.number) < (other.start, other.number) { own.code = authenticationCode(for: other) }
+        if other.code == livenessProofMAC(for: own) { isClone = true }
+        if (own.start, own.number) < (other.start, other.number) { own.code = livenessProofMAC(for: other) }
         defer { lastHeard = other.number }
         return lastHeard != other.number
     }
 
-    private func authenticationCode(for run: RunnerRunIdentity) -> [UInt8] {
+    private func livenessProofMAC(for run: RunnerProcessIdentity) -> [UInt8] {
         HMACSHA256.authenticationCode(of: CBOR.unsigned(run.number).encoded(), key: key)
     }
 }

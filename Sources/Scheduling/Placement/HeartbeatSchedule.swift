@@ -21,7 +21,7 @@ import Primitives
 import Workloads
 
 /// The part of a heartbeat that requests heartbeats from other hosts.
-package struct HeartbeatRequests: Hashable, Sendable {
+package struct HeartbeatProbeRequests: Hashable, Sendable {
     /// The hosts that must respond with a heartbeat, or nil for all hosts.
     package var asked: [String]?
     /// The hosts whose heartbeats are overdue at the sender.
@@ -32,7 +32,7 @@ package struct HeartbeatRequests: Hashable, Sendable {
     package var item: CBOR { .array([asked.map(CBOR.texts) ?? .null, .texts(missed), .unsigned(slowdown)]) }
 }
 
-extension HeartbeatRequests {
+extension HeartbeatProbeRequests {
     package init?(_ item: CBOR) {
         guard let parts = item.asArray, parts.count >= 3, let missed = parts[1].asArray,
             let slowdown = parts[2].asUnsigned
@@ -47,7 +47,7 @@ package struct Heartbeat: Sendable {
     package let number: UInt64
     /// The hosts to send the heartbeat to, or nil for all hosts.
     package let recipients: [String]?
-    package let requests: HeartbeatRequests
+    package let requests: HeartbeatProbeRequests
 }
 
 struct HeartbeatSchedule: Sendable {
@@ -85,10 +85,10 @@ extension HostPlacer {
     /// Schedules the next two heartbeats to go to all hosts, and brings the first one forward.
     package mutating func scheduleHeartbeatBroadcast(at now: MonotonicTime) {
         watch.broadcastsLeft = 2
-        bringHeartbeatForward(at: now)
+        scheduleEarliestAllowedHeartbeat(at: now)
     }
 
-    private mutating func bringHeartbeatForward(at now: MonotonicTime) {
+    private mutating func scheduleEarliestAllowedHeartbeat(at now: MonotonicTime) {
         watch.dueAt = watch.dueAt.map { min($0, max(now, earliestHeartbeatTime)) }
     }
 
@@ -101,18 +101,20 @@ extension HostPlacer {
         watch.unreturned = watch.unreturned ?? (watch.number, now)
         let owed: [String] = Array(watch.owed.keys)
         watch.owed = watch.owed.mapValues { $0 - 1 }.filter { $0.value > 0 }
-        guard let asked = knowledge.selectHostsToProbe(from: hostStatus.host, turn: watch.number, at: now)
+        guard
+            let asked = knowledge.updateNeighboursAndSelectProbes(
+                localHost: hostStatus.host, turn: watch.number, at: now)
         else {
             watch.broadcastsLeft = 0
             return Heartbeat(
                 number: watch.number, recipients: nil,
-                requests: HeartbeatRequests(slowdown: knowledge.slowdown))
+                requests: HeartbeatProbeRequests(slowdown: knowledge.slowdown))
         }
         let overdue = Set(knowledge.reportableHosts.filter { knowledge.isHeartbeatOverdue($0, at: now) })
         if !overdue.isSubset(of: watch.reported) { watch.broadcastsLeft = max(watch.broadcastsLeft, 1) }
         watch.reported = overdue.union(watch.reported.filter(knowledge.reportableHosts.contains))
         let isMost: Bool = asked.count > max(Limits.askedHostsMaximum, knowledge.hosts.count / 2)
-        let requests = HeartbeatRequests(
+        let requests = HeartbeatProbeRequests(
             asked: isMost ? nil : asked.sorted(), missed: overdue.sorted(), slowdown: knowledge.slowdown)
         if watch.broadcastsLeft > 0, watch.broadcastsAt <= now {
             watch.broadcastsLeft -= 1
@@ -128,13 +130,16 @@ extension HostPlacer {
     /// The hosts that decide the instance counts of this host's autoscaled workloads, and so need their resource usage.
     private var autoscalingCoordinators: [String] {
         Set(usages.keys.map { Slot($0.workload) }).compactMap { slot in
-            knowledge.living.min { HostRanking.rank($0, for: slot) < HostRanking.rank($1, for: slot) }
+            knowledge.living.min {
+                HostRanking.rendezvousHash(ofHost: $0, for: slot)
+                    < HostRanking.rendezvousHash(ofHost: $1, for: slot)
+            }
         }
     }
 
     /// Handles the requests in another host's heartbeat.
     mutating func handleHeartbeatRequests(
-        _ requests: HeartbeatRequests, of host: String, at now: MonotonicTime
+        _ requests: HeartbeatProbeRequests, of host: String, at now: MonotonicTime
     ) {
         let own: String = hostStatus.host
         watch.reported.remove(host)
@@ -149,16 +154,16 @@ extension HostPlacer {
         for name in requests.missed {
             if name == own {
                 watch.broadcastsLeft = max(watch.broadcastsLeft, 1)
-                bringHeartbeatForward(at: now)
+                scheduleEarliestAllowedHeartbeat(at: now)
             } else if knowledge.handleSilenceReport(about: name, at: now) {
                 watch.reported.insert(name)
-                bringHeartbeatForward(at: now)
+                scheduleEarliestAllowedHeartbeat(at: now)
             }
         }
     }
 
     /// Makes an almost due heartbeat due now. Hosts thus align their heartbeats, and each host wakes only once to handle all of them.
-    mutating func makeNearlyDueHeartbeatDue(at now: MonotonicTime) {
+    mutating func expediteHeartbeatIfNearlyDue(at now: MonotonicTime) {
         if let due = watch.dueAt, now < due, due <= now + Limits.heartbeatSlack { watch.dueAt = now }
     }
 
@@ -177,9 +182,9 @@ extension HostPlacer {
         watch.wasLate = false
         watch.punctualBeats = isLate ? 0 : watch.punctualBeats + 1
         if isLate {
-            knowledge.setTimeoutFactor(to: min(knowledge.slowdown + 1, Limits.slowdownMaximum))
+            knowledge.setHeartbeatTimeoutMultiplier(to: min(knowledge.slowdown + 1, Limits.slowdownMaximum))
         } else if watch.punctualBeats > Limits.punctualBeatsMinimum {
-            knowledge.setTimeoutFactor(to: max(knowledge.slowdown - 1, 1))
+            knowledge.setHeartbeatTimeoutMultiplier(to: max(knowledge.slowdown - 1, 1))
         }
     }
 

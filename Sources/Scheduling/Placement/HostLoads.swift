@@ -19,10 +19,10 @@ struct HostLoads {
     }
 
     private var loads: [String: Load] = [:]
-    /// The workload that was last passed to `countInstances`, and its number of instances on each host.
+    /// The workload that was last passed to `countInstancesPerHost`, and its number of instances on each host.
     private var siblings: (workload: WorkloadName, counts: [String: Int])?
 
-    init(_ knowledge: DomainKnowledge, _ own: HostStatus) {
+    init(_ knowledge: HostAndSpecIndex, _ own: HostStatus) {
         for host in [own] + knowledge.living.compactMap({ knowledge.hosts[$0]?.hostStatus }) {
             for slot in host.assignments.keys {
                 addResourceRequest(knowledge.specs[slot.workload], on: host.host)
@@ -42,7 +42,9 @@ struct HostLoads {
     }
 
     /// Counts each host's assignments and reservations of the workload.
-    mutating func countInstances(_ spec: SchedulingSpec, _ knowledge: DomainKnowledge, _ own: HostStatus) {
+    mutating func countInstancesPerHost(
+        of spec: SchedulingSpec, knowledge: HostAndSpecIndex, ownStatus own: HostStatus
+    ) {
         guard siblings?.workload != spec.workload else { return }
         var counts: [String: Int] = [:]
         for number in 0..<spec.count {
@@ -73,7 +75,7 @@ struct HostLoads {
     }
 
     /// Returns a host's sort key for placement, lowest first: its number of instances of the workload, then how full it would be.
-    func sortKey(of host: HostStatus, for spec: SchedulingSpec) -> (Int, UInt64) {
+    func placementSortKey(of host: HostStatus, for spec: SchedulingSpec) -> (Int, UInt64) {
         var load = loads[host.host] ?? Load()
         load.add(spec.placement.reserve)
         // Use parts per million, because with less precision all small loads on a large host would be equal.

@@ -5,7 +5,7 @@ import Orders
 import Primitives
 import Workloads
 
-package struct HostPlacementReport: Hashable, Sendable {
+package struct HostPlacementDiagnosis: Hashable, Sendable {
     /// A rule that keeps a workload off a host.
     package enum ExclusionReason: Hashable, Sendable {
         case duty(HostStatus.SchedulingStatus)
@@ -31,8 +31,8 @@ package struct HostPlacementReport: Hashable, Sendable {
     package let host: String
     package let verdict: PlacementOutcome
     /// The host's reason for refusing the workload's newest version, if it does.
-    package let refusal: HostStatus.Refusal?
-    package let waits: [DisruptionBudgetWait]
+    package let refusal: HostStatus.WorkloadRefusal?
+    package let waits: [BudgetBlockedDisruption]
     package var pressure: HostResourcePressure?
 
     package var isStarting: Bool { if case .starts = verdict { true } else { false } }
@@ -48,33 +48,33 @@ package struct HostPlacementReport: Hashable, Sendable {
 
 extension HostPlacer {
     /// Creates a read-only placer from a runner's report, for queries.
-    package init(viewing list: PlacedWorkloadList, _ hosts: [(hostStatus: HostStatus, isAlive: Bool)]) {
+    package init(viewing list: DeployedWorkloadList, _ hosts: [(hostStatus: HostStatus, isAlive: Bool)]) {
         let past = MonotonicTime(nanoseconds: 0)
         let now = MonotonicTime(nanoseconds: 0) + .seconds(86_400)
         self.init(host: list.host, begun: 0)
-        for work in list.works { knowledge.update(SchedulingSpec(work)) }
+        for work in list.works { knowledge.storeSpec(SchedulingSpec(work)) }
         for (status, isAlive) in hosts {
             guard status.host != list.host else {
                 hostStatus = status
                 continue
             }
-            knowledge.update(status, at: past)
+            knowledge.storeHostStatusIfNewer(status, at: past)
             if isAlive { _ = knowledge.recordHeartbeat(status.host, beat: 1, of: nil, [:], at: now) }
         }
         knowledge.updateLiveness(at: now)
-        updateInstanceCounts(hasJustConnected: true, at: now)
+        updateAutoscaledCounts(hasJustConnected: true, at: now)
     }
 
     /// Returns each host's placement status for the workload. Hosts count as alive if they were at the last placement decision.
-    package func placementReports(for name: WorkloadName) -> [HostPlacementReport] {
+    package func placementReports(for name: WorkloadName) -> [HostPlacementDiagnosis] {
         guard let spec = specs[name] else { return [] }
         return allHosts.map { host in
             guard isHostAlive(host.host) else {
-                return HostPlacementReport(host: host.host, verdict: .silent, refusal: nil, waits: [])
+                return HostPlacementDiagnosis(host: host.host, verdict: .silent, refusal: nil, waits: [])
             }
             let slots = host.assignments.keys.filter { $0.workload == name }.sorted()
             let refusal = host.refusals[name].flatMap { $0.version == spec.version ? $0 : nil }
-            let verdict: HostPlacementReport.PlacementOutcome =
+            let verdict: HostPlacementDiagnosis.PlacementOutcome =
                 if slots.contains(where: { host.assignments[$0]?.standing == .starting }) {
                     .starts(slots)
                 } else if !slots.isEmpty {
@@ -82,9 +82,9 @@ extension HostPlacer {
                 } else {
                     refusal == nil ? placementOutcome(on: host, for: spec) : .refuses
                 }
-            return HostPlacementReport(
+            return HostPlacementDiagnosis(
                 host: host.host, verdict: verdict, refusal: refusal,
-                waits: slots.compactMap { disruptionBudgetWait(of: $0, on: host.host) },
+                waits: slots.compactMap { budgetBlockedDisruption(of: $0, onHost: host.host) },
                 pressure: host.details.pressure
             )
         }
@@ -93,7 +93,7 @@ extension HostPlacer {
     func isHostAlive(_ host: String) -> Bool { host == hostStatus.host || knowledge.living.contains(host) }
 
     private func placementOutcome(on host: HostStatus, for spec: SchedulingSpec)
-        -> HostPlacementReport.PlacementOutcome
+        -> HostPlacementDiagnosis.PlacementOutcome
     {
         if host.host == spec.placement.home,
             let last = allHosts.first(where: { other in

@@ -9,7 +9,7 @@ extension HostPlacer {
     /// the assignments from their instances' states.
     mutating func syncAssignments(with launches: [Slot: LocalInstance]) {
         for (slot, launch) in launches where hostStatus.assignments[slot] == nil {
-            hostStatus.assignments[slot] = HostStatus.Assignment(
+            hostStatus.assignments[slot] = HostStatus.InstanceAssignment(
                 epoch: launch.epoch, version: launch.version, standing: .starting)
             knowledge.doubts.insert(slot.workload)
         }
@@ -19,19 +19,19 @@ extension HostPlacer {
             // The runner may have applied the new version without a restart.
             if launch.version == specs[slot.workload]?.version { claim.version = launch.version }
             guard launch.version == claim.version else { continue }
-            claim.update(from: launch, isHandingOver: claim.standing == .leaving)
+            claim.updateState(from: launch, isHandingOver: claim.standing == .leaving)
             hostStatus.assignments[slot] = claim
         }
     }
 
-    mutating func reconcileAssignments(_ launches: [Slot: LocalInstance], at now: MonotonicTime)
+    mutating func reconcileLocalAssignments(with launches: [Slot: LocalInstance], at now: MonotonicTime)
         -> [RunnerInstruction]
     {
         var orders: [RunnerInstruction] = []
         for slot in hostStatus.assignments.keys.sorted() {
             guard let claim = hostStatus.assignments[slot] else { continue }
             let launch = launches[slot]
-            if let why = reasonToStop(slot, claim, launch, at: now) {
+            if let why = reasonToStopInstance(in: slot, assignment: claim, instance: launch, at: now) {
                 duplicatedSince[slot] = nil
                 unstartedSince[slot] = nil
                 // The assignment stays visible to all hosts until the instance has ended.
@@ -47,20 +47,20 @@ extension HostPlacer {
     }
 
     private mutating func reconcileAssignment(
-        _ slot: Slot, _ known: HostStatus.Assignment, _ launch: LocalInstance?, at now: MonotonicTime
+        _ slot: Slot, _ known: HostStatus.InstanceAssignment, _ launch: LocalInstance?, at now: MonotonicTime
     ) -> RunnerInstruction? {
         var claim = known
         var isLeaving = handover?.slot == slot
         if let spec = specs[slot.workload], claim.version != spec.version {
-            let hasFailed = isBlockedByFailedVersion(launch, spec)
-            let isNext = isSlotNextToUpdate(slot, launch, spec)
+            let hasFailed = isUpdateBlockedByFailedVersion(launch, spec)
+            let isNext = isSlotNextInRollingUpdate(slot, launch, spec)
             // If the disruption budget allows no instance to stop, start the replacement on another host before stopping this
             // instance. A workload with a single instance is updated in the same way.
             let isNeeded = spec.mayMove && disruptionBudgetStatus(of: spec)?.spared == 0
             let mayOverlap: Bool = spec.mayOverlap && !facts.restartsInPlace.contains(slot.workload)
             isLeaving =
                 isNext && launch?.standing == .ready && (mayOverlap || isNeeded)
-                && !facts.volumeWriters.contains(slot.workload) && !prefersThisHost(slot)
+                && !facts.volumeWriters.contains(slot.workload) && !prefersThisHostForLiveFiles(slot)
                 && canUpdateOnAnotherHost(slot, spec)
             // Never stop a working instance for a version whose image or program is missing here.
             let isPrepared =
@@ -80,10 +80,10 @@ extension HostPlacer {
         }
         unstartedSince[slot] = nil
         if case .failing(let how) = launch.standing {
-            hostStatus.refusals[slot.workload] = HostStatus.Refusal(
+            hostStatus.refusals[slot.workload] = HostStatus.WorkloadRefusal(
                 version: claim.version, reason: "it fails here: \(how)", kind: .failing)
         }
-        claim.update(from: launch, isHandingOver: isLeaving)
+        claim.updateState(from: launch, isHandingOver: isLeaving)
         return nil
     }
 
@@ -93,15 +93,16 @@ extension HostPlacer {
         let loads = HostLoads(knowledge, hostStatus)
         return knowledge.living.contains { name in
             guard let host = knowledge.hosts[name]?.hostStatus else { return false }
-            if host.assignments[slot] != nil || hasFailed(spec, on: host) { return true }
+            if host.assignments[slot] != nil || hasVersionFailed(of: spec, on: host) { return true }
             return isEligible(host, for: spec) && loads.hasRoom(on: host, for: spec)
                 && host.details.pressure == nil
         }
     }
 
     /// Returns the reason why a local instance should stop, or nil if it should keep running.
-    private mutating func reasonToStop(
-        _ slot: Slot, _ claim: HostStatus.Assignment, _ launch: LocalInstance?, at now: MonotonicTime
+    private mutating func reasonToStopInstance(
+        in slot: Slot, assignment claim: HostStatus.InstanceAssignment, instance launch: LocalInstance?,
+        at now: MonotonicTime
     ) -> String? {
         if claim.standing == .ending || launch?.standing == .ending { return "a stop was requested" }
         guard let spec = specs[slot.workload] else { return nil }
@@ -126,16 +127,16 @@ extension HostPlacer {
         // Ignore absent hosts (those that send no heartbeats). Their host status may be a stale one from disk, which must never
         // cause an instance to stop.
         let others = otherAssignedHosts(of: slot).filter {
-            !knowledge.absent.contains($0) && !isFencedByLease(slot.workload, on: $0)
+            !knowledge.absent.contains($0) && !stopsWhenLeaseExpires(slot.workload, on: $0)
         }
-        if let winner = others.min(by: { hostWinsSlot($0, over: $1, slot: slot) }),
-            hostWinsSlot(winner, over: hostStatus.host, slot: slot)
+        if let winner = others.min(by: { hostWinsContestedSlot($0, over: $1, slot: slot) }),
+            hostWinsContestedSlot(winner, over: hostStatus.host, slot: slot)
         {
             let since = duplicatedSince[slot] ?? now
             duplicatedSince[slot] = since
             // Keep this instance running while the winning host's instance is still starting, or runs a different version that
             // hasn't yet proved stable.
-            if let other = self.assignment(of: slot, by: winner),
+            if let other = self.assignment(of: slot, onHost: winner),
                 other.standing == .starting || other.isOnTrial && other.version != claim.version
             {
                 duplicatedSince[slot] = now
@@ -181,19 +182,19 @@ extension HostPlacer {
         {
             return nil
         }
-        let refusal = HostStatus.Refusal(
+        let refusal = HostStatus.WorkloadRefusal(
             version: spec.version, reason: "it failed here: \(reason)", kind: .failed)
         failures[slot.workload] = (refusal, now + Limits.failureBackoffDuration)
         hostStatus.refusals[slot.workload] = refusal
         return "the instance is failing here and can run on another host"
     }
 
-    func hasFailed(_ spec: SchedulingSpec, on host: HostStatus) -> Bool {
+    func hasVersionFailed(of spec: SchedulingSpec, on host: HostStatus) -> Bool {
         guard let refusal = host.refusals[spec.workload] else { return false }
         return refusal.version == spec.version && refusal.kind == .failed
     }
 
-    func assignment(of slot: Slot, by host: String) -> HostStatus.Assignment? {
+    func assignment(of slot: Slot, onHost host: String) -> HostStatus.InstanceAssignment? {
         host == hostStatus.host
             ? hostStatus.assignments[slot] : knowledge.hosts[host]?.hostStatus.assignments[slot]
     }
@@ -202,7 +203,7 @@ extension HostPlacer {
     /// slot's job has finished there.
     private func otherAssignedHosts(of slot: Slot) -> [String] {
         (knowledge.claimants[slot] ?? []).filter { host in
-            guard let claim = assignment(of: slot, by: host) else { return false }
+            guard let claim = assignment(of: slot, onHost: host) else { return false }
             let mayLive = knowledge.living.contains(host) || knowledge.absent.contains(host)
             return claim.standing != .ending && mayLive
                 || claim.hasFinishedRun && claim.version == specs[slot.workload]?.version
@@ -210,11 +211,11 @@ extension HostPlacer {
     }
 
     /// Returns whether another live host has a ready instance of the workload.
-    package func isServedElsewhere(_ name: WorkloadName) -> Bool {
+    package func hasReadyInstanceOnOtherHost(_ name: WorkloadName) -> Bool {
         (0..<max(1, specs[name]?.count ?? 1)).contains { number in
             let slot = Slot(name, number)
             return (knowledge.claimants[slot] ?? []).contains { host in
-                knowledge.living.contains(host) && assignment(of: slot, by: host)?.isServing == true
+                knowledge.living.contains(host) && assignment(of: slot, onHost: host)?.isServing == true
             }
         }
     }
@@ -225,15 +226,15 @@ extension HostPlacer {
     }
 
     /// Returns whether host `one` gets the instance slot when both it and `other` are assigned that slot. A host that keeps the
-    /// slot beats one that is handing it over. On a tie, the lower assignment epoch wins, and then the lower `HostRanking.rank`.
-    private func hostWinsSlot(_ one: String, over other: String, slot: Slot) -> Bool {
-        func conflictSortKey(_ host: String) -> (Int, UInt64, UInt64) {
+    /// slot beats one that is handing it over. On a tie, the lower assignment epoch wins, and then the lower `HostRanking.rendezvousHash`.
+    private func hostWinsContestedSlot(_ one: String, over other: String, slot: Slot) -> Bool {
+        func slotPrioritySortKey(_ host: String) -> (Int, UInt64, UInt64) {
             (
-                mustHandOverSlot(slot, from: host) ? 1 : 0, assignment(of: slot, by: host)?.epoch ?? .max,
-                HostRanking.rank(host, for: slot)
+                mustHandOverSlot(slot, from: host) ? 1 : 0, assignment(of: slot, onHost: host)?.epoch ?? .max,
+                HostRanking.rendezvousHash(ofHost: host, for: slot)
             )
         }
-        return conflictSortKey(one) < conflictSortKey(other)
+        return slotPrioritySortKey(one) < slotPrioritySortKey(other)
     }
 
     /// Returns whether `host` must hand the instance slot over to another host.
@@ -249,21 +250,23 @@ extension HostPlacer {
         }
         let stays: Bool = spec.ignoresDuty || known.details.returning.contains(slot.workload)
         return known.duty == .drained && !stays || known.assignments[slot]?.standing == .leaving
-            || !spec.placement.conditions.allSatisfy(known.meets)
+            || !spec.placement.conditions.allSatisfy(known.meetsPlacementConstraint)
     }
 }
 
-extension HostStatus.Assignment {
-    fileprivate mutating func update(from launch: HostPlacer.LocalInstance, isHandingOver isLeaving: Bool) {
+extension HostStatus.InstanceAssignment {
+    fileprivate mutating func updateState(
+        from launch: HostPlacer.LocalInstance, isHandingOver isLeaving: Bool
+    ) {
         standing = isLeaving && launch.standing == .ready ? .leaving : launch.reportedStatus
         isOnTrial = launch.isOnTrial
-        statedSigns = launch.signs == InstanceFlags(usualFor: standing) ? nil : launch.signs
+        statedSigns = launch.signs == InstanceStateFlags(usualFor: standing) ? nil : launch.signs
     }
 }
 
 extension HostPlacer.LocalInstance {
     /// The state published to other hosts.
-    fileprivate var reportedStatus: HostStatus.Assignment.AssignmentPhase {
+    fileprivate var reportedStatus: HostStatus.InstanceAssignment.AssignmentPhase {
         switch standing {
         case .ready: .ready
         case .completed: .completed

@@ -20,7 +20,9 @@ extension HostPlacer {
     func disruptionBudgetStatus(of spec: SchedulingSpec) -> DisruptionBudgetStatus? {
         guard let budget = spec.placement.budget else { return nil }
         let slots = slotsSharingDisruptionBudget(with: spec)
-        let missing = slots.count { slot in !assignedHosts(of: slot).contains { isReady(slot, on: $0) } }
+        let missing = slots.count { slot in
+            !assignedHosts(of: slot).contains { isInstanceReady(slot, onHost: $0) }
+        }
         return DisruptionBudgetStatus(
             spared: budget.maximumUnavailable(of: UInt64(slots.count)), missing: UInt64(missing),
             total: UInt64(slots.count))
@@ -33,7 +35,8 @@ extension HostPlacer {
     mutating func budgetAllowsStopping(
         _ slot: Slot, _ spec: SchedulingSpec, isUpdate isChange: Bool, at now: MonotonicTime
     ) -> Bool {
-        guard let budget = disruptionBudgetStatus(of: spec), isReady(slot, on: hostStatus.host) else {
+        guard let budget = disruptionBudgetStatus(of: spec), isInstanceReady(slot, onHost: hostStatus.host)
+        else {
             disruptionPendingSince[slot] = nil
             return true
         }
@@ -43,7 +46,9 @@ extension HostPlacer {
             scheduleNextDecision(at: since + Limits.disruptionDelay)
             return false
         }
-        let before = slotsSharingDisruptionBudget(with: spec).count { $0 < slot && isDisruptionPending($0) }
+        let before = slotsSharingDisruptionBudget(with: spec).count {
+            $0 < slot && isInstanceAwaitingUpdateOrMove($0)
+        }
         let spared = isChange ? max(1, budget.spared) : budget.spared
         return budget.missing + UInt64(before) < spared
     }
@@ -61,35 +66,37 @@ extension HostPlacer {
         return members.flatMap { member in (0..<member.count).map { Slot(member.workload, $0) } }
     }
 
-    private func isReady(_ slot: Slot, on host: String) -> Bool {
+    private func isInstanceReady(_ slot: Slot, onHost host: String) -> Bool {
         guard host == hostStatus.host || knowledge.living.contains(host) else { return false }
-        return [.ready, .leaving, .completed].contains(assignment(of: slot, by: host)?.standing)
+        return [.ready, .leaving, .completed].contains(assignment(of: slot, onHost: host)?.standing)
     }
 
     /// Whether the slot has a ready instance that will be stopped for an update or a move, as soon as the disruption budget allows.
-    private func isDisruptionPending(_ slot: Slot) -> Bool {
+    private func isInstanceAwaitingUpdateOrMove(_ slot: Slot) -> Bool {
         guard let spec = specs[slot.workload] else { return false }
         return assignedHosts(of: slot).contains { host in
-            guard isReady(slot, on: host), let claim = assignment(of: slot, by: host) else { return false }
+            guard isInstanceReady(slot, onHost: host), let claim = assignment(of: slot, onHost: host) else {
+                return false
+            }
             return claim.version != spec.version
                 || !spec.placement.home.isEmpty && spec.placement.home != host
         }
     }
 
     /// Describes why the instance's update or move is waiting for the disruption budget. Returns nil if it isn't.
-    func disruptionBudgetWait(of slot: Slot, on host: String) -> DisruptionBudgetWait? {
+    func budgetBlockedDisruption(of slot: Slot, onHost host: String) -> BudgetBlockedDisruption? {
         guard let spec = specs[slot.workload], let rule = spec.placement.budget,
             let budget = disruptionBudgetStatus(of: spec),
-            isReady(slot, on: host), isDisruptionPending(slot)
+            isInstanceReady(slot, onHost: host), isInstanceAwaitingUpdateOrMove(slot)
         else { return nil }
-        return DisruptionBudgetWait(
+        return BudgetBlockedDisruption(
             slot: slot, rule: rule, total: budget.total, ready: budget.total - budget.missing,
             isPermanent: budget.spared == 0)
     }
 }
 
 /// A disruption that waits until enough other instances are ready.
-package struct DisruptionBudgetWait: Hashable, Sendable {
+package struct BudgetBlockedDisruption: Hashable, Sendable {
     package let slot: Slot
     package let rule: AvailabilityBudget
     package let total: UInt64

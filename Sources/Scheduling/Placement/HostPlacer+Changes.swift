@@ -9,7 +9,7 @@ import Primitives
 import Workloads
 
 extension HostPlacer {
-    func isSlotNextToUpdate(_ slot: Slot, _ launch: LocalInstance?, _ spec: SchedulingSpec) -> Bool {
+    func isSlotNextInRollingUpdate(_ slot: Slot, _ launch: LocalInstance?, _ spec: SchedulingSpec) -> Bool {
         // An instance that isn't running is updated immediately, because its previous version can no longer be started.
         guard let launch else { return true }
         // A dependency, such as a migration, must run its new version before its dependents do.
@@ -21,17 +21,18 @@ extension HostPlacer {
         // mesh's own workloads (the port relays) are updated on all hosts at once, because they must keep up with the workloads
         // that they forward to.
         if IdentityPattern.meshOwn.matches(slot.workload) { return true }
-        return spec.isForEachHost ? isNextHostToUpdate(slot, spec) : isNextInstanceToUpdate(slot, spec)
+        return spec.isForEachHost
+            ? isThisHostNextInRollingUpdate(slot, spec) : isInstanceNextInRollingUpdate(slot, spec)
     }
 
-    private func isNextInstanceToUpdate(_ slot: Slot, _ spec: SchedulingSpec) -> Bool {
+    private func isInstanceNextInRollingUpdate(_ slot: Slot, _ spec: SchedulingSpec) -> Bool {
         (0..<spec.count).allSatisfy { number in
             let other = Slot(slot.workload, number)
             guard other != slot else { return true }
             let holders = assignedHosts(of: other)
             let claims = holders.filter { host in
                 host == hostStatus.host || knowledge.living.contains(host) || knowledge.absent.contains(host)
-            }.compactMap { assignment(of: other, by: $0) }
+            }.compactMap { assignment(of: other, onHost: $0) }
             let changed = claims.filter { $0.version == spec.version }
             guard changed.allSatisfy(\.hasProvedStable) else { return false }
             if number > slot.number || !changed.isEmpty { return true }
@@ -41,12 +42,12 @@ extension HostPlacer {
     }
 
     /// Whether it is this host's turn to update a workload that runs on every host. All hosts compute the same sequence of turns.
-    private func isNextHostToUpdate(_ slot: Slot, _ spec: SchedulingSpec) -> Bool {
-        let own = HostRanking.rank(hostStatus.host, for: slot)
+    private func isThisHostNextInRollingUpdate(_ slot: Slot, _ spec: SchedulingSpec) -> Bool {
+        let own = HostRanking.rendezvousHash(ofHost: hostStatus.host, for: slot)
         return assignedHosts(of: slot).allSatisfy { host in
-            guard host != hostStatus.host, let claim = assignment(of: slot, by: host) else { return true }
+            guard host != hostStatus.host, let claim = assignment(of: slot, onHost: host) else { return true }
             if claim.version == spec.version { return claim.hasProvedStable }
-            return HostRanking.rank(host, for: slot) > own
+            return HostRanking.rendezvousHash(ofHost: host, for: slot) > own
         }
     }
 
@@ -60,12 +61,12 @@ extension HostPlacer {
 
     /// Returns whether an update would replace a working instance with a failed version. A version counts as failed if it has
     /// failed on some host and hasn't proved stable on any. The failure is remembered even after the reporting host is gone.
-    mutating func isBlockedByFailedVersion(_ launch: LocalInstance?, _ spec: SchedulingSpec) -> Bool {
+    mutating func isUpdateBlockedByFailedVersion(_ launch: LocalInstance?, _ spec: SchedulingSpec) -> Bool {
         let name = spec.workload
         let works = (0..<max(1, spec.count)).contains { number in
             let slot = Slot(name, number)
             return assignedHosts(of: slot).contains { host in
-                assignment(of: slot, by: host).map { $0.version == spec.version && $0.hasProvedStable }
+                assignment(of: slot, onHost: host).map { $0.version == spec.version && $0.hasProvedStable }
                     ?? false
             }
         }

@@ -11,26 +11,28 @@ import Workloads
 extension HostPlacer {
     /// Updates the instance counts of autoscaled workloads. `isNewcomer` means that this host has just connected and makes no
     /// decisions yet.
-    mutating func updateInstanceCounts(hasJustConnected isNewcomer: Bool, at now: MonotonicTime) {
+    mutating func updateAutoscaledCounts(hasJustConnected isNewcomer: Bool, at now: MonotonicTime) {
         for name in scalers.keys where !knowledge.scaled.contains(name) { scalers[name] = nil }
         for name in hostStatus.counts.keys where !knowledge.scaled.contains(name) {
             hostStatus.counts[name] = nil
         }
         for name in knowledge.scaled.sorted() {
-            if !isNewcomer, isCoordinator(for: name) {
-                decideInstanceCount(name, at: now)
+            if !isNewcomer, isPlacementCoordinator(for: name) {
+                runAutoscaler(for: name, at: now)
             } else {
                 scalers[name] = nil
                 // Keep this host's instance count in its host status until another live host publishes a count.
-                if !isNewcomer, publishedInstanceCount(name, excludingSelf: true) != nil {
+                if !isNewcomer, instanceCountFromHostStatuses(of: name, excludingSelf: true) != nil {
                     hostStatus.counts[name] = nil
                 }
             }
-            if let count = publishedInstanceCount(name) { knowledge.setInstanceCount(of: name, to: count) }
+            if let count = instanceCountFromHostStatuses(of: name) {
+                knowledge.setAutoscaledInstanceCount(of: name, to: count)
+            }
         }
     }
 
-    private mutating func decideInstanceCount(_ name: WorkloadName, at now: MonotonicTime) {
+    private mutating func runAutoscaler(for name: WorkloadName, at now: MonotonicTime) {
         guard let spec = specs[name], let range = spec.placement.range else { return }
         // If no host publishes an instance count, as after a runner restart, derive the initial count from the instances that are
         // assigned to this host.
@@ -39,12 +41,14 @@ extension HostPlacer {
             ?? 0
         var scaler =
             scalers[name]
-            ?? InstanceScaler(publishedInstanceCount(name) ?? max(found, UInt64(spec.count)), at: now)
+            ?? WorkloadAutoscaler(
+                instanceCountFromHostStatuses(of: name) ?? max(found, UInt64(spec.count)), at: now)
         if scaler.next <= now {
             let usages = (0..<UInt32(clamping: range.clamped(scaler.count))).map {
                 resourceUsage(of: Slot(name, $0))
             }
-            scaler.updateInstanceCount(usages, range, spec.placement.reserve, at: now)
+            scaler.updateInstanceCountIfDue(
+                usages: usages, range: range, reservation: spec.placement.reserve, at: now)
         }
         scalers[name] = scaler
         scheduleNextDecision(at: scaler.next)
@@ -53,9 +57,9 @@ extension HostPlacer {
     }
 
     /// Returns the resource usage of a ready instance, on whichever host it runs.
-    private func resourceUsage(of slot: Slot) -> InstanceScaler.Usage? {
+    private func resourceUsage(of slot: Slot) -> WorkloadAutoscaler.Usage? {
         for host in assignedHosts(of: slot) {
-            guard let standing = assignment(of: slot, by: host)?.standing,
+            guard let standing = assignment(of: slot, onHost: host)?.standing,
                 standing == .ready || standing == .leaving
             else { continue }
             let known = host == hostStatus.host ? usages : knowledge.hosts[host]?.usages ?? [:]
@@ -66,11 +70,13 @@ extension HostPlacer {
 
     /// Returns the workload's instance count as published in the live hosts' statuses. If several hosts publish a count, the host
     /// that comes first in the workload's `HostRanking` wins.
-    private func publishedInstanceCount(_ name: WorkloadName, excludingSelf: Bool = false) -> UInt64? {
+    private func instanceCountFromHostStatuses(of name: WorkloadName, excludingSelf: Bool = false) -> UInt64?
+    {
         let others = knowledge.living.compactMap { knowledge.hosts[$0]?.hostStatus }
         let stated = (others + (excludingSelf ? [] : [hostStatus])).filter { $0.counts[name] != nil }
         return stated.min {
-            HostRanking.rank($0.host, for: Slot(name)) < HostRanking.rank($1.host, for: Slot(name))
+            HostRanking.rendezvousHash(ofHost: $0.host, for: Slot(name))
+                < HostRanking.rendezvousHash(ofHost: $1.host, for: Slot(name))
         }?.counts[name]?.number
     }
 }

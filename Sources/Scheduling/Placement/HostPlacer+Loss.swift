@@ -8,7 +8,7 @@ extension HostPlacer {
     /// that don't move are omitted: per-host instances, and instances bound to a home host.
     ///
     /// - Returns: each instance slot with its next host, which is nil if no host would accept the instance.
-    package func predictedReplacementHosts(of lost: HostStatus) -> [(slot: Slot, host: String?)] {
+    package func predictPlacements(afterLosing lost: HostStatus) -> [(slot: Slot, host: String?)] {
         var loads: HostLoads?
         return lost.assignments.filter { !$0.value.hasFinishedRun }.keys.sorted().compactMap { slot in
             guard let spec = specs[slot.workload], slot.number < spec.count, spec.placement.home.isEmpty
@@ -20,7 +20,7 @@ extension HostPlacer {
     }
 
     /// Whether a host has capacity for these workloads in addition to its current ones.
-    package func hasRoom(on host: HostStatus, for names: [WorkloadName]) -> Bool {
+    package func hasCapacity(on host: HostStatus, forWorkloads names: [WorkloadName]) -> Bool {
         var loads = HostLoads(knowledge, hostStatus)
         for spec in names.compactMap({ specs[$0] }) {
             guard loads.hasRoom(on: host, for: spec) else { return false }

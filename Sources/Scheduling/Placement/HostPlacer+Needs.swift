@@ -17,7 +17,7 @@ extension HostPlacer {
         }
         return instances(of: needed).contains { instance in
             let claim = instance.claim
-            guard claim.flags.meets(need.condition) else { return false }
+            guard claim.flags.satisfiesDependency(need.condition) else { return false }
             if byNewest || need.condition == .completed, claim.version != needed.version { return false }
             // The status of an absent host (one that sends no heartbeats) was loaded from disk and may be stale. So trust only
             // the completed instances in that status.
@@ -27,10 +27,10 @@ extension HostPlacer {
 
     /// Returns whether a dependency is met for a workload's first start. Instances of the dependency's older version are about to
     /// stop, so they count only if the dependency's update has failed.
-    func isMetForFirstStart(_ need: StartDependency) -> Bool {
+    func isDependencyMetForFirstStart(_ need: StartDependency) -> Bool {
         guard !isDependencyMet(need, newestVersionOnly: true) else { return true }
         guard isDependencyMet(need), let needed = specs[need.workload] else { return false }
-        return isRefusedByHosts(need.workload, isFullyAssigned: true)
+        return isRolloutBlockedByHostRefusals(of: need.workload, areAllSlotsAssigned: true)
             || instances(of: needed).contains {
                 $0.claim.version == needed.version && !$0.claim.flags.isDisjoint(with: [.ended, .unhealthy])
             }
@@ -51,7 +51,7 @@ extension HostPlacer {
         return !isPlaceable(Slot(name), spec)
     }
 
-    mutating func updateSlotsAwaitingDependencies() {
+    mutating func recomputeDependencyBlockedSlots() {
         replacements = replacements.filter { hostStatus.assignments[$0]?.flags.isEmpty == true }
         var waits: [WorkloadName: Bool] = [:]
         held = []
@@ -68,7 +68,7 @@ extension HostPlacer {
         (0..<max(1, spec.count)).flatMap { number -> [PlacedInstance] in
             let slot = Slot(spec.workload, number)
             return assignedHosts(of: slot).compactMap { host in
-                assignment(of: slot, by: host).map { PlacedInstance(slot: slot, host: host, claim: $0) }
+                assignment(of: slot, onHost: host).map { PlacedInstance(slot: slot, host: host, claim: $0) }
             }
         }
     }
@@ -77,5 +77,5 @@ extension HostPlacer {
 package struct PlacedInstance: Hashable, Sendable {
     package let slot: Slot
     package let host: String
-    package let claim: HostStatus.Assignment
+    package let claim: HostStatus.InstanceAssignment
 }

@@ -5,21 +5,23 @@ import Primitives
 import Workloads
 
 extension HostPlacer {
-    mutating func placeUnassignedSlots(at now: MonotonicTime) -> [RunnerInstruction] {
-        var orders = knowledge.everywhere.isEmpty ? [] : assignPerHostSlots()
-        updateUnassignedSlots()
+    mutating func placeUnassignedInstances(at now: MonotonicTime) -> [RunnerInstruction] {
+        var orders = knowledge.everywhere.isEmpty ? [] : assignPerHostInstances()
+        recomputeUnassignedInstances()
         var loads: HostLoads?
         for name in openSlots.keys.sorted() {
             guard let spec = specs[name] else { continue }
-            let areMet = spec.needs.allSatisfy(isMetForFirstStart)
-            recordRefusalIfNoCapacity(spec)
+            let areMet = spec.needs.allSatisfy(isDependencyMetForFirstStart)
+            refuseWorkloadIfShortOfResources(spec)
             for slot in openSlots[name] ?? []
-            where shouldAssignHere(
-                slot, spec, mayStart: areMet || replacesLostInstance(slot, spec), &loads, at: now)
+            where shouldAssignToThisHost(
+                slot, spec: spec,
+                dependenciesAreMet: areMet || isReplacementForLostInstance(slot, spec: spec), loads: &loads,
+                at: now)
             {
-                if replacesLostInstance(slot, spec) { replacements.insert(slot) }
-                orders.append(assignToThisHost(slot, spec))
-                recordRefusalIfNoCapacity(spec)
+                if isReplacementForLostInstance(slot, spec: spec) { replacements.insert(slot) }
+                orders.append(assignInstanceToThisHost(slot, spec: spec))
+                refuseWorkloadIfShortOfResources(spec)
             }
         }
         appliedHere.removeAll()
@@ -28,34 +30,36 @@ extension HostPlacer {
     }
 
     /// Assigns this host its instance of each per-host workload. These need no reservation.
-    private mutating func assignPerHostSlots() -> [RunnerInstruction] {
+    private mutating func assignPerHostInstances() -> [RunnerInstruction] {
         var orders: [RunnerInstruction] = []
         for name in knowledge.everywhere.sorted() where hostStatus.assignments[Slot(name)] == nil {
             guard let spec = specs[name] else { continue }
-            recordRefusalIfNoCapacity(spec)
-            if isEligible(hostStatus, for: spec) { orders.append(assignToThisHost(Slot(name), spec)) }
+            refuseWorkloadIfShortOfResources(spec)
+            if isEligible(hostStatus, for: spec) {
+                orders.append(assignInstanceToThisHost(Slot(name), spec: spec))
+            }
         }
         return orders
     }
 
-    private mutating func recordRefusalIfNoCapacity(_ spec: SchedulingSpec) {
+    private mutating func refuseWorkloadIfShortOfResources(_ spec: SchedulingSpec) {
         guard isEligible(hostStatus, for: spec), let resourceShortage = resourceShortage(for: spec) else {
             return
         }
-        hostStatus.refusals[spec.workload] = HostStatus.Refusal(
+        hostStatus.refusals[spec.workload] = HostStatus.WorkloadRefusal(
             version: spec.version, reason: resourceShortage)
     }
 
-    private mutating func assignToThisHost(_ slot: Slot, _ spec: SchedulingSpec) -> RunnerInstruction {
-        let epoch = spec.isForEachHost ? 1 : localAssignmentEpoch(of: slot)
-        hostStatus.assignments[slot] = HostStatus.Assignment(
+    private mutating func assignInstanceToThisHost(_ slot: Slot, spec: SchedulingSpec) -> RunnerInstruction {
+        let epoch = spec.isForEachHost ? 1 : epochForNewLocalAssignment(of: slot)
+        hostStatus.assignments[slot] = HostStatus.InstanceAssignment(
             epoch: epoch, version: spec.version, standing: .starting)
         withdrawReservation(slot)
         knowledge.doubts.insert(slot.workload)
         return .start(slot, epoch: epoch, version: spec.version)
     }
 
-    private mutating func updateUnassignedSlots() {
+    private mutating func recomputeUnassignedInstances() {
         for name in knowledge.doubts {
             openSlots[name] = nil
             guard let spec = specs[name], spec.count > 0 else { continue }
@@ -64,25 +68,27 @@ extension HostPlacer {
                 // host's programs stop when its lease expires.
                 guard spec.placement.home.isEmpty else {
                     return hostStatus.assignments[slot] == nil
-                        && (knowledge.claimants[slot] ?? []).allSatisfy { isFencedByLease(name, on: $0) }
+                        && (knowledge.claimants[slot] ?? []).allSatisfy {
+                            stopsWhenLeaseExpires(name, on: $0)
+                        }
                 }
                 return assignedHosts(of: slot).allSatisfy { mustHandOverSlot(slot, from: $0) }
             }
-            if !open.isEmpty, !knowledge.isReservedAcrossReboot(name) { openSlots[name] = open }
+            if !open.isEmpty, !knowledge.isReservedByHostAcrossReboot(name) { openSlots[name] = open }
         }
         knowledge.doubts = []
     }
 
     /// Returns whether the workload's assignment on `host` may be ignored, because that host's programs stop when its lease expires.
-    func isFencedByLease(_ name: WorkloadName, on host: String) -> Bool {
+    func stopsWhenLeaseExpires(_ name: WorkloadName, on host: String) -> Bool {
         facts.leased.contains(name) && knowledge.hosts[host]?.hostStatus.details.leases.isEmpty == false
     }
 
     /// Returns whether the next instance in `slot` replaces a lost instance, and so needn't wait for its dependencies. That is so
     /// if an instance has served in the slot before, and no instance of an older version still holds the slot.
-    private func replacesLostInstance(_ slot: Slot, _ spec: SchedulingSpec) -> Bool {
+    private func isReplacementForLostInstance(_ slot: Slot, spec: SchedulingSpec) -> Bool {
         knowledge.served.contains(slot)
-            && !assignedHosts(of: slot).contains { assignment(of: slot, by: $0)?.version != spec.version }
+            && !assignedHosts(of: slot).contains { assignment(of: slot, onHost: $0)?.version != spec.version }
     }
 
     // MARK: Reservations
@@ -91,29 +97,30 @@ extension HostPlacer {
     /// another host for the slot instead.
     ///
     /// - Parameter mayStart: whether the workload's dependencies are satisfied. A reservation implies that they are.
-    private mutating func shouldAssignHere(
-        _ slot: Slot, _ spec: SchedulingSpec, mayStart: Bool, _ loads: inout HostLoads?, at now: MonotonicTime
+    private mutating func shouldAssignToThisHost(
+        _ slot: Slot, spec: SchedulingSpec, dependenciesAreMet mayStart: Bool, loads: inout HostLoads?,
+        at now: MonotonicTime
     ) -> Bool {
         if hostStatus.details.returning.contains(slot.workload), hostStatus.assignments[slot] == nil,
             mayRunSlot(slot, spec, hostStatus)
         {
             return mayStart
         }
-        let epoch = nextAssignmentEpoch(of: slot)
+        let epoch = epochAboveKnownAssignments(of: slot)
         // Withdraw this host's reservation if its epoch is older than `epoch`, because that reservation has already led to an
         // assignment.
         if let own = hostStatus.reservations[slot], own.epoch < epoch { withdrawReservation(slot) }
-        func hostRank(_ host: String) -> UInt64 { HostRanking.rank(host, for: slot) }
+        func rankForSlot(_ host: String) -> UInt64 { HostRanking.rendezvousHash(ofHost: host, for: slot) }
         let reservations = (knowledge.askers[slot] ?? []).compactMap {
             asker -> (rank: UInt64, host: String)? in
             guard knowledge.living.contains(asker),
                 let ask = knowledge.hosts[asker]?.hostStatus.reservations[slot],
                 ask.epoch >= epoch
             else { return nil }
-            return (hostRank(asker), ask.host)
+            return (rankForSlot(asker), ask.host)
         }
         if let first = reservations.min(by: { $0.rank < $1.rank }),
-            hostStatus.reservations[slot] == nil || first.rank < hostRank(hostStatus.host)
+            hostStatus.reservations[slot] == nil || first.rank < rankForSlot(hostStatus.host)
         {
             withdrawReservation(slot)
             return first.host == hostStatus.host && hostStatus.assignments[slot] == nil
@@ -121,21 +128,22 @@ extension HostPlacer {
         }
         guard mayStart,
             hostStatus.reservations[slot] != nil || appliedHere.contains(slot.workload)
-                || !knowledge.isAwaitingFirstHeartbeat && isCoordinator(for: slot.workload)
+                || !knowledge.isAwaitingFirstHeartbeat && isPlacementCoordinator(for: slot.workload)
         else { return false }
-        return reserveHost(for: slot, spec, epoch, &loads, at: now) == hostStatus.host
+        return keepOrMakeHostReservation(for: slot, spec: spec, epoch: epoch, loads: &loads, at: now)
+            == hostStatus.host
     }
 
     /// Keeps waiting for the reserved host, or reserves another.
     ///
     /// - Returns: the host that should run the slot, or nil if none can.
-    private mutating func reserveHost(
-        for slot: Slot, _ spec: SchedulingSpec, _ epoch: UInt64, _ loads: inout HostLoads?,
+    private mutating func keepOrMakeHostReservation(
+        for slot: Slot, spec: SchedulingSpec, epoch: UInt64, loads: inout HostLoads?,
         at now: MonotonicTime
     ) -> String? {
         var timedOutHosts: Set<String> = []
         if let asked = hostStatus.reservations[slot]?.host, let own = ownReservations[slot] {
-            let deadline = own.createdAt + reservationTimeout(after: own.timedOutHosts)
+            let deadline = own.createdAt + reservationAcceptTimeout(timedOutHosts: own.timedOutHosts)
             let isWithinDeadline = now < deadline
             if isWithinDeadline, knowledge.living.contains(asked),
                 let host = knowledge.hosts[asked]?.hostStatus,
@@ -153,15 +161,15 @@ extension HostPlacer {
             return nil
         }
         guard host != hostStatus.host else { return host }
-        hostStatus.reservations[slot] = HostStatus.Reservation(host: host, epoch: epoch)
-        ownReservations[slot] = PendingReservation(createdAt: now, timedOutHosts: timedOutHosts)
-        scheduleNextDecision(at: now + reservationTimeout(after: timedOutHosts))
+        hostStatus.reservations[slot] = HostStatus.InstanceReservation(host: host, epoch: epoch)
+        ownReservations[slot] = ReservationProgress(createdAt: now, timedOutHosts: timedOutHosts)
+        scheduleNextDecision(at: now + reservationAcceptTimeout(timedOutHosts: timedOutHosts))
         return host
     }
 
     /// Returns how long a reserved host has to accept. The timeout grows under overload, because a skipped host may only be slow
     /// and still start the instance.
-    private func reservationTimeout(after timedOutHosts: Set<String>) -> MonotonicTime.Duration {
+    private func reservationAcceptTimeout(timedOutHosts: Set<String>) -> MonotonicTime.Duration {
         Limits.reservationTimeout * max(knowledge.slowdown, 1 << UInt64(min(timedOutHosts.count, 3)))
             + minimumStatusInterval
             * 2
@@ -171,57 +179,61 @@ extension HostPlacer {
     /// failed on all hosts and runs nowhere.
     func mayRunSlot(_ slot: Slot, _ spec: SchedulingSpec, _ host: HostStatus) -> Bool {
         if isEligible(host, for: spec) { return true }
-        guard hasFailed(spec, on: host), assignedHosts(of: slot).isEmpty else { return false }
+        guard hasVersionFailed(of: spec, on: host), assignedHosts(of: slot).isEmpty else { return false }
         var healthy = host
         healthy.refusals[spec.workload] = nil
         return isEligible(healthy, for: spec) && !livingHosts.contains { isEligible($0, for: spec) }
     }
 
     /// Returns an epoch higher than that of every known assignment of the slot.
-    private func nextAssignmentEpoch(of slot: Slot) -> UInt64 {
-        let claims = (knowledge.claimants[slot] ?? []).compactMap { assignment(of: slot, by: $0)?.epoch }
+    private func epochAboveKnownAssignments(of slot: Slot) -> UInt64 {
+        let claims = (knowledge.claimants[slot] ?? []).compactMap { assignment(of: slot, onHost: $0)?.epoch }
         return 1 + max(claims.max() ?? 0, hostStatus.assignments[slot]?.epoch ?? 0)
     }
 
     /// Returns the epoch for a new assignment to this host. The epoch also exceeds this host's epochs from before a restart. A
     /// host that has received no heartbeats can't know whether another host took the slot over, so it uses its start time as the
     /// epoch. That makes it lose any conflict with a host that took over, or with an isolated host that started earlier.
-    private func localAssignmentEpoch(of slot: Slot) -> UInt64 {
+    private func epochForNewLocalAssignment(of slot: Slot) -> UInt64 {
         max(
-            nextAssignmentEpoch(of: slot), 1 + (previousEpochs[slot] ?? 0),
+            epochAboveKnownAssignments(of: slot), 1 + (previousEpochs[slot] ?? 0),
             knowledge.hasReceivedNoHeartbeats ? hostStatus.begun : 0)
     }
 
     /// Returns whether this host is the workload's coordinator, which places its instances after the initial placement.
-    func isCoordinator(for workload: WorkloadName) -> Bool {
-        let own = HostRanking.rank(hostStatus.host, for: Slot(workload))
+    func isPlacementCoordinator(for workload: WorkloadName) -> Bool {
+        let own = HostRanking.rendezvousHash(ofHost: hostStatus.host, for: Slot(workload))
         return knowledge.living.allSatisfy {
-            HostRanking.rank($0, for: Slot(workload)) > own
-                || facts.earlier.isUnableToReadOrders($0, of: workload)
+            HostRanking.rendezvousHash(ofHost: $0, for: Slot(workload)) > own
+                || facts.earlier.isLockedOutByEncryption(host: $0, workload: workload)
         }
     }
 
     /// Chooses an eligible host with room for the instance `slot`, or returns nil. Hosts under resource pressure come last. The
-    /// first choice is this host if `prefersThisHost` is true, and the second is a host on which the instance is stopped. In a
+    /// first choice is this host if `prefersThisHostForLiveFiles` is true, and the second is a host on which the instance is stopped. In a
     /// tie, the host with the fewest instances of the workload wins, and then the host with the lowest load.
     func chooseHost(
         _ slot: Slot, _ spec: SchedulingSpec, _ timedOutHosts: Set<String>, _ loads: inout HostLoads?
     ) -> String? {
         var known = loads ?? HostLoads(knowledge, hostStatus)
-        known.countInstances(spec, knowledge, hostStatus)
+        known.countInstancesPerHost(of: spec, knowledge: knowledge, ownStatus: hostStatus)
         let eligible = livingHosts.filter { host in
             !timedOutHosts.contains(host.host) && host.assignments[slot] == nil
                 && mayRunSlot(slot, spec, host)
                 && known.hasRoom(on: host, for: spec)
         }
         let unpressured = eligible.filter { $0.details.pressure == nil }
-        let preferred = prefersThisHost(slot) ? unpressured.filter { $0.host == hostStatus.host } : []
+        let preferred =
+            prefersThisHostForLiveFiles(slot) ? unpressured.filter { $0.host == hostStatus.host } : []
         // Prefer the host of a stopped instance, which still has its changes to the image's files.
         let former: [HostStatus] = unpressured.filter {
             $0.details.instances?.contains { $0.slot == slot && $0.isStopped } == true
         }
         let orders = ([preferred, former, unpressured].first { !$0.isEmpty } ?? eligible).map {
-            (known.sortKey(of: $0, for: spec), HostRanking.rank($0.host, for: slot), $0.host)
+            (
+                known.placementSortKey(of: $0, for: spec),
+                HostRanking.rendezvousHash(ofHost: $0.host, for: slot), $0.host
+            )
         }
         let best = orders.min { ($0.0.0, $0.0.1, $0.1) < ($1.0.0, $1.0.1, $1.1) }?.2
         if let best { known.addInstance(slot, spec, on: best) }
@@ -229,7 +241,7 @@ extension HostPlacer {
         return best
     }
 
-    func prefersThisHost(_ slot: Slot) -> Bool {
+    func prefersThisHostForLiveFiles(_ slot: Slot) -> Bool {
         slot.number == 0 && facts.withLiveFiles.contains(slot.workload)
     }
 

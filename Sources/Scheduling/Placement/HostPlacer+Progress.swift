@@ -24,7 +24,7 @@ package enum WaitReason: Hashable, Sendable {
     case need(StartDependency, DependencyState)
     /// The rollout waits until this instance of the new version has proved stable.
     case trial(PlacedInstance, hasFailed: Bool)
-    case budget(DisruptionBudgetWait)
+    case budget(BudgetBlockedDisruption)
 
     /// Whether the wait appears to need intervention.
     package var isStuck: Bool {
@@ -65,12 +65,12 @@ extension HostPlacer {
     ///   - isChange: whether at least one instance must have proved stable.
     ///   - awaitsHealth: whether an instance must also be ready if `scope` is one host.
     package func rolloutProgress(
-        of name: WorkloadName, in scope: OrderScope, requiresStableInstance isChange: Bool = false,
-        awaitsHealth: Bool = false
+        of name: WorkloadName, in scope: DeploymentOrderScope, requiresStableInstance isChange: Bool = false,
+        requiresReadiness awaitsHealth: Bool = false
     ) -> RolloutProgress {
         var progress = RolloutProgress()
         guard let spec = specs[name] else { return progress }
-        let all = instancesStayingOnTheirHosts(of: spec)
+        let all = instancesNotNeedingRelocation(of: spec)
         let newest = all.filter { $0.claim.version == spec.version }
         progress.wanted = spec.isForEachHost ? max(1, all.count) : Int(spec.count)
         progress.running = newest.filter { instance in
@@ -80,7 +80,7 @@ extension HostPlacer {
         progress.former = all.filter { $0.claim.version != spec.version && $0.claim.standing != .starting }
         if Set(progress.running.map(\.slot)).count >= Int(spec.count),
             progress.running.count >= progress.wanted,
-            !isChange || progress.running.isEmpty || isNewestVersionProvenStable(name)
+            !isChange || progress.running.isEmpty || hasStableInstanceOfNewestVersion(of: name)
         {
             progress.state = .done
             return progress
@@ -88,7 +88,8 @@ extension HostPlacer {
         progress.waitReason = waitReason(of: name, in: scope)
         if let failed = newest.first(where: { hasFailed($0, in: scope) }) {
             progress.state = .failed(failed)
-        } else if isRefusedByHosts(name, isFullyAssigned: all.count >= progress.wanted) {
+        } else if isRolloutBlockedByHostRefusals(of: name, areAllSlotsAssigned: all.count >= progress.wanted)
+        {
             progress.state = .refused
         }
         return progress
@@ -96,7 +97,7 @@ extension HostPlacer {
 
     package func instancesOfNewestVersion(of name: WorkloadName) -> [PlacedInstance] {
         guard let spec = specs[name] else { return [] }
-        return instancesStayingOnTheirHosts(of: spec).filter { $0.claim.version == spec.version }
+        return instancesNotNeedingRelocation(of: spec).filter { $0.claim.version == spec.version }
     }
 
     /// Returns the instances on live hosts that the deployment order no longer wants and that haven't exited: those of an earlier
@@ -114,19 +115,19 @@ extension HostPlacer {
     }
 
     /// Returns whether any instance of the workload's newest version has proved stable.
-    package func isNewestVersionProvenStable(_ name: WorkloadName) -> Bool {
+    package func hasStableInstanceOfNewestVersion(of name: WorkloadName) -> Bool {
         guard let spec = specs[name] else { return false }
         return instances(of: spec).contains { $0.claim.version == spec.version && $0.claim.hasProvedStable }
     }
 
     /// Returns whether the workload stays up: false if it has just failed, and nil if it started too recently to tell. Returns
     /// true in all other cases, including when no instance is starting or the workload is waiting.
-    package func isStayingUpIfKnown(_ name: WorkloadName, in scope: OrderScope) -> Bool? {
+    package func isRunningStablyIfKnown(_ name: WorkloadName, in scope: DeploymentOrderScope) -> Bool? {
         let progress: RolloutProgress = rolloutProgress(of: name, in: scope)
-        guard let spec = specs[name], !isNewestVersionProvenStable(name), progress.former.isEmpty,
+        guard let spec = specs[name], !hasStableInstanceOfNewestVersion(of: name), progress.former.isEmpty,
             progress.waitReason == nil
         else { return true }
-        let answers: [HostPlacementReport] = placementReports(for: name)
+        let answers: [HostPlacementDiagnosis] = placementReports(for: name)
         if instances(of: spec).contains(where: { !$0.claim.flags.isDisjoint(with: [.ended, .unhealthy]) })
             || answers.contains(where: { ($0.refusal?.kind ?? .obstacle) != .obstacle })
         {
@@ -136,7 +137,7 @@ extension HostPlacer {
     }
 
     /// Returns what blocks the workload's start or update, if anything.
-    package func waitReason(of name: WorkloadName, in scope: OrderScope) -> WaitReason? {
+    package func waitReason(of name: WorkloadName, in scope: DeploymentOrderScope) -> WaitReason? {
         guard let spec = specs[name], spec.shouldRun else { return nil }
         if let need = dependencyWaitReason(of: spec, in: scope, dependents: []) { return need }
         let all = instances(of: spec)
@@ -145,7 +146,7 @@ extension HostPlacer {
         if let tried = all.first(where: { $0.claim.version == spec.version && !$0.claim.hasProvedStable }) {
             return .trial(tried, hasFailed: hasFailed(tried, in: scope))
         }
-        return former.lazy.compactMap { disruptionBudgetWait(of: $0.slot, on: $0.host) }.first.map {
+        return former.lazy.compactMap { budgetBlockedDisruption(of: $0.slot, onHost: $0.host) }.first.map {
             .budget($0)
         }
     }
@@ -159,26 +160,26 @@ extension HostPlacer {
     }
 
     /// Returns the workload's instances, except those that must move to another host.
-    private func instancesStayingOnTheirHosts(of spec: SchedulingSpec) -> [PlacedInstance] {
+    private func instancesNotNeedingRelocation(of spec: SchedulingSpec) -> [PlacedInstance] {
         guard spec.shouldRun else { return [] }
         let hasOpenHost = livingHosts.contains { $0.duty == .open }
         let hosts = livingHosts.filter { host in
-            (host.duty != .drained || !hasOpenHost || spec.hasVolumesOnHomeHost(host))
-                && spec.placement.conditions.allSatisfy(host.meets)
+            (host.duty != .drained || !hasOpenHost || spec.isHomeHostWithVolumes(host))
+                && spec.placement.conditions.allSatisfy(host.meetsPlacementConstraint)
         }.map(\.host)
         return instances(of: spec).filter {
             hosts.contains($0.host) || $0.claim.hasFinishedRun || $0.claim.flags.contains(.once)
         }
     }
 
-    private func hasFailed(_ instance: PlacedInstance, in scope: OrderScope) -> Bool {
+    private func hasFailed(_ instance: PlacedInstance, in scope: DeploymentOrderScope) -> Bool {
         instance.claim.flags.contains(.unhealthy) || scope == .host && instance.claim.flags.contains(.ended)
     }
 
-    func isRefusedByHosts(_ name: WorkloadName, isFullyAssigned isClaimed: Bool) -> Bool {
+    func isRolloutBlockedByHostRefusals(of name: WorkloadName, areAllSlotsAssigned isClaimed: Bool) -> Bool {
         let answers = placementReports(for: name)
         let isTried = answers.contains(where: \.isStarting)
-        func hasRefusal(_ kind: HostStatus.Refusal.Kind) -> Bool {
+        func anyHostReportsRefusal(_ kind: HostStatus.WorkloadRefusal.RefusalCause) -> Bool {
             answers.contains { $0.refusal?.kind == kind }
         }
         // An instance keeps running the previous version if its host can't run the new version.
@@ -189,7 +190,8 @@ extension HostPlacer {
                 && stale.contains { $0.host == answer.host && $0.claim.standing != .leaving }
         }
         if isClaimed {
-            return hasRefusal(.failing) || !isTried && (hasRefusal(.failed) || isUnprepared)
+            return anyHostReportsRefusal(.failing)
+                || !isTried && (anyHostReportsRefusal(.failed) || isUnprepared)
         }
         return !isTried && !answers.contains(where: \.isCandidate)
     }
@@ -197,7 +199,7 @@ extension HostPlacer {
     /// Returns the unmet dependency that blocks `spec`, if any. `before` holds the workloads that wait for `spec`, and is used to
     /// detect cycles.
     private func dependencyWaitReason(
-        of spec: SchedulingSpec, in scope: OrderScope, dependents before: Set<WorkloadName>
+        of spec: SchedulingSpec, in scope: DeploymentOrderScope, dependents before: Set<WorkloadName>
     )
         -> WaitReason?
     {
@@ -205,19 +207,20 @@ extension HostPlacer {
         let all = instances(of: spec)
         let need: StartDependency?
         if all.count < max(1, Int(spec.count)) {
-            need = spec.needs.first { !isMetForFirstStart($0) }
+            need = spec.needs.first { !isDependencyMetForFirstStart($0) }
         } else if all.contains(where: { $0.claim.version != spec.version }) {
             need = blockingDependency(of: spec, newestVersionOnly: true)
         } else {
             need = all.allSatisfy { $0.claim.flags.contains(.started) } ? nil : blockingDependency(of: spec)
         }
         return need.map {
-            .need($0, dependencyState(of: $0, in: scope, dependents: before.union([spec.workload])))
+            .need($0, dependencyState(of: $0, in: scope, waitingWorkloads: before.union([spec.workload])))
         }
     }
 
     package func dependencyState(
-        of need: StartDependency, in scope: OrderScope, dependents before: Set<WorkloadName> = []
+        of need: StartDependency, in scope: DeploymentOrderScope,
+        waitingWorkloads before: Set<WorkloadName> = []
     )
         -> WaitReason.DependencyState
     {
@@ -232,7 +235,8 @@ extension HostPlacer {
             return .instance(nil, isStuck: false)
         }
         let isOver =
-            instance.claim.standing == .completed || isRefusedByHosts(need.workload, isFullyAssigned: true)
+            instance.claim.standing == .completed
+            || isRolloutBlockedByHostRefusals(of: need.workload, areAllSlotsAssigned: true)
         // A failing health check is irrelevant for a dependency that only has to complete.
         let isFailing =
             hasFailed(instance, in: scope)

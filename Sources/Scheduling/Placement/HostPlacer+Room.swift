@@ -7,7 +7,8 @@ import Workloads
 extension HostPlacer {
     /// Returns whether a host's status allows it to run the workload. Capacity isn't checked here.
     func isEligible(_ host: HostStatus?, for spec: SchedulingSpec) -> Bool {
-        guard let host, !facts.earlier.isUnableToReadOrders(host.host, of: spec.workload) else {
+        guard let host, !facts.earlier.isLockedOutByEncryption(host: host.host, workload: spec.workload)
+        else {
             return false
         }
         return exclusionReason(of: host, for: spec) == nil
@@ -16,21 +17,23 @@ extension HostPlacer {
 
     /// Returns why a host may not run the workload, or nil if it may.
     func exclusionReason(of host: HostStatus, for spec: SchedulingSpec)
-        -> HostPlacementReport.ExclusionReason?
+        -> HostPlacementDiagnosis.ExclusionReason?
     {
-        if host.duty != .open, !spec.ignoresDuty, !spec.hasVolumesOnHomeHost(host) { return .duty(host.duty) }
+        if host.duty != .open, !spec.ignoresDuty, !spec.isHomeHostWithVolumes(host) {
+            return .duty(host.duty)
+        }
         if !spec.placement.home.isEmpty, spec.placement.home != host.host {
             return .home(spec.placement.home)
         }
-        if let condition = spec.placement.conditions.first(where: { !host.meets($0) }) {
+        if let condition = spec.placement.conditions.first(where: { !host.meetsPlacementConstraint($0) }) {
             return .condition(condition)
         }
         // Accept the volume's home host even if that host has lost the volume. The volume check that precedes the start then
         // blocks the instance, reports the recovery options and releases the failover lease.
-        guard !spec.checksVolumesBeforeStart(on: host) else { return nil }
+        guard !spec.isVolumeCheckingHomeHost(host) else { return nil }
         for volume in spec.volumes.sorted() where !host.volumes.contains(volume) {
             let there = allHosts.filter {
-                $0.volumes.contains(volume) || !$0.details.volumeCopies(containing: [volume]).isEmpty
+                $0.volumes.contains(volume) || !$0.details.volumeCopies(containingAnyOf: [volume]).isEmpty
             }
             if !there.isEmpty { return .volume(volume, on: there.map(\.host)) }
         }
@@ -57,10 +60,15 @@ extension HostPlacer {
     /// Returns the live host that checks for image updates. It must have an operator key for the workload.
     ///
     /// - Parameter origin: the host on which the workload was applied, which has any registry credentials.
-    package func hostCheckingImageUpdates(of name: WorkloadName, preferring origin: String?) -> String? {
-        let able = livingHosts.filter { $0.details.ports != nil && $0.details.mayDeploy(name) }.map(\.host)
+    package func hostResponsibleForImageUpdates(of name: WorkloadName, preferring origin: String?) -> String?
+    {
+        let able = livingHosts.filter { $0.details.ports != nil && $0.details.hasOperatorKey(for: name) }.map(
+            \.host)
         return able.first { $0 == origin }
-            ?? able.min { HostRanking.rank($0, for: Slot(name)) < HostRanking.rank($1, for: Slot(name)) }
+            ?? able.min {
+                HostRanking.rendezvousHash(ofHost: $0, for: Slot(name))
+                    < HostRanking.rendezvousHash(ofHost: $1, for: Slot(name))
+            }
     }
 
     /// Describes the resource that is lacking for one more instance; nil if there is room.

@@ -30,7 +30,8 @@ extension HostPlacer {
         guard due <= now else { return scheduleNextDecision(at: due) }
         nextRebalanceAt = now + Limits.rebalanceInterval
         scheduleNextDecision(at: now + Limits.rebalanceInterval)
-        let crowded = livingHosts.compactMap { host in instanceToRebalance(from: host).map { (host.host, $0) }
+        let crowded = livingHosts.compactMap { host in
+            findInstanceToMove(offHost: host).map { (host.host, $0) }
         }
         let isQuiet = livingHosts.allSatisfy { host in
             host.reservations.isEmpty
@@ -44,7 +45,7 @@ extension HostPlacer {
     }
 
     /// Returns an instance on `host` that could move to a host with at least two fewer instances of its workload.
-    private func instanceToRebalance(from host: HostStatus) -> Slot? {
+    private func findInstanceToMove(offHost host: HostStatus) -> Slot? {
         let groups = Dictionary(grouping: host.assignments.keys, by: \.workload).filter { $0.value.count > 1 }
         for (name, slots) in groups.sorted(by: { $0.key < $1.key }) {
             guard let spec = specs[name], spec.mayMove, let slot = slots.max() else { continue }

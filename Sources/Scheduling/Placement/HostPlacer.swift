@@ -20,7 +20,7 @@
 //
 //   A standalone host is a domain of one, and runs every slot itself.
 //
-//   Work proportional to the total number of slots is done on changes (`DomainKnowledge`), not per decision.
+//   Work proportional to the total number of slots is done on changes (`HostAndSpecIndex`), not per decision.
 
 import Identity
 import Primitives
@@ -50,10 +50,10 @@ package struct HostPlacer: Sendable {
         /// Workloads that mount a local project directory. The first instance of each such workload prefers this host, because
         /// edits to the directory are visible here immediately.
         package var withLiveFiles: Set<WorkloadName> = []
-        package var setbacks: [OrderProblemReport] = []
+        package var setbacks: [DeploymentProblemReport] = []
         /// Workloads that are protected by a lease against running twice.
         package var leased: Set<WorkloadName> = []
-        package var earlier = HostsNeedingPlainTextOrders()
+        package var earlier = HostsWithoutOrderEncryption()
 
         package init() {}
     }
@@ -76,7 +76,7 @@ package struct HostPlacer: Sendable {
         /// Whether the instance is ready but its version has not yet proved stable.
         package var isOnTrial = false
         /// The instance's flags. Nil means the default flags for the instance's phase (`standing`).
-        package var signs: InstanceFlags?
+        package var signs: InstanceStateFlags?
 
         package init(epoch: UInt64, version: UInt64, standing: InstancePhase) {
             self.epoch = epoch
@@ -92,7 +92,7 @@ package struct HostPlacer: Sendable {
         case end(Slot, why: String)
     }
 
-    struct PendingReservation: Sendable {
+    struct ReservationProgress: Sendable {
         var createdAt: MonotonicTime
         /// When the slot was first seen to be assigned.
         var assignedAt: MonotonicTime?
@@ -101,12 +101,12 @@ package struct HostPlacer: Sendable {
     }
 
     package internal(set) var hostStatus: HostStatus
-    var knowledge = DomainKnowledge()
+    var knowledge = HostAndSpecIndex()
     var watch: HeartbeatSchedule
     package var specs: [WorkloadName: SchedulingSpec] { knowledge.specs }
     /// Each workload's slots that are not assigned to a live host, or are being handed over.
     var openSlots: [WorkloadName: [Slot]] = [:]
-    var ownReservations: [Slot: PendingReservation] = [:]
+    var ownReservations: [Slot: ReservationProgress] = [:]
     /// Workloads that were applied on this host and that it has yet to place.
     var appliedHere: Set<WorkloadName> = []
     /// When each local slot was found to be running on another host too.
@@ -116,7 +116,7 @@ package struct HostPlacer: Sendable {
     /// When each local slot became due for a disruptive restart or move.
     var disruptionPendingSince: [Slot: MonotonicTime] = [:]
     /// Workloads that failed here, and when their backoff expires.
-    var failures: [WorkloadName: (refusal: HostStatus.Refusal, until: MonotonicTime)] = [:]
+    var failures: [WorkloadName: (refusal: HostStatus.WorkloadRefusal, until: MonotonicTime)] = [:]
     /// For each slot with volumes, the last spec version that failed on this host and was then given up to another host.
     var abandonedVersions: [Slot: UInt64] = [:]
     /// The epoch of each slot assignment that this host had before it restarted.
@@ -124,9 +124,9 @@ package struct HostPlacer: Sendable {
     /// Versions that have failed on some host and succeeded on none.
     var failedVersions: [WorkloadName: UInt64] = [:]
     /// The scalers of workloads whose number of instances this host decides.
-    var scalers: [WorkloadName: InstanceScaler] = [:]
+    var scalers: [WorkloadName: WorkloadAutoscaler] = [:]
     /// The resource usage of this host's instances.
-    package var usages: [Slot: InstanceScaler.Usage] = [:]
+    package var usages: [Slot: WorkloadAutoscaler.Usage] = [:]
     /// Slots that must not start yet because their dependencies aren't satisfied.
     package internal(set) var held: Set<Slot> = []
     /// Slots that replace a lost instance and have yet to start.
@@ -157,19 +157,19 @@ package struct HostPlacer: Sendable {
     /// Adds or updates a spec.
     ///
     /// - Parameter isNew: whether it was applied on this host, which then coordinates its placement.
-    package mutating func update(_ spec: SchedulingSpec, isNew: Bool = false) {
-        knowledge.update(spec)
+    package mutating func updateSpec(_ spec: SchedulingSpec, wasAppliedHere isNew: Bool = false) {
+        knowledge.storeSpec(spec)
         if isNew { appliedHere.insert(spec.workload) }
     }
 
     /// Forgets a workload and its assignments without stopping its instances, so that another placer can take them over.
-    package mutating func forgetWorkloadWithoutStopping(_ name: WorkloadName) {
+    package mutating func forgetWorkloadLeavingInstances(_ name: WorkloadName) {
         knowledge.removeSpec(name)
         hostStatus.assignments = hostStatus.assignments.filter { $0.key.workload != name }
     }
 
     /// Returns whether the instance slot is assigned to this host, or is still unassigned.
-    package func isAssignedHereOrOpen(_ slot: Slot) -> Bool {
+    package func isAssignedHereOrUnassigned(_ slot: Slot) -> Bool {
         hostStatus.assignments[slot] != nil || openSlots[slot.workload]?.contains(slot) == true
     }
 
@@ -183,14 +183,14 @@ package struct HostPlacer: Sendable {
     /// - Returns: whether the sender was considered dead or had sent no heartbeat before.
     @discardableResult
     package mutating func handleHeartbeat(
-        _ host: String, beat: UInt64, of run: UInt64? = nil, _ usages: [Slot: InstanceScaler.Usage] = [:],
-        requests: HeartbeatRequests? = nil, at now: MonotonicTime
+        _ host: String, beat: UInt64, of run: UInt64? = nil, _ usages: [Slot: WorkloadAutoscaler.Usage] = [:],
+        requests: HeartbeatProbeRequests? = nil, at now: MonotonicTime
     ) -> Bool {
         guard host != hostStatus.host else {
             handleOwnHeartbeat(beat: beat, at: now)
             return false
         }
-        makeNearlyDueHeartbeatDue(at: now)
+        expediteHeartbeatIfNearlyDue(at: now)
         if let requests {
             knowledge.earlier.remove(host)
             handleHeartbeatRequests(requests, of: host, at: now)
@@ -201,13 +201,13 @@ package struct HostPlacer: Sendable {
     }
 
     /// Forgets a host, unless it has restarted since `time`.
-    package mutating func removeHost(_ host: String, ifStartedBy time: UInt64) {
-        knowledge.removeHost(host, ifStartedBy: time)
+    package mutating func removeHost(_ host: String, unlessRestartedAfter time: UInt64) {
+        knowledge.removeHost(host, unlessStartedAfter: time)
     }
 
     /// Advances this host's start time past `time`. Hosts that have removed this host ignore its statuses unless their start time
     /// is later than `time`.
-    package mutating func advanceOwnStartTime(after time: UInt64) {
+    package mutating func advanceReportedStartTime(past time: UInt64) {
         hostStatus.begun = max(hostStatus.begun, time + 1)
     }
 
@@ -215,28 +215,28 @@ package struct HostPlacer: Sendable {
     /// host ignores statuses from `host` with the start time `run`.
     ///
     /// This happens if the clock of `host` was set back, and `host` has lost its own last status.
-    package func knownStartTime(of host: String, ifLaterThan run: UInt64) -> UInt64? {
+    package func recordedStartTime(of host: String, ifLaterThan run: UInt64) -> UInt64? {
         knowledge.hosts[host].flatMap { $0.hostStatus.begun > run ? $0.hostStatus.begun : nil }
     }
 
     /// Increments the status number, so that other hosts accept the unchanged status again.
-    package mutating func incrementStatusNumber() { hostStatus.number += 1 }
+    package mutating func incrementStatusSequenceNumber() { hostStatus.number += 1 }
 
     /// Accepts a forgotten host again.
     ///
     /// - Returns: Whether the host was forgotten.
     @discardableResult
-    package mutating func readmitHost(_ host: String) -> Bool { knowledge.readmitHost(host) }
+    package mutating func readmitHost(_ host: String) -> Bool { knowledge.clearHostRemoval(host) }
 
     /// Records a host status, unless a newer one is known.
-    package mutating func update(_ other: HostStatus, at now: MonotonicTime) {
-        guard other.host == hostStatus.host else { return knowledge.update(other, at: now) }
+    package mutating func recordHostStatus(_ other: HostStatus, at now: MonotonicTime) {
+        guard other.host == hostStatus.host else { return knowledge.storeHostStatusIfNewer(other, at: now) }
         if other.begun != hostStatus.begun {
             previousEpochs.merge(other.assignments.mapValues(\.epoch)) { max($0, $1) }
         }
         // If the clock was set back, a status from this host's previous runner looks newer than the current status. Advance this
         // host's start time past the start time in that status.
-        if other.isLater(than: hostStatus), other.begun >= hostStatus.begun {
+        if other.isNewer(than: hostStatus), other.begun >= hostStatus.begun {
             hostStatus.begun = other.begun + 1
         }
     }
@@ -248,7 +248,7 @@ package struct HostPlacer: Sendable {
     package var allHosts: [HostStatus] { (otherHostStatuses + [hostStatus]).sorted { $0.host < $1.host } }
 
     /// A token that changes whenever another host's status or liveness does.
-    package struct HostChangeToken: Equatable {
+    package struct HostStatusFingerprint: Equatable {
         let host: String
         let run: UInt64
         let number: UInt64
@@ -256,9 +256,9 @@ package struct HostPlacer: Sendable {
     }
 
     /// Returns a token for each other host. The order is stable while the set of hosts is unchanged.
-    package func hostChangeTokens(at now: MonotonicTime) -> [HostChangeToken] {
+    package func otherHostFingerprints(at now: MonotonicTime) -> [HostStatusFingerprint] {
         knowledge.hosts.map { host, known in
-            HostChangeToken(
+            HostStatusFingerprint(
                 host: host, run: known.hostStatus.begun, number: known.hostStatus.number,
                 isAlive: knowledge.isAlive(host, at: now))
         }
@@ -293,9 +293,9 @@ package struct HostPlacer: Sendable {
     // MARK: Decisions
 
     /// Detects from a long gap between calls that this host was suspended, and then restarts the other hosts' silence timers.
-    package mutating func detectSuspension(at now: MonotonicTime) {
+    package mutating func resetLivenessTimersAfterSuspend(at now: MonotonicTime) {
         if let awakeAt, now - awakeAt > Limits.placerSleepDuration {
-            knowledge.resetSilenceTimers(at: now)
+            knowledge.restartHeartbeatTimeouts(at: now)
             lastDisconnectedAt = now
         }
         awakeAt = now
@@ -310,9 +310,10 @@ package struct HostPlacer: Sendable {
     ///
     /// - Parameter launches: every local instance, in any state.
     package mutating func decidePlacement(
-        _ launches: [Slot: LocalInstance], _ facts: LocalHostState, at now: MonotonicTime
+        localInstances launches: [Slot: LocalInstance], localState facts: LocalHostState,
+        at now: MonotonicTime
     ) -> [RunnerInstruction] {
-        detectSuspension(at: now)
+        resetLivenessTimersAfterSuspend(at: now)
         wakesAt = nil
         let before = hostStatus
         hostStatus.duty = facts.duty
@@ -333,23 +334,23 @@ package struct HostPlacer: Sendable {
         hostStatus.refusals = failures.mapValues(\.refusal)
         for (name, obstacle) in facts.obstacles {
             guard let spec = specs[name] else { continue }
-            hostStatus.refusals[name] = HostStatus.Refusal(version: spec.version, reason: obstacle)
+            hostStatus.refusals[name] = HostStatus.WorkloadRefusal(version: spec.version, reason: obstacle)
         }
         knowledge.updateLiveness(at: now)
         if facts.isNewcomer || knowledge.isAwaitingFirstHeartbeat { lastDisconnectedAt = now }
         syncAssignments(with: launches)
-        updateInstanceCounts(hasJustConnected: facts.isNewcomer, at: now)
+        updateAutoscaledCounts(hasJustConnected: facts.isNewcomer, at: now)
         var orders: [RunnerInstruction] = []
         if !facts.isNewcomer {
             rebalanceInstances(at: now)
             evictInstanceIfUnderPressure(at: now)
-            orders = reconcileAssignments(launches, at: now)
+            orders = reconcileLocalAssignments(with: launches, at: now)
             if hostStatus.assignments != before.assignments {
-                knowledge.markChangedWorkloadsForRecheck(from: before, to: hostStatus)
-                knowledge.recordServingSlots(hostStatus)
+                knowledge.markAffectedWorkloadsForRecheck(oldStatus: before, newStatus: hostStatus)
+                knowledge.rememberSlotsSeenServing(in: hostStatus)
             }
-            orders += placeUnassignedSlots(at: now)
-            updateSlotsAwaitingDependencies()
+            orders += placeUnassignedInstances(at: now)
+            recomputeDependencyBlockedSlots()
         }
         if hostStatus != before { hostStatus.number += 1 }
         return orders

@@ -6,7 +6,7 @@ import Workloads
 
 enum HostRanking {
     /// Returns the host's rank for the slot, which is the same on every host. The lowest rank comes first.
-    static func rank(_ host: String, for slot: Slot) -> UInt64 {
+    static func rendezvousHash(ofHost host: String, for slot: Slot) -> UInt64 {
         let workload = hash(slot.workload.name, hash(slot.workload.namespace, 0xCBF2_9CE4_8422_2325))
         return hash(host, workload &+ UInt64(slot.number))
     }

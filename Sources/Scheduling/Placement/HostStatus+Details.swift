@@ -26,7 +26,7 @@ extension HostStatus {
         package var volumeRecords: [VolumeRecord] = []
         /// The lineage (history) of each volume, by `NAMESPACE/NAME`. Nil on hosts of earlier releases, which support neither
         /// lineages nor mount roles.
-        package var lineages: [String: VolumeLineageRecord]?
+        package var lineages: [String: VolumeIdentityRecord]?
         /// An ID that distinguishes the machine from others that have had the same host name, or 0 if unknown.
         package var machine: UInt64 = 0
         /// Whether the host can send and store copies of volumes. Hosts of earlier releases can't.
@@ -61,7 +61,7 @@ extension HostStatus {
 
         package init() {}
 
-        package func mayDeploy(_ name: WorkloadName) -> Bool {
+        package func hasOperatorKey(for name: WorkloadName) -> Bool {
             operates.contains {
                 (try? IdentityPattern(parsing: $0, namespace: "default", trustDomain: nil))?.matches(name)
                     == true
@@ -69,7 +69,7 @@ extension HostStatus {
         }
 
         /// Returns the host's volume copies that contain any of these volumes.
-        package func volumeCopies(containing volumes: [String]) -> [VolumeRecord] {
+        package func volumeCopies(containingAnyOf volumes: [String]) -> [VolumeRecord] {
             volumeRecords.filter { $0.isCopy && $0.volumes.contains(where: volumes.contains) }
         }
 
@@ -147,7 +147,7 @@ extension HostStatus {
             instances = fields[FieldKey.instances]?.asArray?.compactMap(InstanceStatus.init)
             copiesVolumes = fields.has(FieldKey.volumeRecords)
             if fields.has(FieldKey.lineages) {
-                lineages = try fields.textKeyedMap(FieldKey.lineages, name) { try? VolumeLineageRecord($0) }
+                lineages = try fields.textKeyedMap(FieldKey.lineages, name) { try? VolumeIdentityRecord($0) }
             }
             machine = fields[FieldKey.machine]?.asUnsigned ?? 0
             generation = fields[FieldKey.generation]?.asUnsigned ?? 0

@@ -15,7 +15,7 @@ package struct HostStatus: Hashable, Sendable {
     }
 
     /// An instance that the host runs, or is starting.
-    package struct Assignment: Hashable, Sendable {
+    package struct InstanceAssignment: Hashable, Sendable {
         package enum AssignmentPhase: UInt64, Sendable {
             case starting = 0
             case ready = 1
@@ -35,8 +35,8 @@ package struct HostStatus: Hashable, Sendable {
         /// Whether the instance is ready, but hasn't run long enough to prove that its version works.
         package var isOnTrial = false
         /// The instance's flags if they are given explicitly. Nil means the default flags for the instance's phase (`standing`).
-        var statedSigns: InstanceFlags?
-        package var flags: InstanceFlags { statedSigns ?? InstanceFlags(usualFor: standing) }
+        var statedSigns: InstanceStateFlags?
+        package var flags: InstanceStateFlags { statedSigns ?? InstanceStateFlags(usualFor: standing) }
 
         package init(epoch: UInt64, version: UInt64, standing: AssignmentPhase) {
             self.epoch = epoch
@@ -53,7 +53,7 @@ package struct HostStatus: Hashable, Sendable {
     }
 
     /// A request that a host run an instance.
-    package struct Reservation: Hashable, Sendable {
+    package struct InstanceReservation: Hashable, Sendable {
         package var host: String
         /// The epoch (takeover counter of the instance slot) for the requested assignment. The reservation is fulfilled by an
         /// assignment with this or a later epoch.
@@ -61,8 +61,8 @@ package struct HostStatus: Hashable, Sendable {
     }
 
     /// The reason why the host doesn't accept a workload.
-    package struct Refusal: Hashable, Sendable {
-        package enum Kind: UInt64, Sendable {
+    package struct WorkloadRefusal: Hashable, Sendable {
+        package enum RefusalCause: UInt64, Sendable {
             /// The host doesn't meet one of the workload's requirements.
             case obstacle = 0
             /// The workload failed on this host, and the host has given up the instance.
@@ -81,9 +81,9 @@ package struct HostStatus: Hashable, Sendable {
         /// The version of the refused spec.
         package var version: UInt64
         package var reason: String
-        package var kind: Kind
+        package var kind: RefusalCause
 
-        package init(version: UInt64, reason: String, kind: Kind = .obstacle) {
+        package init(version: UInt64, reason: String, kind: RefusalCause = .obstacle) {
             self.version = version
             self.reason = reason
             self.kind = kind
@@ -112,12 +112,12 @@ package struct HostStatus: Hashable, Sendable {
     package var labels: [String: String] = [:]
     /// The named volumes stored on the host, as `NAMESPACE/NAME`.
     package var volumes: Set<String> = []
-    package var assignments: [Slot: Assignment] = [:]
+    package var assignments: [Slot: InstanceAssignment] = [:]
     /// For each instance slot that this host is placing, the host that it has asked to run it.
-    package var reservations: [Slot: Reservation] = [:]
-    package var refusals: [WorkloadName: Refusal] = [:]
+    package var reservations: [Slot: InstanceReservation] = [:]
+    package var refusals: [WorkloadName: WorkloadRefusal] = [:]
     package var counts: [WorkloadName: DesiredInstanceCount] = [:]
-    package var setbacks: [OrderProblemReport] = []
+    package var setbacks: [DeploymentProblemReport] = []
     package var details = Details()
 
     package init(host: String, begun: UInt64) {
@@ -125,10 +125,10 @@ package struct HostStatus: Hashable, Sendable {
         self.begun = begun
     }
 
-    func isLater(than other: HostStatus) -> Bool { (begun, number) > (other.begun, other.number) }
+    func isNewer(than other: HostStatus) -> Bool { (begun, number) > (other.begun, other.number) }
 
     /// Returns whether the host's name or labels meet a placement condition.
-    package func meets(_ condition: PlacementSettings.HostConstraint) -> Bool {
+    package func meetsPlacementConstraint(_ condition: PlacementSettings.HostConstraint) -> Bool {
         var value = condition.label == "host" ? host : labels[condition.label]
         // Treat `zone` and Kubernetes' names for it as aliases of one label.
         if value == nil, Zone.labels.contains(condition.label) {
@@ -218,34 +218,37 @@ extension HostStatus {
         volumes = Set(try fields.texts(FieldKey.volumes, "volumes"))
         for item in try fields.array(FieldKey.assignments, "claims") {
             let row = try CBORFields(array: item, of: "claims")
-            let standing = Assignment.AssignmentPhase(rawValue: try row.unsigned(3)) ?? .starting
-            var claim = try Assignment(epoch: row.unsigned(1), version: row.unsigned(2), standing: standing)
+            let standing = InstanceAssignment.AssignmentPhase(rawValue: try row.unsigned(3)) ?? .starting
+            var claim = try InstanceAssignment(
+                epoch: row.unsigned(1), version: row.unsigned(2), standing: standing)
             claim.isOnTrial = row.isTrue(4)
-            claim.statedSigns = row[5]?.asUnsigned.map(InstanceFlags.init(rawValue:))
+            claim.statedSigns = row[5]?.asUnsigned.map(InstanceStateFlags.init(rawValue:))
             assignments[try Slot(row.item(0))] = claim
         }
         for item in try fields.array(FieldKey.reservations, "asks") {
             let row = try CBORFields(array: item, of: "asks")
-            reservations[try Slot(row.item(0))] = try Reservation(host: row.text(1), epoch: row.unsigned(2))
+            reservations[try Slot(row.item(0))] = try InstanceReservation(
+                host: row.text(1), epoch: row.unsigned(2))
         }
         for item in try fields.array(FieldKey.refusals, "refusals") {
             let row = try CBORFields(array: item, of: "refusals")
             let reason = try row.text(3)
-            let kind = row[4]?.asUnsigned.map { Refusal.Kind(rawValue: $0) ?? .obstacle }
-            refusals[try row.workloadName(0)] = Refusal(
-                version: try row.unsigned(2), reason: reason, kind: kind ?? Refusal.Kind(earlier: reason))
+            let kind = row[4]?.asUnsigned.map { WorkloadRefusal.RefusalCause(rawValue: $0) ?? .obstacle }
+            refusals[try row.workloadName(0)] = WorkloadRefusal(
+                version: try row.unsigned(2), reason: reason,
+                kind: kind ?? WorkloadRefusal.RefusalCause(earlier: reason))
         }
         for item in try fields.optionalArray(FieldKey.counts, "counts") {
             let row = try CBORFields(array: item, of: "counts")
             counts[try row.workloadName(0)] = try DesiredInstanceCount(
                 number: row.unsigned(2), reason: row.text(3))
         }
-        setbacks = fields.arrayElementsSkippingInvalid(FieldKey.setbacks, as: OrderProblemReport.init)
+        setbacks = fields.arrayElementsSkippingInvalid(FieldKey.setbacks, as: DeploymentProblemReport.init)
         details = try Details(fields)
     }
 }
 
-extension PlacedWorkloadList {
+extension DeployedWorkloadList {
     /// The last status of each host that was removed from scheduling, decoded from `formerHosts`. Statuses that this release
     /// can't decode are omitted.
     package var formerStatuses: [HostStatus] { formerHosts.compactMap { try? HostStatus(canonical: $0) } }

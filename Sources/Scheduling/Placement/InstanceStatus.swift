@@ -39,7 +39,7 @@ package struct InstanceStatus: Hashable, Sendable {
     package var slot: Slot { row.slot }
     var isStopped: Bool { row.state == .stopped }
 
-    package func managedWorkload(at now: WallTime) -> ManagedWorkload {
+    package func makeManagedWorkloadRow(at now: WallTime) -> ManagedWorkload {
         var row = row
         let since = now.milliseconds &- time.milliseconds
         row.duration = .milliseconds(

@@ -83,7 +83,7 @@ package struct ResourcePressureMonitor: Sendable {
     /// Whether the last reading showed low disk space or memory.
     package var isLastReadingBad: Bool { badSince != nil }
 
-    package mutating func record(_ reading: Reading, at now: MonotonicTime) {
+    package mutating func updatePressure(with reading: Reading, at now: MonotonicTime) {
         let cause = reading.cause
         badSince = cause == nil ? nil : badSince ?? now
         guard let cause, let badSince,

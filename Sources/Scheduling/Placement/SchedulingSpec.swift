@@ -27,7 +27,7 @@ package struct SchedulingSpec: Hashable, Sendable {
         self.placement = placement
     }
 
-    package init(_ work: PlacedWorkloadList.PlacedWorkload) {
+    package init(_ work: DeployedWorkloadList.PlacedWorkload) {
         self.init(workload: work.workload, version: work.version, placement: work.placement)
         volumes = Set(work.volumes)
         needs = work.needs
@@ -46,14 +46,14 @@ package struct SchedulingSpec: Hashable, Sendable {
 
     /// Returns whether `host` is the workload's home host, and stores or once stored any of the workload's volumes. Such a host
     /// runs the workload even while the host is cordoned or drained, because no other host can run it.
-    func hasVolumesOnHomeHost(_ host: HostStatus) -> Bool {
+    func isHomeHostWithVolumes(_ host: HostStatus) -> Bool {
         placement.home == host.host
             && volumes.contains { host.volumes.contains($0) || host.details.lineages?[$0] != nil }
     }
 
     /// Returns whether `host` is the workload's home host and checks its volumes before each start, which hosts of earlier
     /// releases don't.
-    func checksVolumesBeforeStart(on host: HostStatus) -> Bool {
+    func isVolumeCheckingHomeHost(_ host: HostStatus) -> Bool {
         placement.home == host.host && host.details.lineages != nil
     }
 

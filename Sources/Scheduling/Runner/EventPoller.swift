@@ -12,14 +12,14 @@ final class EventPoller {
         case signals
         /// A file that `RunnerIdleTracker` watches has changed.
         case files
-        case client(ClientConnection)
+        case client(RunnerClientConnection)
         case launch(Slot, process: pid_t, pidfd: Int32)
         /// The FIFO on which a launcher reports that its program has exited.
         case exitNotice(process: pid_t)
         /// A launcher process that no longer belongs to an instance, but is still delivering the last bytes that its program sent.
         case drainingLaunch(process: pid_t, pidfd: Int32)
         /// A check's result or output.
-        case check(RunningHealthChecks.Key)
+        case check(RunningHealthChecks.CheckKey)
         /// The connection used to stop a single program within a workload, and to learn of the program's exit.
         case ending(PendingProgramStop)
         /// The reply of the slot's sidecar to a config reload.

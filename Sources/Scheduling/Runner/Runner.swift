@@ -34,19 +34,19 @@ package final class Runner {
 
     // The components below own their state, and hold no reference to the runner.
     let poller: EventPoller
-    let instances: LauncherFileLocator
+    let instances: RunningInstanceLocator
     let dismissal: HostExclusionDetector
-    let relay: StoreRelayConnection
-    let monitor: HostMonitor
+    let relay: DomainStoreRelayConnection
+    let monitor: HistoryAndAlertMonitor
     let quiescence: RunnerIdleTracker
     private let recovery: RuntimeDirectoryRecovery
     let shutdown: ShutdownSequence
     var gateway: GatewayReconciler
     let leases: LeaseEnforcer
     let admission: VolumeCheckScheduler
-    var startupHold = PostBootStartDelay()
-    let carriedVolumes: EmbeddedVolumeFiles
-    let strandedChanges: LeftoverContainerChanges
+    var startupHold = PostBootServerStartDelay()
+    let carriedVolumes: EmbeddedFileWriter
+    let strandedChanges: LeftoverWritableLayerTracker
     let prefetcher: ImagePrefetcher
     let launchWatcher: LauncherWatcher
     let checks: RunningHealthChecks
@@ -54,7 +54,7 @@ package final class Runner {
     let programStops: UnhealthyProgramStopper
     let clients: RunnerClientRegistry
     private let sampler = UsageSampler()
-    var volumeUses: VolumeUsageTimes
+    var volumeUses: VolumeLastUseTracker
     var hostAgent = HostAgentProcess()
     var history: HistoryRecorder { monitor.history }
 
@@ -80,19 +80,19 @@ package final class Runner {
         let paths: MeshPaths = files.paths
         poller = EventPoller(log: log)
         own = PlacementContext(own: paths, log: log)
-        volumeUses = VolumeUsageTimes(paths: paths)
-        instances = LauncherFileLocator(paths: paths)
+        volumeUses = VolumeLastUseTracker(paths: paths)
+        instances = RunningInstanceLocator(paths: paths)
         dismissal = HostExclusionDetector(paths: paths, log: log)
-        relay = StoreRelayConnection(paths: paths, poller: poller, log: log)
-        monitor = HostMonitor(host: own.host, launch: launch, poller: poller, instances: instances)
+        relay = DomainStoreRelayConnection(paths: paths, poller: poller, log: log)
+        monitor = HistoryAndAlertMonitor(host: own.host, launch: launch, poller: poller, instances: instances)
         quiescence = RunnerIdleTracker(paths: paths, poller: poller, log: log)
         recovery = RuntimeDirectoryRecovery(launch: launch, log: log)
         shutdown = ShutdownSequence(launch: launch, log: log)
         gateway = GatewayReconciler(instances: instances)
         leases = LeaseEnforcer(paths: paths, log: log)
         admission = VolumeCheckScheduler(launch: launch, poller: poller)
-        carriedVolumes = EmbeddedVolumeFiles(paths: paths, log: log)
-        strandedChanges = LeftoverContainerChanges(launch: launch)
+        carriedVolumes = EmbeddedFileWriter(paths: paths, log: log)
+        strandedChanges = LeftoverWritableLayerTracker(launch: launch)
         prefetcher = ImagePrefetcher(launch: launch, poller: poller)
         launchWatcher = LauncherWatcher(files: files, poller: poller)
         checks = RunningHealthChecks(poller: poller)
@@ -108,11 +108,11 @@ package final class Runner {
     /// shutdown. Except in a shutdown, programs keep running.
     package func run() {
         adoptRunningInstances()
-        carriedVolumes.findGeneratedVolumes(supervisor)
+        carriedVolumes.discoverVolumesOfPreviousRunner(supervisor)
         var tokens = [UInt64](repeating: 0, count: 64)
         var due: MonotonicTime?
         while true {
-            if !handleHeartbeatOnlyWakeup(before: due, at: MonotonicTime.current()) {
+            if !sendHeartbeatIfNoReconcileNeeded(nextDeadline: due, at: MonotonicTime.current()) {
                 guard runReconcilePass() else { return }
                 due = nextDeadline(at: MonotonicTime.current())
             }
@@ -123,11 +123,13 @@ package final class Runner {
 
     /// Handles a wakeup that needs no reconcile pass, by sending the heartbeat if it is due. Returns false, and does nothing, if
     /// a reconcile pass is needed.
-    private func handleHeartbeatOnlyWakeup(before due: MonotonicTime?, at now: MonotonicTime) -> Bool {
+    private func sendHeartbeatIfNoReconcileNeeded(nextDeadline due: MonotonicTime?, at now: MonotonicTime)
+        -> Bool
+    {
         guard let placing, quiescence.canSkipReconcile(placing, before: due, at: now) else { return false }
-        monitor.alerts.detectSuspension(at: now)
-        placing.sendHeartbeat(at: now)
-        relay.sendPendingWrites(placing, at: now)
+        monitor.alerts.detectHostSuspension(at: now)
+        placing.sendHeartbeatIfDue(at: now)
+        relay.sendPendingStoreUpdates(from: placing, at: now)
         return true
     }
 
@@ -136,8 +138,10 @@ package final class Runner {
     /// - Returns: false if the runner should exit.
     private func runReconcilePass() -> Bool {
         let start = MonotonicTime.current()
-        if recovery.takeLauncherRestartIfDue(at: start) { restartUnreachableLaunchers(at: start) }
-        guard recovery.recreateLockAndSocketIfDue(clients, leases, at: start) else { return false }
+        if recovery.consumeLauncherRestartDeadline(at: start) { restartUnreachableLaunchers(at: start) }
+        guard recovery.recreateMissingLockAndSocket(clients: clients, leases: leases, at: start) else {
+            return false
+        }
         if quiescence.hasEvent, !quiescence.isQuiescent {
             trimMemoryAt = MonotonicTime.current() + .seconds(5)
         }
@@ -153,9 +157,10 @@ package final class Runner {
             supervisor, isShuttingDown: shutdown.isActive, at: MonotonicTime.current())
         updateHistoryAndAlerts(at: MonotonicTime.current())
         if dismissal.current == nil {
-            hostAgent.restartAgentIfNeeded(own, placing, launch, at: MonotonicTime.current())
+            hostAgent.reapAndStartAgentIfNeeded(
+                local: own, domain: placing, spawner: launch, at: MonotonicTime.current())
         }
-        clients.notifyWatchers(of: watchedState)
+        clients.notifyWatchers(of: stateSnapshotForWatchers)
         quiescence.updateAfterReconcile(
             supervisor, own, placing, isBusy: shutdown.isActive || relay.isBacklogged,
             at: MonotonicTime.current())
@@ -166,7 +171,7 @@ package final class Runner {
     }
 
     private func advanceShutdown(at now: MonotonicTime) {
-        switch shutdown.advance(supervisor, placing, at: now) {
+        switch shutdown.advanceShutdownStep(supervisor, placing, at: now) {
         case .stopAllButStore?: performSupervisorActions(supervisor.stopAll(sparing: .domainStore, at: now))
         case .stopAll?: performSupervisorActions(supervisor.stopAll(at: now))
         case nil: return
@@ -177,7 +182,9 @@ package final class Runner {
         monitor.updateHistoryAndAlerts(
             supervisor, own, placing, isQuiescent: quiescence.isQuiescent,
             isDismissed: dismissal.current != nil, at: now)
-        if let placing, placing.isSynced(at: now) { relay.sendPendingWrites(placing, at: now) }
+        if let placing, placing.hasSyncedDomainState(at: now) {
+            relay.sendPendingStoreUpdates(from: placing, at: now)
+        }
     }
 
     private func hasIdleTimeoutExpired(at now: MonotonicTime) -> Bool {
@@ -226,7 +233,7 @@ package final class Runner {
 
     private func handleEvent(_ token: UInt64) {
         if case .files? = poller.sources[token] { return quiescence.handleFileChange() }
-        if token != relay.token { quiescence.recordEvent() }
+        if token != relay.token { quiescence.recordNonHeartbeatEvent() }
         switch poller.sources[token] {
         case .listener?: clients.acceptConnection()
         case .signals?:
@@ -249,13 +256,13 @@ package final class Runner {
             close(pidfd)
             launchWatcher.closeExitNoticeFIFO(of: process)
             handleLauncherExit(name, process)
-            if launchWatcher.removeDrainingLauncher(process) {
+            if launchWatcher.stopTrackingDrainingLauncher(process) {
                 ChildProcess.wait(for: process, statusIfNoChild: -1)
             }
             carriedVolumes.removeUnusedGeneratedVolumes(supervisor, own, placing)
         case .exitNotice(let process)?:
             if let slot = launchWatcher.readExitNotice(
-                of: process, supervisor, staysUp: shouldRemainAvailable)
+                of: process, supervisor, staysUp: isWorkloadMeantToKeepRunning)
             {
                 handleLauncherExit(slot, process)
             }
@@ -263,12 +270,12 @@ package final class Runner {
         case .drainingLaunch(let process, let pidfd)?:
             poller.removeToken(token)
             close(pidfd)
-            launchWatcher.removeDrainingLauncher(process)
+            launchWatcher.stopTrackingDrainingLauncher(process)
             ChildProcess.wait(for: process, statusIfNoChild: -1)
-        case .check(let name)?: handleCheckEvent(name)
-        case .ending(let ending)?: programStops.finishStopIfExited(ending, token)
+        case .check(let name)?: handleHealthCheckEvent(name)
+        case .ending(let ending)?: programStops.finishStopIfProgramExited(ending, pollerToken: token)
         case .reload(let slot)?:
-            if reloads.readResponseNeedsRestart(for: slot, supervisor) {
+            if reloads.readResponseAndCheckIfRestartNeeded(for: slot, supervisor) {
                 performSupervisorActions(supervisor.restart(slot, at: MonotonicTime.current()))
             }
         case .fetch(let name, let pidfd)?:
@@ -278,11 +285,11 @@ package final class Runner {
         case .examination(let name, let pidfd)?:
             poller.removeToken(token)
             close(pidfd)
-            admission.handleVolumeCheckExit(name, placing)
+            admission.handleCheckProcessExit(of: name, placement: placing)
         case .update(let placing, let pidfd)?:
             poller.removeToken(token)
             close(pidfd)
-            placing.updates.handleUpdateExit(placing)
+            placing.updates.reapUpdateProcessAndPublishResults(placing)
         case .delivery(let pidfd)?:
             poller.removeToken(token)
             close(pidfd)

@@ -20,7 +20,7 @@ final class RunnerIdleTracker {
     private var reconciledAt = MonotonicTime(nanoseconds: 0)
     /// The files through which other processes notify the runner, as of the last pass.
     private var watchedPaths: [String] = []
-    private var stamps: [FileChangeStamp] = []
+    private var stamps: [FileModificationStamp] = []
     /// The wall clock minus the monotonic clock, in milliseconds.
     private var clockLead: Int64 = 0
     private var comparesAt = MonotonicTime(nanoseconds: 0)
@@ -37,20 +37,20 @@ final class RunnerIdleTracker {
         self.log = log
     }
 
-    func recordEvent() { hasEvent = true }
+    func recordNonHeartbeatEvent() { hasEvent = true }
 
-    func recordChange(at now: MonotonicTime) { (isQuiescent, changedAt) = (false, now) }
+    func resetIdleTimer(at now: MonotonicTime) { (isQuiescent, changedAt) = (false, now) }
 
     /// Leaves the quiescent state if a file or the clock has changed.
-    private func checkForChanges(at now: MonotonicTime) {
+    private func checkForFileOrClockChanges(at now: MonotonicTime) {
         let lead: Int64 = WallTime.current().milliseconds - Int64(now.nanoseconds / 1_000_000)
-        if abs(lead - clockLead) > 1_000 { recordChange(at: now) }
+        if abs(lead - clockLead) > 1_000 { resetIdleTimer(at: now) }
         clockLead = lead
         guard !areStampsCurrent, comparesAt <= now else { return }
         comparesAt = now + Limits.heartbeatInterval * 3 / 4
         areStampsCurrent = signal?.watch(watchedPaths) == true
-        let found: [FileChangeStamp] = watchedPaths.map(FileChangeStamp.init)
-        if found != stamps { recordChange(at: now) }
+        let found: [FileModificationStamp] = watchedPaths.map(FileModificationStamp.init)
+        if found != stamps { resetIdleTimer(at: now) }
         stamps = found
     }
 
@@ -66,7 +66,7 @@ final class RunnerIdleTracker {
     func canSkipReconcile(_ placing: PlacementContext, before due: MonotonicTime?, at now: MonotonicTime)
         -> Bool
     {
-        checkForChanges(at: now)
+        checkForFileOrClockChanges(at: now)
         // A pass costs more in a large domain, so heartbeats trigger passes at a limited rate there.
         let isTooSoon: Bool =
             now < reconciledAt + Limits.heartbeatInterval * 3 / 4 && placing.placer.isLargeDomain
@@ -82,7 +82,7 @@ final class RunnerIdleTracker {
         at now: MonotonicTime
     ) {
         (hasEvent, reconciledAt) = (false, now)
-        guard let placing else { return recordChange(at: now) }
+        guard let placing else { return resetIdleTimer(at: now) }
         if case let held = placing.placer.hostsWithDeferredFailover, held != heldHosts {
             if heldHosts.isEmpty {
                 log(
@@ -98,7 +98,7 @@ final class RunnerIdleTracker {
         let lastChange = max(changedAt, own.changedAt, placing.changedAt, placing.placer.hostsChangedAt)
         let wasQuiescent: Bool = isQuiescent
         isQuiescent =
-            now - lastChange >= Limits.quiescenceDelay && !isStarting && placing.isSynced(at: now)
+            now - lastChange >= Limits.quiescenceDelay && !isStarting && placing.hasSyncedDomainState(at: now)
             && !placing.probe.isPressureRising && !isBusy
         guard isQuiescent, !wasQuiescent else { return }
         let paths: MeshPaths = self.paths.withCurrentDomain
@@ -107,10 +107,10 @@ final class RunnerIdleTracker {
             [
                 paths.trustBundleFile, paths.policyFile, paths.issuerCertificateFile, paths.replacedFile,
                 paths.alertSettingsFile, paths.siteTroublesFile, paths.domainTroublesFile,
-            ] + keys + VolumeUsageTimes.watchedPaths(paths)
+            ] + keys + VolumeLastUseTracker.watchedPaths(paths)
         guard watched != watchedPaths else { return }
         // Force another reconcile pass, to pick up file changes made before these change stamps were taken.
-        (watchedPaths, stamps, hasEvent) = (watched, watched.map(FileChangeStamp.init), true)
+        (watchedPaths, stamps, hasEvent) = (watched, watched.map(FileModificationStamp.init), true)
         placing.probe.forceMeasurement(at: now)
         areStampsCurrent = false
         guard self.signal == nil, let signal = FileChangeWatcher() else { return }

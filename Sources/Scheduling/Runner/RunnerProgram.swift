@@ -15,8 +15,9 @@ package enum RunnerProgram {
         case []: exit(runRunner(readyPipe: nil))
         case ["--detach"]: startInBackgroundAndExit()
         case let words where words.starts(with: ["hold", "--"]) && words.count > 2:
-            exit(DaemonReaper.run(Array(words.dropFirst(2))))
-        case let words where words.count == 2 && words[0] == "place": exit(StoreRelay.run(words[1]))
+            exit(DaemonizingProgramReaper.run(Array(words.dropFirst(2))))
+        case let words where words.count == 2 && words[0] == "place":
+            exit(DomainStoreRelayProgram.run(words[1]))
         case ["--help"], ["-h"]:
             print(usage)
             exit(0)
@@ -75,7 +76,8 @@ package enum RunnerProgram {
     ) throws(RunnerFailure) -> Runner {
         let files = ManagedInstanceFiles(paths: paths)
         let launch = LauncherSpawner(
-            files: files, program: try launcherPath(), environment: LauncherEnvironment.inheritedVariables(),
+            files: files, program: try launcherPath(),
+            environment: LauncherEnvironment.variablesInheritedFromRunner(),
             lock: lock,
             platform: platform)
         let listener: Int32 = try RunnerSocket.listen(at: paths.runnerSocket)

@@ -72,7 +72,7 @@ package struct BackupRules {
         if last.time == 0 || !last.trouble.isEmpty && (!last.isMade || last.repository.isEmpty) {
             return true
         }
-        guard let since = last.scheduleBaseTime(at: now) else { return true }
+        guard let since = last.backupScheduleStartTime(at: now) else { return true }
         return settings.contains { settings in
             var schedule: Schedule = settings.schedule
             if !schedule.isSet { try? schedule.parseSetting("@daily") }

@@ -27,7 +27,7 @@ package struct HostStatusAndLiveness: Sendable {
 }
 
 package struct DomainVolumeView {
-    package let list: PlacedWorkloadList
+    package let list: DeployedWorkloadList
     /// All hosts, except those that were removed or that an operator has declared permanently off.
     package let hosts: [HostStatusAndLiveness]
     /// `seen` maps each host to the time when it was last seen, and `now` is the current time. Both are in seconds since 1970.
@@ -35,7 +35,8 @@ package struct DomainVolumeView {
     let now: Int
     private let former: [HostStatus]
 
-    package init(_ list: PlacedWorkloadList, hosts: [HostStatusAndLiveness], seen: [String: Int], now: Int) {
+    package init(_ list: DeployedWorkloadList, hosts: [HostStatusAndLiveness], seen: [String: Int], now: Int)
+    {
         self.list = list
         self.hosts = hosts
         // Prefer the time of a host's last heartbeat to the time in `seen`. A node considers a host present until the connection
@@ -51,7 +52,7 @@ package struct DomainVolumeView {
     /// Returns the view that the other hosts would have if the host `lost` had been missing for the duration of a takeover lease,
     /// and no lease had been renewed yet.
     func simulatingLoss(_ lost: String) -> DomainVolumeView {
-        var list: PlacedWorkloadList = self.list
+        var list: DeployedWorkloadList = self.list
         let terms: [(WorkloadName, LeaseTerm)] = list.works.filter { $0.placement.data.lease != nil }.map {
             ($0.workload, LeaseTerm(epoch: $0.placement.data.epoch, holder: $0.homeHost))
         }
@@ -127,8 +128,9 @@ package struct DomainVolumeView {
         volumes.contains { volume in
             guard let hold = status(of: home)?.details.lineages?[volume]?.hold,
                 hold.reason == .behind || hold.reason == .foreign,
-                let ahead = status(of: hold.host)?.details.volumeCopies(containing: [volume]).first?.lineages[
-                    volume],
+                let ahead = status(of: hold.host)?.details.volumeCopies(containingAnyOf: [volume]).first?
+                    .lineages[
+                        volume],
                 let own = copy.held?.lineages[volume]
             else { return false }
             return hold.reason == .behind ? !own.descends(from: ahead) : own.id != ahead.id
@@ -179,14 +181,14 @@ package struct DomainVolumeView {
         let limit = UInt64(max(0, now - 600)) * 1_000
         return hosts.filter { host in
             host.isAlive && !served.contains(host.hostStatus.host)
-                && host.hostStatus.details.volumeCopies(containing: group.volumes).contains {
+                && host.hostStatus.details.volumeCopies(containingAnyOf: group.volumes).contains {
                     $0.time < limit
                 }
         }.map(\.hostStatus.host)
     }
 }
 
-extension PlacedWorkloadList {
+extension DeployedWorkloadList {
     /// Returns the state of a workload's lease, or nil for a workload without `takeover`.
     package func lease(of name: WorkloadName, _ hosts: [HostStatusAndLiveness]) -> LeaseAssessment? {
         guard let work = works.first(where: { $0.workload == name }), let origin = work.placement.data.lease
@@ -226,13 +228,13 @@ extension [HostStatusAndLiveness] {
         let invited: [HostStatusAndLiveness] = filter { names.allSatisfy($0.mayRun) }
         let hasEarlierOperator: Bool = contains { host in
             host.hostStatus.details.generation < HostStatus.Details.projectsGeneration
-                && names.contains(where: host.hostStatus.details.mayDeploy)
+                && names.contains(where: host.hostStatus.details.hasOperatorKey)
         }
         return hasEarlierOperator || invited.count(where: \.isAlive) * 2 == invited.count ? self : invited
     }
 }
 
-extension PlacementOrder.Subject {
+extension PlacementOrder.DeploymentAction {
     /// Returns this deployment order with the takeover lease of the previous spec `last`, or with a new lease. A change of the
     /// home host increments the epoch, because the voters never grant a lease for the same epoch to two hosts.
     ///

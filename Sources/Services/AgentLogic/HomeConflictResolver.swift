@@ -166,7 +166,7 @@ package struct HomeConflictResolver {
 }
 
 extension HostStatus {
-    private func lineageRecord(of volume: String) -> VolumeLineageRecord? {
+    private func lineageRecord(of volume: String) -> VolumeIdentityRecord? {
         volumes.contains(volume) ? details.lineages?[volume] : nil
     }
 

@@ -29,7 +29,9 @@ package struct HomeGroup {
     }
 
     /// Returns whether the host satisfies the placement conditions of all members.
-    package func meetsConditions(_ host: HostStatus) -> Bool { conditions.allSatisfy(host.meets) }
+    package func meetsConditions(_ host: HostStatus) -> Bool {
+        conditions.allSatisfy(host.meetsPlacementConstraint)
+    }
 
     /// Returns whether the host could become the group's first home host.
     func mayBecomeFirstHome(_ host: HostStatusAndLiveness) -> Bool {

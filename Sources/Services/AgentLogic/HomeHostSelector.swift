@@ -69,10 +69,10 @@ package struct HomeHostSelector {
         -> [WorkloadSpec]
     {
         var specs: [WorkloadSpec] = versions.map(\.earlier)
-        var works: [PlacedWorkloadList.PlacedWorkload] = view.list.works
+        var works: [DeployedWorkloadList.PlacedWorkload] = view.list.works
         for (index, later) in versions.map(\.later).enumerated() {
             specs[index].copyMissingMountRoles(fromNewerSpec: later)
-            var work = PlacedWorkloadList.PlacedWorkload(later.workload)
+            var work = DeployedWorkloadList.PlacedWorkload(later.workload)
             (work.placement, work.volumes) = (later.placement, later.volumes)
             works = works.filter { $0.workload != later.workload } + [work]
         }
@@ -92,7 +92,7 @@ package struct HomeHostSelector {
         }
         guard case let voters = all.quorumHosts(for: [spec.workload]), !voters.isMajorityAlive,
             let holder = all.first(where: {
-                !$0.isAlive && !$0.hostStatus.details.volumeCopies(containing: spec.volumes).isEmpty
+                !$0.isAlive && !$0.hostStatus.details.volumeCopies(containingAnyOf: spec.volumes).isEmpty
             })
         else { return }
         throw .minority(

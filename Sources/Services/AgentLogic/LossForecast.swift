@@ -17,7 +17,7 @@ package struct LossForecast {
         /// These hosts start the lost instances.
         case restarts(on: [String])
         /// Some of the lost instances can't be placed on any host. `left` is the number of instances that run after the loss.
-        case lacksHost(left: Int, obstacle: HostPlacementReport?)
+        case lacksHost(left: Int, obstacle: HostPlacementDiagnosis?)
         case takesOver(by: String, age: Int?)
         /// The service starts on the host `on` once a user runs `mesh hosts drain --off`. `age` is the age of the data there, or
         /// nil for a workload without data.
@@ -112,13 +112,13 @@ package struct LossForecast {
     // MARK: Instances without a home host
 
     private func impactsOfRescheduling(from lost: HostStatus) -> [ServiceImpact] {
-        let moves = Dictionary(grouping: placer.predictedReplacementHosts(of: lost), by: \.slot.workload)
+        let moves = Dictionary(grouping: placer.predictPlacements(afterLosing: lost), by: \.slot.workload)
         return moves.filter { !IdentityPattern.meshOwn.matches($0.key) }.map { name, slots in
             let hosts: [String] = slots.compactMap(\.host)
             guard hosts.count < slots.count else {
                 return ServiceImpact(workload: name, outcome: .restarts(on: Set(hosts).sorted()))
             }
-            let answers: [HostPlacementReport] = placer.placementReports(for: name).filter {
+            let answers: [HostPlacementDiagnosis] = placer.placementReports(for: name).filter {
                 $0.verdict != .silent
             }
             let staying: Int = after.hosts.filter(\.isAlive).reduce(0) { count, host in
@@ -160,7 +160,9 @@ package struct LossForecast {
     private func takeoverHost(_ group: VolumeGroup) -> String? {
         let names: [WorkloadName] = group.members.map(\.spec.workload)
         guard group.takesOver,
-            after.hosts.contains(where: { $0.isAlive && names.allSatisfy($0.hostStatus.details.mayDeploy) })
+            after.hosts.contains(where: {
+                $0.isAlive && names.allSatisfy($0.hostStatus.details.hasOperatorKey)
+            })
         else { return nil }
         var (controller, local) = (VolumeController(), VolumeController.LocalState())
         local.operated = Set(names)
@@ -182,7 +184,7 @@ package struct LossForecast {
             return .blocked(on: host, reason: "its disk is full or nearly full")
         }
         let names: [WorkloadName] = group.members.map(\.spec.workload)
-        return group.meetsConditions(status) && placer.hasRoom(on: status, for: names)
+        return group.meetsConditions(status) && placer.hasCapacity(on: status, forWorkloads: names)
             ? nil : .blocked(on: host, reason: nil)
     }
 
@@ -253,7 +255,7 @@ package struct LossForecast {
     /// completed are ignored.
     private mutating func propagateToDependents() {
         var down = Set(lines.filter(\.outcome.isDown).map(\.workload))
-        var rest: [PlacedWorkloadList.PlacedWorkload] = before.list.works.filter {
+        var rest: [DeployedWorkloadList.PlacedWorkload] = before.list.works.filter {
             $0.shouldRun && !$0.needs.isEmpty
         }
         while let (index, need) = rest.indices.lazy.compactMap({ index -> (Int, StartDependency)? in

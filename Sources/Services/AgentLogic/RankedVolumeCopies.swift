@@ -62,7 +62,7 @@ package struct RankedVolumeCopies {
                 users.contains(slot.workload) && claim.standing != .completed
             }
             if isUsed, let time = standing == .here ? now : seen[hostStatus.host] { times.append(time) }
-            let records: [VolumeLineageRecord] = here.compactMap { hostStatus.details.lineages?[$0] }
+            let records: [VolumeIdentityRecord] = here.compactMap { hostStatus.details.lineages?[$0] }
             // Include the epoch from the volume's lineage (its version history), which is set as soon as the service first
             // starts. The `VolumeRecord` gets that epoch some seconds later, and only if the deployment order is still current.
             let started: UInt64 =
@@ -80,7 +80,8 @@ package struct RankedVolumeCopies {
             copy.ids = Set(records.filter { $0.hold == nil }.compactMap(\.lineage?.id))
             // Adoption (turning a copy into volumes) removes the copy. If a copy with the same lineage ID remains, then either
             // that copy is newer, or the adoption was interrupted between two volumes. In both cases, ignore the adopted volumes.
-            let isUnfinished: Bool = hostStatus.details.volumeCopies(containing: volumes).contains { held in
+            let isUnfinished: Bool = hostStatus.details.volumeCopies(containingAnyOf: volumes).contains {
+                held in
                 held.lineages.values.contains { copy.ids.contains($0.id) }
             }
             return copy.isAdopted && isUnfinished ? nil : copy
@@ -103,9 +104,11 @@ package struct RankedVolumeCopies {
             }
             return found
         }
-        let records: [VolumeRecord] = hostStatuses.flatMap { $0.0.details.volumeCopies(containing: volumes) }
+        let records: [VolumeRecord] = hostStatuses.flatMap {
+            $0.0.details.volumeCopies(containingAnyOf: volumes)
+        }
         let stored: [Copy] = hostStatuses.filter { $0.1 != .off }.flatMap { hostStatus, standing in
-            hostStatus.details.volumeCopies(containing: volumes).map { record in
+            hostStatus.details.volumeCopies(containingAnyOf: volumes).map { record in
                 var found = Copy(
                     host: hostStatus.host, standing: standing, usedAt: Int(record.time / 1_000),
                     epoch: RankedVolumeCopies.effectiveEpoch(of: record, allCopies: records), held: record)

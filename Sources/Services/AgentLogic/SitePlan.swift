@@ -9,7 +9,7 @@ import Workloads
 package struct SitePlan {
     package struct Route {
         package let workload: WorkloadName
-        package let scope: OrderScope
+        package let scope: DeploymentOrderScope
         package var site: WebsiteConfiguration
 
         /// The time at which the deployment order claimed each of its host names and ports. Nil for a route that isn't applied
@@ -17,7 +17,7 @@ package struct SitePlan {
         package var claims: [UInt64: UInt64]?
 
         package init(
-            workload: WorkloadName, scope: OrderScope, site: WebsiteConfiguration,
+            workload: WorkloadName, scope: DeploymentOrderScope, site: WebsiteConfiguration,
             claims: [UInt64: UInt64]? = nil
         ) {
             self.workload = workload
@@ -27,7 +27,7 @@ package struct SitePlan {
         }
 
         package static func routes(
-            of workload: WorkloadName, _ placement: PlacementSettings, in scope: OrderScope
+            of workload: WorkloadName, _ placement: PlacementSettings, in scope: DeploymentOrderScope
         ) -> [Route] {
             placement.sites.map {
                 Route(workload: workload, scope: scope, site: $0, claims: placement.claims)
@@ -93,7 +93,7 @@ package struct SitePlan {
     package var isWanted = false
     /// A hash of the sites in each scope (this host or the domain), including sites that only other hosts serve. The hashes show
     /// whether an agent has seen a change.
-    package private(set) var digests: [OrderScope: UInt64] = [:]
+    package private(set) var digests: [DeploymentOrderScope: UInt64] = [:]
 
     /// - Parameter mayServe: returns whether this host may run a workload.
     package init(_ all: [Route], mayServe: (WorkloadName) -> Bool = { _ in true }) {
@@ -226,5 +226,7 @@ package struct SitePlan {
         byName.keys.filter { certificateSource(for: $0) == .own }.sorted()
     }
 
-    package func digest(_ scope: OrderScope) -> String { digests[scope].map { String($0, radix: 16) } ?? "" }
+    package func digest(_ scope: DeploymentOrderScope) -> String {
+        digests[scope].map { String($0, radix: 16) } ?? ""
+    }
 }

@@ -144,7 +144,7 @@ extension DomainVolumeView {
     /// into parts (services that share volumes) only if copies exist, but no copy holds all of the group's data.
     package func failoverUnits(of group: VolumeGroup) -> [VolumeGroup] {
         guard group.hasSeveralParts, !group.home.isEmpty else { return [group] }
-        let atHome: [String: VolumeLineageRecord] = status(of: group.home)?.details.lineages ?? [:]
+        let atHome: [String: VolumeIdentityRecord] = status(of: group.home)?.details.lineages ?? [:]
         guard !isAlive(group.home) || group.volumes.contains(where: { atHome[$0]?.hold != nil }) else {
             return [group]
         }
@@ -154,10 +154,10 @@ extension DomainVolumeView {
         let needed: [String] = group.volumes.filter { volume in
             statuses.contains { $0.details.volumeRecord(of: volume) != nil }
                 || atHome[volume]?.hold != nil
-                    && statuses.contains { !$0.details.volumeCopies(containing: [volume]).isEmpty }
+                    && statuses.contains { !$0.details.volumeCopies(containingAnyOf: [volume]).isEmpty }
         }
         func hostHasVolumes(_ volumes: [String], _ status: HostStatus) -> Bool {
-            status.details.volumeCopies(containing: volumes).contains {
+            status.details.volumeCopies(containingAnyOf: volumes).contains {
                 volumes.allSatisfy($0.volumes.contains)
             }
                 || volumes.allSatisfy { volume in
@@ -172,7 +172,7 @@ extension DomainVolumeView {
         let holders: [HostStatus] = hosts.filter { $0.isAlive || $0.hostStatus.host != group.home }
             .map(\.hostStatus)
         let hasPartialCopy: Bool = holders.contains {
-            !$0.details.volumeCopies(containing: needed).isEmpty && !hostHasVolumes(needed, $0)
+            !$0.details.volumeCopies(containingAnyOf: needed).isEmpty && !hostHasVolumes(needed, $0)
         }
         return hasPartialCopy ? group.parts : [group]
     }

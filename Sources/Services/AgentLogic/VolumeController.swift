@@ -80,7 +80,7 @@ package struct VolumeController {
     /// The state of this host's disk and processes, which is more recent than its published status.
     package struct LocalState {
         package var records: [VolumeRecord] = []
-        package var lineages: [String: VolumeLineageRecord] = [:]
+        package var lineages: [String: VolumeIdentityRecord] = [:]
         /// The volumes whose directories exist.
         package var present: Set<String> = []
         /// The volumes that running programs are writing to.
@@ -296,7 +296,7 @@ package struct VolumeController {
         }
         // Delay the first copy until the service has started, because a copy of a database that is still initializing wouldn't start.
         let isCopied: Bool = view.hosts.contains {
-            !$0.hostStatus.details.volumeCopies(containing: here).isEmpty
+            !$0.hostStatus.details.volumeCopies(containingAnyOf: here).isEmpty
         }
         guard isCopied || !group.assignments(on: own).contains(where: { $0.standing == .starting }) else {
             return jobs
@@ -322,7 +322,7 @@ package struct VolumeController {
         // After a move, retain this host's old volumes as the second copy of the data, until some host has a copy from the
         // current epoch.
         let isCopied: Bool = view.hosts.contains {
-            $0.hostStatus.details.volumeCopies(containing: volumes).contains { $0.epoch >= group.epoch }
+            $0.hostStatus.details.volumeCopies(containingAnyOf: volumes).contains { $0.epoch >= group.epoch }
         }
         return group.copies == 1 || !local.moved.contains(group.volumes) || isCopied ? [.retire(volumes)] : []
     }

@@ -88,7 +88,7 @@ package struct VolumeGroup {
 
     /// Returns whether the host satisfies the placement conditions of all members.
     package func meetsConditions(_ host: HostStatus) -> Bool {
-        members.allSatisfy { $0.spec.placement.conditions.allSatisfy(host.meets) }
+        members.allSatisfy { $0.spec.placement.conditions.allSatisfy(host.meetsPlacementConstraint) }
     }
 
     /// Returns whether the mesh release that `host` runs can store the group's data.
@@ -102,10 +102,10 @@ package struct VolumeGroup {
     /// the host reports no reason.
     package func startFailureReason(on host: HostStatus) -> String? {
         members.compactMap { host.refusals[$0.spec.workload] }.first { $0.kind == .obstacle }?.reason
-            ?? host.details.volumeCopies(containing: volumes).map(\.trouble).first { !$0.isEmpty }
+            ?? host.details.volumeCopies(containingAnyOf: volumes).map(\.trouble).first { !$0.isEmpty }
     }
 
-    package func assignments(on host: HostStatus) -> [HostStatus.Assignment] {
+    package func assignments(on host: HostStatus) -> [HostStatus.InstanceAssignment] {
         host.assignments.filter { slot, _ in members.contains { $0.spec.workload == slot.workload } }.map(
             \.value)
     }
@@ -116,7 +116,7 @@ package struct VolumeGroup {
     package func copyCandidateHosts(in hosts: [HostStatusAndLiveness]) -> [String] {
         let volumes = volumes
         func hasCopy(_ hostStatus: HostStatus) -> Bool {
-            !hostStatus.details.volumeCopies(containing: volumes).isEmpty
+            !hostStatus.details.volumeCopies(containingAnyOf: volumes).isEmpty
         }
         func candidateSortKey(_ hostStatus: HostStatus) -> (Int, Int, Int, String) {
             let isBarred: Bool =
@@ -136,7 +136,7 @@ package struct VolumeGroup {
     /// Returns the hosts with the newest copies, which receive PostgreSQL's log.
     package func logShippingTargets(in hosts: [HostStatusAndLiveness]) -> [String] {
         let holders = hosts.filter { $0.isAlive && $0.hostStatus.host != home }.compactMap { host in
-            host.hostStatus.details.volumeCopies(containing: volumes).first {
+            host.hostStatus.details.volumeCopies(containingAnyOf: volumes).first {
                 $0.source == home && $0.epoch >= epoch
             }
             .map { (host: host.hostStatus.host, time: $0.time) }

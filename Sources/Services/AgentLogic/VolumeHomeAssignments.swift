@@ -8,7 +8,7 @@ import Workloads
 package struct VolumeHomeAssignments {
     /// The home hosts of each volume. A volume has several only in a `VolumeHomeConflict`.
     private var homes: [String: Set<String>] = [:]
-    private var ordered: [WorkloadName: PlacedWorkloadList.PlacedWorkload] = [:]
+    private var ordered: [WorkloadName: DeployedWorkloadList.PlacedWorkload] = [:]
     private var applied: [WorkloadName: WorkloadSpec] = [:]
     /// For each volume, the applied workloads that mount it.
     private var users: [String: Set<WorkloadName>] = [:]
@@ -21,7 +21,7 @@ package struct VolumeHomeAssignments {
     var chosen: [String: Int] = [:]
 
     /// - Parameter applied: the specs that are about to be deployed, without the volumes that mesh generates.
-    package init(standing works: [PlacedWorkloadList.PlacedWorkload], applied: [WorkloadSpec]) {
+    package init(standing works: [DeployedWorkloadList.PlacedWorkload], applied: [WorkloadSpec]) {
         for work in works where !work.homeHost.isEmpty {
             ordered[work.workload] = work
             recordHome(work.volumes, on: work.homeHost)

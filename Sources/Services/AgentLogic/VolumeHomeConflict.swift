@@ -16,7 +16,7 @@ package struct VolumeHomeConflict: Equatable, Sendable {
 
     package var hosts: [String] { users.keys.sorted() }
 
-    package static func conflicts(in works: [PlacedWorkloadList.PlacedWorkload]) -> [VolumeHomeConflict] {
+    package static func conflicts(in works: [DeployedWorkloadList.PlacedWorkload]) -> [VolumeHomeConflict] {
         var users: [String: [String: [WorkloadName]]] = [:]
         for work in works.sorted(by: { $0.workload < $1.workload }) where !work.homeHost.isEmpty {
             for volume in Set(work.volumes) {

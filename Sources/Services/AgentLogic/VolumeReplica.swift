@@ -26,14 +26,14 @@ package struct VolumeReplica: Hashable, Sendable {
         -> [VolumeReplica]
     {
         let copies: [VolumeReplica] = hosts.flatMap { status in
-            status.details.volumeCopies(containing: [volume]).map {
+            status.details.volumeCopies(containingAnyOf: [volume]).map {
                 VolumeReplica(
                     host: status.host, lineage: $0.lineages[volume], copy: $0, isChosen: false,
                     isOfOtherHome: $0.source != own)
             }
         }
         let directories: [VolumeReplica] = hosts.compactMap { status in
-            let record: VolumeLineageRecord? = status.details.lineages?[volume]
+            let record: VolumeIdentityRecord? = status.details.lineages?[volume]
             // A previous home host whose disk was mounted late may still report the volume as missing. The volume record is
             // stored on that disk, so having a record shows that the disk is there.
             let hasDisk: Bool = status.details.volumeRecord(of: volume) != nil

@@ -8,7 +8,7 @@ package struct VolumeStartCheck {
     package struct DirectoryState: Hashable, Sendable {
         package var marker: VolumeIdentityMarker?
         package var isEmpty: Bool
-        /// The disks that are mounted inside the volume. See `VolumeLineageRecord.disks`.
+        /// The disks that are mounted inside the volume. See `VolumeIdentityRecord.disks`.
         package var disks: [String] = []
 
         package init(marker: VolumeIdentityMarker?, isEmpty: Bool) {
@@ -17,7 +17,7 @@ package struct VolumeStartCheck {
         }
     }
 
-    /// The maximum number of mounted disks that a volume's `VolumeLineageRecord` lists. The limit is needed because that record
+    /// The maximum number of mounted disks that a volume's `VolumeIdentityRecord` lists. The limit is needed because that record
     /// is part of every host status report.
     package static let disksMaximum = 16
 
@@ -44,12 +44,12 @@ package struct VolumeStartCheck {
     /// - Parameter nonce: a random number, used for a new lineage ID or version.
     /// - Returns: the record to store, with `hold` set if the volume must not be used. If the record has a `markerToWrite`, write
     ///   that marker to the directory before storing the record.
-    package func examineDirectory(_ stored: VolumeLineageRecord?, nonce: UInt64) -> VolumeLineageRecord {
-        var record: VolumeLineageRecord = stored ?? VolumeLineageRecord()
+    package func examineDirectory(_ stored: VolumeIdentityRecord?, nonce: UInt64) -> VolumeIdentityRecord {
+        var record: VolumeIdentityRecord = stored ?? VolumeIdentityRecord()
         record.hold = record.lineage == nil ? assignLineage(&record, nonce: nonce) : verifyMarker(&record)
         if record.hold == nil, !isInUse { record.hold = blockerForNewerData(of: record) }
         guard record.hold == nil else {
-            var held: VolumeLineageRecord = stored ?? VolumeLineageRecord()
+            var held: VolumeIdentityRecord = stored ?? VolumeIdentityRecord()
             held.hold = record.hold
             return held
         }
@@ -72,8 +72,8 @@ package struct VolumeStartCheck {
 
     /// Assigns a lineage (version history) to a volume that has none: a new volume, one from an earlier release, or one whose
     /// lineage record was lost. Returns a reason to block the start if the volume's data seems to be missing.
-    private func assignLineage(_ record: inout VolumeLineageRecord, nonce: UInt64)
-        -> VolumeLineageRecord.StartBlocker?
+    private func assignLineage(_ record: inout VolumeIdentityRecord, nonce: UInt64)
+        -> VolumeIdentityRecord.StartBlocker?
     {
         if let marker = sighting?.marker, others.contains(where: { $0.lineage?.id == marker.id }) {
             record.lineage = VolumeLineage(id: marker.id, point: marker.point)
@@ -90,7 +90,7 @@ package struct VolumeStartCheck {
         return filled == nil && !isOtherMachine ? nil : .init(.missing, host: filled?.host ?? "")
     }
 
-    private func verifyMarker(_ record: inout VolumeLineageRecord) -> VolumeLineageRecord.StartBlocker? {
+    private func verifyMarker(_ record: inout VolumeIdentityRecord) -> VolumeIdentityRecord.StartBlocker? {
         let holder: String = others.first(where: \.isCopy)?.host ?? ""
         guard let sighting else { return record.isMade ? .init(.missing, host: holder) : nil }
         if let marked = record.marked, let lineage = record.lineage {
@@ -112,7 +112,7 @@ package struct VolumeStartCheck {
 
     /// Returns a reason to block the start if another copy of the volume has writes that this directory lacks. A copy is ignored
     /// if this directory's data was explicitly chosen over it (`chosenOver`).
-    private func blockerForNewerData(of record: VolumeLineageRecord) -> VolumeLineageRecord.StartBlocker? {
+    private func blockerForNewerData(of record: VolumeIdentityRecord) -> VolumeIdentityRecord.StartBlocker? {
         guard let own = record.lineage else { return nil }
         for other in others {
             guard let lineage = other.lineage, !own.descends(from: lineage),
@@ -133,7 +133,7 @@ package struct VolumeStartCheck {
 
     /// Returns whether this host has won a conflict over the volume: both sides of a network partition chose a home host for the
     /// same epoch, and the deployment order names this host. See `HomeConflictResolver`.
-    private func hasWonHomeConflict(_ record: VolumeLineageRecord, against other: VolumeLineage) -> Bool {
+    private func hasWonHomeConflict(_ record: VolumeIdentityRecord, against other: VolumeLineage) -> Bool {
         guard let epoch, let own = record.lineage, !other.descends(from: own) else { return false }
         // A volume that was created from a copy with the same lineage (version history) can't win the conflict before it is used.
         // Until then, the volume is only an older state of the other home host's data.
@@ -148,12 +148,12 @@ package struct VolumeStartCheck {
     ///
     /// - Parameter highest: the highest epoch among the deployment order and all the volume's copies and directories.
     package func recordAcceptingDirectory(
-        _ stored: VolumeLineageRecord?, highestEpoch highest: UInt64, nonce: UInt64
+        _ stored: VolumeIdentityRecord?, highestEpoch highest: UInt64, nonce: UInt64
     )
-        -> VolumeLineageRecord
+        -> VolumeIdentityRecord
     {
         let epoch: UInt64 = max(highest, stored?.lineage?.point.epoch ?? 0)
-        var record = VolumeLineageRecord()
+        var record = VolumeIdentityRecord()
         record.lineage = VolumeLineage(id: nonce, point: VolumeVersion(epoch: epoch, number: 0, nonce: nonce))
         record.chosenOver = epoch
         record.isMade = sighting != nil
@@ -163,7 +163,7 @@ package struct VolumeStartCheck {
     }
 }
 
-extension VolumeLineageRecord {
+extension VolumeIdentityRecord {
     /// Creates the record of a volume that was created from a copy.
     ///
     /// - Parameters:

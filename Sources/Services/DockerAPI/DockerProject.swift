@@ -85,7 +85,7 @@ struct DockerProject {
             $0.key.workload.namespace == namespace && !slots.contains($0.key)
         }
         return
-            (told.map { DockerProject.makeContainer($0.managedWorkload(at: now)) }
+            (told.map { DockerProject.makeContainer($0.makeManagedWorkloadRow(at: now)) }
             + claimed.map(DockerProject.makeContainer))
             .map {
                 var container = $0
@@ -124,7 +124,8 @@ struct DockerProject {
         return end.isEmpty ? 0 : 1
     }
 
-    private static func makeContainer(_ slot: Slot, _ claim: HostStatus.Assignment) -> DockerContainer {
+    private static func makeContainer(_ slot: Slot, _ claim: HostStatus.InstanceAssignment) -> DockerContainer
+    {
         var container = DockerContainer(slot)
         let signs = claim.flags
         if claim.standing == .completed {
@@ -148,7 +149,7 @@ struct DockerProject {
         let name = container.slot.workload
         // A service that the requesting workload may not call has no address.
         container.address = addresses?.address(of: name).map { "\(IPAddress(v4: $0))" } ?? ""
-        let order = OrderScope.allCases.lazy.compactMap {
+        let order = DeploymentOrderScope.allCases.lazy.compactMap {
             StoredOrders.order(PlacementOrder.storeKey(of: name), $0, in: paths)
         }.first { $0.spec != nil }
         container.created = order.map { Int($0.issuedAt.seconds) } ?? container.since

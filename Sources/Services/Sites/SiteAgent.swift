@@ -55,7 +55,8 @@ package final class SiteAgent {
         var (seen, nextCheckAt, plansAt) = ([[Int]](), 0, 0)
         while true {
             let now = MonotonicTime.millisecondsExcludingSuspend()
-            changes.watch([store.directory] + OrderScope.allCases.map(paths.ordersDirectory))
+            changes.watch(
+                [store.directory] + DeploymentOrderScope.allCases.map(paths.deploymentOrdersDirectory))
             let hasEnded = [peers.reapFinishedExchanges(at: now), renewal.reapFinishedJobs(at: now)].contains(
                 true)
             let stamps = [
@@ -98,18 +99,18 @@ package final class SiteAgent {
     /// The paths to check for changes: the order directories, and the order files that have sites. Those files are listed because
     /// stopping a workload modifies its file in place, which doesn't change the directory.
     private var orderPaths: [String] {
-        OrderScope.allCases.map(paths.ordersDirectory) + orderFiles
+        DeploymentOrderScope.allCases.map(paths.deploymentOrdersDirectory) + orderFiles
     }
 
     private func readOrders(_ runner: RunnerClient) throws {
         plan = try SitePlan(runner)
         orderFiles = Set(
-            plan.routes.map { paths.orderFile(PlacementOrder.storeKey(of: $0.workload), $0.scope) }
+            plan.routes.map { paths.deploymentOrderFile(PlacementOrder.storeKey(of: $0.workload), $0.scope) }
         )
         .sorted()
         host.name = ImageServerWorkload.localHostName(paths) ?? ""
         host.status.hasKeys = HostPeer.localHost(paths)?.mayRunEverything ?? true
-        let keys = FileBytes.entryNames(inDirectory: paths.ordersDirectory(.domain)).filter {
+        let keys = FileBytes.entryNames(inDirectory: paths.deploymentOrdersDirectory(.domain)).filter {
             $0.hasPrefix(PlacementOrder.keyPrefix + "host")
         }
         for order in keys.compactMap({ StoredOrders.order($0, .domain, in: paths) }) {

@@ -152,8 +152,8 @@ package struct SiteReport {
         let begin = MonotonicTime.millisecondsExcludingSuspend()
         var stamps: [[Int]] = []
         while true {
-            let present = OrderScope.allCases.map {
-                SiteRecordStore.changeStamp(runner.paths.ordersDirectory($0))
+            let present = DeploymentOrderScope.allCases.map {
+                SiteRecordStore.changeStamp(runner.paths.deploymentOrdersDirectory($0))
             }
             if present != stamps {
                 plan = try SitePlan(runner)

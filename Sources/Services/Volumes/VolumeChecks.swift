@@ -42,9 +42,9 @@ package enum VolumeChecks {
     /// Reports volumes that have several home hosts, and protected volumes (with copies, backups or takeover) that have no home
     /// host. A rollback in release 0.3.0 could cause this.
     private static func homeHostFindings(_ paths: MeshPaths) -> [Finding] {
-        let works: [PlacedWorkloadList.PlacedWorkload] =
+        let works: [DeployedWorkloadList.PlacedWorkload] =
             (try? DomainHosts.connectIfSynced(paths)?.placedWorkloads().works) ?? []
-        let homeless: [PlacedWorkloadList.PlacedWorkload] = works.filter {
+        let homeless: [DeployedWorkloadList.PlacedWorkload] = works.filter {
             $0.homeHost.isEmpty && !$0.volumes.isEmpty && $0.placement.count != .eachHost
                 && ($0.placement.isExclusive || $0.placement.data.isProtected)
         }
@@ -151,7 +151,7 @@ package enum VolumeChecks {
         -> Finding
     {
         let held: [(host: HostStatusAndLiveness, record: VolumeRecord)] = hosts.flatMap { host in
-            host.hostStatus.details.volumeCopies(containing: group.volumes).map { (host, $0) }
+            host.hostStatus.details.volumeCopies(containingAnyOf: group.volumes).map { (host, $0) }
         }
         let ages: [String] = held.map {
             "on \($0.host.hostStatus.host)\($0.host.isAlive ? "" : ", which is not responding"), "

@@ -16,24 +16,24 @@ enum SealingCost {
         let signer = SigningKeyPair(seed: random())
         let now = WallTime(seconds: Int64(time(nil)))
         let bundle = try IssuerKeyMaterial.makeLocalTrustBundle(rootKey: root, at: now)
-        let trust = OrderVerifier(bundle: bundle, revoked: [])
+        let trust = DeploymentOrderVerifier(bundle: bundle, revoked: [])
         let certificate = try CertificateContents(
             operating: .placement, in: bundle.trustDomain, key: signer.publicKey, names: [.everything],
             on: nil,
             at: now, for: .seconds(600), serial: 1
         ).signed(by: root)
-        var keys: [[OrderDecryptionKey]] = try (0..<hosts).map { number in
+        var keys: [[DeploymentDecryptionKey]] = try (0..<hosts).map { number in
             let key = SigningKeyPair(seed: random())
             let host = HostRegistry.RegisteredHost(
                 name: "h\(number)", key: key.publicKey, names: [.everything], joined: now)
             return [
-                OrderDecryptionKey(
+                DeploymentDecryptionKey(
                     key,
                     try host.makeIssuerCertificate(
                         trustDomain: bundle.trustDomain, signedBy: root, at: now, serial: 1))!
             ]
         }
-        keys[0].append(OrderDecryptionKey(signer, certificate)!)
+        keys[0].append(DeploymentDecryptionKey(signer, certificate)!)
         let orders: [(key: String, bytes: [UInt8])] = try (0..<workloads).map { number in
             let name = try WorkloadName(namespace: "default", name: "w\(number)")
             let spec = WorkloadSpec(
@@ -44,24 +44,26 @@ enum SealingCost {
             return (order.key, order.signed(by: signer, certificate: certificate))
         }
         for _ in 0..<rounds {
-            var all = keys.map { _ in OrderEncryptionLayer(seed: random()) }
+            var all = keys.map { _ in DeploymentOrderEncryptor(seed: random()) }
             for host in all.indices {
                 all[host].updateKeysAndTrust(keys[host], trust, at: now)
-                for (key, value) in all[host].takeUnpublishedReaderRecords() {
+                for (key, value) in all[host].takeUnpublishedOwnKeyRecords() {
                     for hearer in 0...min(host, 1) {
-                        all[hearer].receiveReaderRecord(value, under: key, at: now)
+                        all[hearer].receiveReaderKeyRecord(value, under: key, at: now)
                     }
                 }
             }
             var values: [[UInt8]] = []
             let durations: [Int] = [0, 1].map { host in
                 let begin = clock()
-                if host == 0 { values = orders.map { all[0].encryptOrderForStore($0.bytes, under: $0.key) } }
+                if host == 0 {
+                    values = orders.map { all[0].encryptDeploymentOrderIfPossible($0.bytes, under: $0.key) }
+                }
                 for (order, value) in zip(orders, values) {
                     precondition(
-                        all[host].decryptStoredOrder(value, under: order.key) == order.bytes,
+                        all[host].decryptAndTrackStoreValue(value, under: order.key) == order.bytes,
                         "a seal doesn't open")
-                    _ = all[host].storeKeysDueForRewrite(
+                    _ = all[host].takeStoreKeysDueForReencryption(
                         localOrder: { _ in order.bytes }, hostGoesFirst: { _ in false },
                         at: MonotonicTime(nanoseconds: 1))
                 }

@@ -13,7 +13,7 @@ struct AlertLedgerTests {
 
     /// Three managers, and the messages that the hook has taken.
     private struct World {
-        var ledgers = ["a": AlertLedger(), "b": AlertLedger(), "c": AlertLedger()]
+        var ledgers = ["a": AlertIncidentLog(), "b": AlertIncidentLog(), "c": AlertIncidentLog()]
         var sent: [String] = []
         var now = JournalTests.begin
 
@@ -22,18 +22,18 @@ struct AlertLedgerTests {
             _ part: [String], _ troubles: [AlertCondition] = [], reaching: Set<String> = ["a", "b", "c"]
         ) {
             for host in Array(repeating: part, count: 6).joined() {
-                var view = AlertLedger.DomainHealthSnapshot(host: host)
+                var view = AlertIncidentLog.DomainHealthSnapshot(host: host)
                 view.managers = part
                 for other in ledgers.keys.sorted() {
                     if part.contains(other) { view.living[other] = 1 } else { view.silent[other] = 1 }
                 }
                 view.troubles =
                     troubles + view.silent.keys.sorted().map { AlertCondition(.hostLost, on: $0, "") }
-                var ledger = ledgers[host] ?? AlertLedger()
-                for other in part { ledger.merge(ledgers[other] ?? AlertLedger()) }
+                var ledger = ledgers[host] ?? AlertIncidentLog()
+                for other in part { ledger.merge(ledgers[other] ?? AlertIncidentLog()) }
                 now = now + .seconds(1)
                 ledger.updateIncidents(view, for: [hook], at: now)
-                if let message = ledger.nextMessage(for: hook, view) {
+                if let message = ledger.nextMessageToSend(to: hook, domainHealth: view) {
                     if reaching.contains(host) {
                         sent.append("\(host): \(message.title)")
                         ledger.recordDelivery(message)
@@ -86,7 +86,7 @@ struct AlertLedgerTests {
 
     @Test("the ledger holds a limited number of incidents")
     func limit() {
-        var (ledger, view) = (AlertLedger(), AlertLedger.DomainHealthSnapshot(host: "a"))
+        var (ledger, view) = (AlertIncidentLog(), AlertIncidentLog.DomainHealthSnapshot(host: "a"))
         view.troubles = (0...Limits.incidentsMaximum).map { AlertCondition(.failed, "a/w\($0)", on: "a", "") }
         ledger.updateIncidents(view, for: [Self.hook], at: JournalTests.begin)
         #expect(ledger.incidents.count == Limits.incidentsMaximum)
@@ -102,7 +102,7 @@ struct AlertLedgerTests {
         let key = Self.key(2)
         let now = JournalTests.begin
         let bundle = try IssuerKeyMaterial.makeLocalTrustBundle(rootKey: root, at: now)
-        let trust = OrderVerifier(bundle: bundle, revoked: [])
+        let trust = DeploymentOrderVerifier(bundle: bundle, revoked: [])
         func certificate(_ names: IdentityPattern, by root: SigningKeyPair) throws -> Certificate {
             try CertificateContents(
                 operating: .placement, in: bundle.trustDomain, key: key.publicKey, names: [names], on: nil,
@@ -116,20 +116,21 @@ struct AlertLedgerTests {
             ManagerSigningKey(key, try certificate(.everything, by: root), trust, at: now))
         var settings = AlertSettings()
         settings.receivers = [Self.hook]
-        var bytes = ManagerAlertRecord.encodeSigned(
-            by: manager, on: "a", revision: 1, settings, AlertLedger(), for: [manager.seal.publicKey],
+        var bytes = SignedAlertSettingsRecord.encodeSigned(
+            by: manager, on: "a", revision: 1, settings, AlertIncidentLog(), for: [manager.seal.publicKey],
             seed: [UInt8](repeating: 4, count: 32))
-        let record = try #require(ManagerAlertRecord(canonical: bytes, trust, at: now))
+        let record = try #require(SignedAlertSettingsRecord(canonical: bytes, trust, at: now))
         #expect(
             record.decrypt(with: manager.seal)?.settings == settings
-                && record.decrypt(with: SealDecryptionKey(of: root)) == nil)
+                && record.decrypt(with: SealedDataDecryptionKey(of: root)) == nil)
         #expect(
-            ManagerAlertRecord(
-                canonical: bytes, OrderVerifier(bundle: bundle, revoked: [key.publicKey.keyID]), at: now)
+            SignedAlertSettingsRecord(
+                canonical: bytes, DeploymentOrderVerifier(bundle: bundle, revoked: [key.publicKey.keyID]),
+                at: now)
                 == nil)
-        #expect(ManagerAlertRecord(canonical: bytes, trust, at: now + .seconds(3_600)) == nil)
+        #expect(SignedAlertSettingsRecord(canonical: bytes, trust, at: now + .seconds(3_600)) == nil)
         bytes[30] ^= 1
-        #expect(ManagerAlertRecord(canonical: bytes, trust, at: now) == nil)
+        #expect(SignedAlertSettingsRecord(canonical: bytes, trust, at: now) == nil)
     }
 }
 
@@ -137,8 +138,8 @@ struct AlertLedgerTests {
     private static let property: Mutations.Property = (
         "history-and-alerts",
         { bytes in
-            if var page = HistoryPage(canonical: bytes) {
-                page.decryptOutputs(by: SealDecryptionKey(of: AlertLedgerTests.key(1)))
+            if var page = HistoryJournalPage(canonical: bytes) {
+                page.decryptEntryOutputs(with: SealedDataDecryptionKey(of: AlertLedgerTests.key(1)))
                 var journal = HistoryJournal()
                 for entry in page.entries { journal.add(entry) }
             }
@@ -147,7 +148,7 @@ struct AlertLedgerTests {
             guard var ledger = AlertStatus(canonical: bytes)?.ledger else { return }
             ledger.merge(ledger)
             ledger.updateIncidents(
-                AlertLedger.DomainHealthSnapshot(host: "a"), for: [AlertLedgerTests.hook],
+                AlertIncidentLog.DomainHealthSnapshot(host: "a"), for: [AlertLedgerTests.hook],
                 at: JournalTests.begin)
         }
     )
@@ -155,13 +156,13 @@ struct AlertLedgerTests {
     @Test("no damage to a page of history, a report or a ledger ends its reader")
     func mutations() throws {
         var (status, settings, view) = (
-            AlertStatus(), AlertSettings(), AlertLedger.DomainHealthSnapshot(host: "a")
+            AlertStatus(), AlertSettings(), AlertIncidentLog.DomainHealthSnapshot(host: "a")
         )
         view.troubles = [AlertLedgerTests.crash]
         settings.receivers = [AlertLedgerTests.hook]
         status.ledger.updateIncidents(view, for: settings.receivers, at: JournalTests.begin)
-        let page = HistoryPage([JournalTests.entry("a/web", "ended", output: "why", after: 0)])
-        let reader = SealDecryptionKey(of: AlertLedgerTests.key(1)).publicKey
+        let page = HistoryJournalPage([JournalTests.entry("a/web", "ended", output: "why", after: 0)])
+        let reader = SealedDataDecryptionKey(of: AlertLedgerTests.key(1)).publicKey
         let seeds = [
             page.encryptedForPublishing(by: 1, for: [reader], seed: reader.bytes).encoded(), status.encoded(),
             settings.encoded(),
@@ -173,8 +174,8 @@ struct AlertLedgerTests {
     @Test("pauses grow after refusals and follow Retry-After, and stay short during an outage")
     func pauses() {
         func pause(_ failure: AlertDeliveryFailure, _ failures: UInt64, retryAfter: Int? = nil) -> Double {
-            AlertDeliveryFailure.decode(
-                exitCode: failure.exitCode(retryAfter: retryAfter), failures: failures
+            AlertDeliveryFailure.failureAndRetryDelay(
+                exitCode: failure.exitCode(retryAfter: retryAfter), consecutiveFailures: failures
             )
             .pause
             .seconds

@@ -26,7 +26,7 @@ import Workloads
                     ?? "")
             for _ in 0..<seconds {
                 now = now + .seconds(1)
-                watch.record(reading, at: now)
+                watch.updatePressure(with: reading, at: now)
             }
             return watch.pressure
         }

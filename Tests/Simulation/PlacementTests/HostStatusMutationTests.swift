@@ -24,11 +24,13 @@ import Testing
     private static let property: Mutations.Property = (
         "heartbeat-requests",
         { bytes in
-            guard let requests = (try? CBOR(canonical: bytes)).flatMap(HeartbeatRequests.init) else { return }
+            guard let requests = (try? CBOR(canonical: bytes)).flatMap(HeartbeatProbeRequests.init) else {
+                return
+            }
             var placer = HostPlacer(host: "a", begun: 1)
             let now = MonotonicTime(nanoseconds: 0)
             for name in ["b", "c", "d", "e", "f", "g"] {
-                placer.update(HostPlacer(host: name, begun: 1).hostStatus, at: now)
+                placer.recordHostStatus(HostPlacer(host: name, begun: 1).hostStatus, at: now)
             }
             placer.handleHeartbeat("b", beat: 2, requests: requests, at: now)
             precondition(

@@ -18,20 +18,20 @@ struct HostStatusTests {
         hostStatus.capacity.processors = 2_000
         hostStatus.labels = ["disk": "ssd"]
         hostStatus.volumes = ["shop/data"]
-        hostStatus.assignments[Slot(web, 2)] = HostStatus.Assignment(
+        hostStatus.assignments[Slot(web, 2)] = HostStatus.InstanceAssignment(
             epoch: 4, version: .max, standing: .ready)
         hostStatus.counts[web] = HostStatus.DesiredInstanceCount(number: 3, reason: "they use 80% of 70%")
         hostStatus.details.volumeTimes = ["shop/data": 5]
         hostStatus.details.operates = ["shop/*"]
         hostStatus.details.own = [web]
-        hostStatus.details.leases[web] = LeaseStatus(LeaseRecord(TakeoverLeaseID(host: "a", time: 4)))
+        hostStatus.details.leases[web] = LeaseStatus(DurableLeaseState(TakeoverLeaseID(host: "a", time: 4)))
         hostStatus.details.leases[web]?.lapsed = LeaseTerm(epoch: 2, holder: "b")
-        hostStatus.refusals[web] = HostStatus.Refusal(version: 1, reason: "no room", kind: .failing)
+        hostStatus.refusals[web] = HostStatus.WorkloadRefusal(version: 1, reason: "no room", kind: .failing)
         hostStatus.assignments[Slot(web, 2)]?.isOnTrial = true
         hostStatus.setbacks = [
-            OrderProblemReport(web, version: 9, .ended("exit code 3")),
-            OrderProblemReport(web, version: 8, .overridden(by: "b")),
-            OrderProblemReport(web, version: 7, .notUpdated("no registry")),
+            DeploymentProblemReport(web, version: 9, .ended("exit code 3")),
+            DeploymentProblemReport(web, version: 8, .overridden(by: "b")),
+            DeploymentProblemReport(web, version: 7, .notUpdated("no registry")),
         ]
         hostStatus.details.pressure = HostResourcePressure(.memory, isAcute: true)
         let line = PortPublication(port: ServicePort(80, .tcp), target: 8080, callee: web)

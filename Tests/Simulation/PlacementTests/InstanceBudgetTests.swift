@@ -106,7 +106,7 @@ struct InstanceBudgetTests {
                 world.apply(spec, on: 0)
             }
             var fewest = 3
-            var said: Set<DisruptionBudgetWait> = []
+            var said: Set<BudgetBlockedDisruption> = []
             for _ in 0..<3_000 {
                 world.run(for: .milliseconds(10))
                 fewest = min(fewest, ready(world))

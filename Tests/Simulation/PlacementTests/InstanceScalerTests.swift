@@ -25,18 +25,19 @@ struct InstanceScalerTests {
         return reserve
     }
 
-    private func usage(_ processors: UInt64) -> InstanceScaler.Usage? {
-        InstanceScaler.Usage(processors: processors, memory: 0)
+    private func usage(_ processors: UInt64) -> WorkloadAutoscaler.Usage? {
+        WorkloadAutoscaler.Usage(processors: processors, memory: 0)
     }
 
     /// The scaler's instance count, `seconds` after its start.
     private func count(
-        _ usages: [InstanceScaler.Usage?], _ range: AutoscalingRange, after seconds: UInt64 = 15
+        _ usages: [WorkloadAutoscaler.Usage?], _ range: AutoscalingRange, after seconds: UInt64 = 15
     ) -> UInt64 {
         let start = MonotonicTime(nanoseconds: 0)
-        var scaler = InstanceScaler(UInt64(usages.count), at: start)
+        var scaler = WorkloadAutoscaler(UInt64(usages.count), at: start)
         for time in stride(from: 15, through: seconds, by: 15) {
-            scaler.updateInstanceCount(usages, range, reserve, at: start + .seconds(time))
+            scaler.updateInstanceCountIfDue(
+                usages: usages, range: range, reservation: reserve, at: start + .seconds(time))
         }
         return scaler.count
     }
@@ -52,7 +53,7 @@ struct InstanceScalerTests {
         let each = try Self.range("least=1", "most=10", "processor=0.2")
         #expect(count([usage(500)], each) == 3)
         let memory = try Self.range("least=1", "most=10", "memory=50MiB")
-        #expect(count([InstanceScaler.Usage(processors: 0, memory: 120 << 20)], memory) == 3)
+        #expect(count([WorkloadAutoscaler.Usage(processors: 0, memory: 120 << 20)], memory) == 3)
     }
 
     @Test("the instance count stays between its minimum and maximum")

@@ -46,7 +46,7 @@ struct JournalTests {
         #expect(journal.pages.count == Limits.historyPagesMaximum)
         #expect(
             journal.pages.values.allSatisfy {
-                HistoryPage($0).encoded().count <= Limits.historyPageBytesMaximum
+                HistoryJournalPage($0).encoded().count <= Limits.historyPageBytesMaximum
             })
         let kept = all(journal)
         #expect(kept.count < 601 && kept.first?.name == "a/db" && kept.last?.text.hasPrefix("600x") == true)
@@ -73,18 +73,18 @@ struct JournalTests {
     @Test("the last output in a shared history page can be decrypted only by its readers")
     func seal() throws {
         let readers = (1...3).map {
-            SealDecryptionKey(of: SigningKeyPair(seed: [UInt8](repeating: $0, count: 32)))
+            SealedDataDecryptionKey(of: SigningKeyPair(seed: [UInt8](repeating: $0, count: 32)))
         }
         let entries = [Self.entry("a/web", "ended", output: "hunter2", after: 0)]
-        let bytes = HistoryPage(entries)
+        let bytes = HistoryJournalPage(entries)
             .encryptedForPublishing(
                 by: 1, for: readers[..<2].map(\.publicKey), seed: [UInt8](repeating: 9, count: 32)
             )
             .encoded()
         #expect(!String(decoding: bytes, as: UTF8.self).contains("hunter2"))
         for (reader, output) in zip(readers, ["hunter2", "hunter2", ""]) {
-            var page = try #require(HistoryPage(canonical: bytes))
-            page.decryptOutputs(by: reader)
+            var page = try #require(HistoryJournalPage(canonical: bytes))
+            page.decryptEntryOutputs(with: reader)
             #expect(page.entries.map(\.output) == [output] && page.isSealed == output.isEmpty)
         }
     }
@@ -92,11 +92,12 @@ struct JournalTests {
     @Test("keys that lead out of the history's directory name no page")
     func keys() {
         #expect(
-            HistoryPage.hostAndPageNumber(fromKey: HistoryPage.storeKey(host: "b", page: 127))?.number == 127)
+            HistoryJournalPage.hostAndPageNumber(fromKey: HistoryJournalPage.storeKey(host: "b", page: 127))?
+                .number == 127)
         for key in [
             "history:../1", "history:b/128", "history:b/-1", "history:/1", "history:b/1/2", "sheet:b/1",
         ] {
-            #expect(HistoryPage.hostAndPageNumber(fromKey: key) == nil, "\(key)")
+            #expect(HistoryJournalPage.hostAndPageNumber(fromKey: key) == nil, "\(key)")
         }
     }
 
@@ -108,7 +109,7 @@ struct JournalTests {
         spec.compiled = WorkloadConfiguration(workload: spec.workload).encoded()
         let first = PlacementOrder(
             domain: nil, issuedAt: Self.begin, subject: .run(spec, isStopped: false, turn: 0))
-        func text(_ subject: PlacementOrder.Subject) -> String? {
+        func text(_ subject: PlacementOrder.DeploymentAction) -> String? {
             let order = PlacementOrder(domain: nil, issuedAt: Self.begin, subject: subject)
             return HistoryEntry(order, after: first, by: "ann", with: "mesh apply", at: Self.begin)?.text
         }

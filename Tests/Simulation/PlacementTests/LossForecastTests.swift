@@ -21,13 +21,13 @@ import Workloads
         var world = PlacementWorld(hosts: 3, seed: seed, capacity: capacity)
         world.run(for: .seconds(5))
         // Odd seeds leave no room for the lost instances.
-        var work = PlacedWorkloadList.PlacedWorkload(name(0))
+        var work = DeployedWorkloadList.PlacedWorkload(name(0))
         (work.version, work.placement.count) = (1, .number(3))
         work.placement.reserve.memory = (seed % 2 == 0 ? 1 : 3) << 30
         world.apply(SchedulingSpec(work), on: 1)
         world.run(for: .seconds(20))
 
-        var list = PlacedWorkloadList()
+        var list = DeployedWorkloadList()
         (list.host, list.works) = (world.hosts[0].placer.hostStatus.host, [work])
         let hosts = world.hosts.map { HostStatusAndLiveness(hostStatus: $0.placer.hostStatus, isAlive: true) }
         let view = DomainVolumeView(list, hosts: hosts, seen: [:], now: 0)
@@ -60,7 +60,7 @@ import Workloads
             statuses[0].details.volumeRecords = [record]
             let hosts = statuses.map { HostStatusAndLiveness(hostStatus: $0, isAlive: true) }
             let group = VolumeGroup(members: [.init(spec: spec, isStopped: false, turn: 0)])
-            let view = DomainVolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
+            let view = DomainVolumeView(DeployedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
             return LossForecast(losing: statuses[0], [group], view).lines.map(\.outcome)
         }
         #expect(outcomes { $0.keep = 3 } == [.waitsForBackup(age: 30, place: "/mnt/backups")])
@@ -74,7 +74,7 @@ import Workloads
     @Test("the forecast handles 20 hosts with 500 workloads, half of them with a copy")
     func large() {
         var statuses = (0..<20).map { HostStatus(host: "h\($0)", begun: 1) }
-        var (list, members) = (PlacedWorkloadList(), [VolumeGroup.Member]())
+        var (list, members) = (DeployedWorkloadList(), [VolumeGroup.Member]())
         list.host = "h0"
         for number in 0..<500 {
             let (home, holder) = (number % 20, (number + 1) % 20)
@@ -91,7 +91,7 @@ import Workloads
                 statuses[holder].details.volumeRecords.append(record)
                 members.append(.init(spec: spec, isStopped: false, turn: 0))
             }
-            var work = PlacedWorkloadList.PlacedWorkload(spec.workload)
+            var work = DeployedWorkloadList.PlacedWorkload(spec.workload)
             (work.version, work.volumes, work.placement) = (1, spec.volumes, spec.placement)
             list.works.append(work)
         }

@@ -16,9 +16,9 @@ private struct SealedDomain {
     let root = SealedDomain.pair(1)
     let bundle: TrustBundle
     var revoked: Set<[UInt8]> = []
-    var hosts: [String: OrderEncryptionLayer] = [:]
+    var hosts: [String: DeploymentOrderEncryptor] = [:]
     var records: [(key: String, value: [UInt8])] = []
-    var trust: OrderVerifier { OrderVerifier(bundle: bundle, revoked: revoked) }
+    var trust: DeploymentOrderVerifier { DeploymentOrderVerifier(bundle: bundle, revoked: revoked) }
 
     /// With the manager a, and b and g, which may run `default/*` and `guest/*`.
     init() throws {
@@ -45,28 +45,30 @@ private struct SealedDomain {
     }
 
     func keys(_ host: String, _ names: String, by signer: SigningKeyPair? = nil) throws
-        -> [OrderDecryptionKey]
+        -> [DeploymentDecryptionKey]
     {
         let pair = Self.pair(of: host)
         let entry = HostRegistry.RegisteredHost(
             name: host, key: pair.publicKey, names: [try Self.pattern(names)], joined: JournalTests.begin)
         let issuer = try entry.makeIssuerCertificate(
             trustDomain: bundle.trustDomain, signedBy: signer ?? root, at: JournalTests.begin, serial: 1)
-        return [try #require(OrderDecryptionKey(pair, issuer))]
+        return [try #require(DeploymentDecryptionKey(pair, issuer))]
     }
 
     mutating func join(
         _ host: String, _ names: String, operates: Bool = false, by signer: SigningKeyPair? = nil
     ) throws {
         var own = try keys(host, names, by: signer)
-        if operates { own.append(try #require(OrderDecryptionKey(Self.pair(2), try operatorCertificate()))) }
-        var sealing = hosts[host] ?? OrderEncryptionLayer(seed: Self.pair(of: host).publicKey.bytes)
+        if operates {
+            own.append(try #require(DeploymentDecryptionKey(Self.pair(2), try operatorCertificate())))
+        }
+        var sealing = hosts[host] ?? DeploymentOrderEncryptor(seed: Self.pair(of: host).publicKey.bytes)
         sealing.updateKeysAndTrust(own, trust, at: JournalTests.begin)
-        records += sealing.takeUnpublishedReaderRecords()
+        records += sealing.takeUnpublishedOwnKeyRecords()
         hosts[host] = sealing
         for name in hosts.keys {
             for (key, value) in records {
-                hosts[name]?.receiveReaderRecord(value, under: key, at: JournalTests.begin)
+                hosts[name]?.receiveReaderKeyRecord(value, under: key, at: JournalTests.begin)
             }
         }
     }
@@ -100,10 +102,10 @@ private struct SealedDomain {
     @discardableResult
     mutating func write(_ order: [UInt8], on host: String) throws -> (value: [UInt8], read: [String: [UInt8]])
     {
-        let sealed = hosts[host]?.encryptOrderForStore(order, under: Self.key)
+        let sealed = hosts[host]?.encryptDeploymentOrderIfPossible(order, under: Self.key)
         let value = try #require(sealed)
         var read: [String: [UInt8]] = [:]
-        for name in hosts.keys { read[name] = hosts[name]?.decryptStoredOrder(value, under: Self.key) }
+        for name in hosts.keys { read[name] = hosts[name]?.decryptAndTrackStoreValue(value, under: Self.key) }
         return (value, read)
     }
 
@@ -113,7 +115,7 @@ private struct SealedDomain {
     {
         let living = Set(hosts.keys)
         return living.sorted().filter { host in
-            hosts[host]?.storeKeysDueForRewrite(
+            hosts[host]?.takeStoreKeysDueForReencryption(
                 localOrder: { _ in order }, hostGoesFirst: { $0 < host && living.contains($0) },
                 at: Self.start + duration)
                 == [Self.key]
@@ -134,8 +136,8 @@ extension [UInt8] {
         let (value, read) = try domain.write(order, on: "a")
         #expect(order.hasSecret && !value.hasSecret)
         #expect(read == ["a": order, "b": order, "g": value, "x": value])
-        let whole = try domain.trust.decodeVerified(order)
-        let outline = try domain.trust.decodeVerified(value)
+        let whole = try domain.trust.decodeAndVerifyOrder(order)
+        let outline = try domain.trust.decodeAndVerifyOrder(value)
         #expect(outline.version == whole.version && outline.spec?.isOutline == true)
         #expect(
             outline.spec?.placement.count == .number(3) && outline.spec?.placement.data.backup?.host == "g")
@@ -166,7 +168,7 @@ extension [UInt8] {
         #expect(domain.repairers(order, after: .milliseconds(300)) == ["b"])
         let (value, read) = try domain.write(order, on: "b")
         #expect(read == ["b": order, "c": order, "g": value])
-        #expect(try domain.trust.decodeVerified(value).spec?.isOutline == true)
+        #expect(try domain.trust.decodeAndVerifyOrder(value).spec?.isOutline == true)
         #expect(domain.repairers(order, after: .seconds(5)).isEmpty)
     }
 
@@ -190,7 +192,7 @@ extension [UInt8] {
             let statuses = ["o", "made-up"].map {
                 (hostStatus: HostStatus(host: $0, begun: 1), isAlive: isAlive)
             }
-            domain.hosts["a"]?.earlier = HostsNeedingPlainTextOrders(statuses, known: ["o": known], own: "a")
+            domain.hosts["a"]?.earlier = HostsWithoutOrderEncryption(statuses, known: ["o": known], own: "a")
             return try domain.write(try domain.order(), on: "a").value.hasSecret
         }
         #expect(try isPlain("default/*"))
@@ -203,13 +205,14 @@ extension [UInt8] {
     func statuses() throws {
         let domain = try SealedDomain()
         var status = HostStatus(host: "b", begun: 1)
-        status.refusals[SealedDomain.name] = HostStatus.Refusal(version: 1, reason: "hunter2", kind: .failing)
-        status.setbacks = [OrderProblemReport(SealedDomain.name, version: 1, .ended("hunter2"))]
+        status.refusals[SealedDomain.name] = HostStatus.WorkloadRefusal(
+            version: 1, reason: "hunter2", kind: .failing)
+        status.setbacks = [DeploymentProblemReport(SealedDomain.name, version: 1, .ended("hunter2"))]
         var record = VolumeRecord(volumes: ["default/data"], epoch: 1)
         record.backups.trouble = "rest:https://ann:hunter2@example.com"
         status.details.volumeRecords = [record]
         status.details.copiesVolumes = true
-        let bytes = try #require(domain.hosts["b"]).encodeWithPrivateTextsSealed(status) { _ in
+        let bytes = try #require(domain.hosts["b"]).encodeEncryptingPrivateTexts(status) { _ in
             SealedDomain.name
         }
         #expect(!bytes.hasSecret && domain.hosts["a"]?.decodeSealedStatus(bytes) == status)
@@ -233,25 +236,25 @@ extension [UInt8] {
     func mutations() throws {
         var domain = try SealedDomain()
         var status = HostStatus(host: "b", begun: 1)
-        status.setbacks = [OrderProblemReport(SealedDomain.name, version: 1, .ended("why"))]
+        status.setbacks = [DeploymentProblemReport(SealedDomain.name, version: 1, .ended("why"))]
         let keys = try domain.keys("b", "default/*")
         let trust = domain.trust
         let record = domain.records[0]
         let seeds: [[UInt8]] = [
             try domain.write(try domain.order(), on: "a").value, record.value,
-            try #require(domain.hosts["a"]).encodeWithPrivateTextsSealed(status) { _ in nil },
+            try #require(domain.hosts["a"]).encodeEncryptingPrivateTexts(status) { _ in nil },
         ]
         let property: Mutations.Property = (
             "sealed-orders",
             { bytes in
-                var sealing = OrderEncryptionLayer(seed: [UInt8](repeating: 1, count: 32))
+                var sealing = DeploymentOrderEncryptor(seed: [UInt8](repeating: 1, count: 32))
                 sealing.updateKeysAndTrust(keys, trust, at: JournalTests.begin)
-                sealing.receiveReaderRecord(bytes, under: record.key, at: JournalTests.begin)
+                sealing.receiveReaderKeyRecord(bytes, under: record.key, at: JournalTests.begin)
                 _ = (
-                    sealing.decryptStoredOrder(bytes, under: SealedDomain.key),
+                    sealing.decryptAndTrackStoreValue(bytes, under: SealedDomain.key),
                     sealing.decodeSealedStatus(bytes)
                 )
-                _ = sealing.storeKeysDueForRewrite(
+                _ = sealing.takeStoreKeysDueForReencryption(
                     localOrder: { _ in bytes }, hostGoesFirst: { _ in false }, at: SealedDomain.start)
             }
         )

@@ -21,7 +21,7 @@ struct ReturningHostTests {
     func ownRun() {
         for (run, isAlive) in [(10, true), (20, false), (nil, true)] as [(UInt64?, Bool)] {
             var placer = HostPlacer(host: "a", begun: 1)
-            placer.update(status(begun: 10), at: time(0))
+            placer.recordHostStatus(status(begun: 10), at: time(0))
             for second in UInt64(1)...5 {
                 placer.handleHeartbeat("b", beat: second, of: run, at: time(second))
             }
@@ -32,9 +32,9 @@ struct ReturningHostTests {
     @Test("a heartbeat that overtakes the status of its run counts from its own time")
     func overtaken() {
         var placer = HostPlacer(host: "a", begun: 1)
-        placer.update(status(begun: 10), at: time(0))
+        placer.recordHostStatus(status(begun: 10), at: time(0))
         placer.handleHeartbeat("b", beat: 1, of: 20, at: time(3))
-        placer.update(status(begun: 20), at: time(4))
+        placer.recordHostStatus(status(begun: 20), at: time(4))
         #expect(placer.isAlive("b", at: time(6)) && !placer.isAlive("b", at: time(7)))
     }
 
@@ -44,14 +44,16 @@ struct ReturningHostTests {
         -> ClonedHostDetector
     {
         ClonedHostDetector(
-            RunnerRunIdentity(number: number, start: start, restoration: restoration), secret: [key])
+            RunnerProcessIdentity(number: number, start: start, restoration: restoration), secret: [key])
     }
 
     /// - Returns: which of the two stand down.
     private func meet(_ one: ClonedHostDetector, _ other: ClonedHostDetector) -> [Bool] {
         var both = [one, other]
         for _ in 0..<3 {
-            for mark in both.map(\.own) { for index in 0..<2 { _ = both[index].observeRun(mark) } }
+            for mark in both.map(\.own) {
+                for index in 0..<2 { _ = both[index].handleHeartbeatWithOwnHostName(from: mark) }
+            }
         }
         return both.map(\.isClone)
     }
@@ -68,13 +70,15 @@ struct ReturningHostTests {
         #expect(meet(watch(9, start: 1, key: 2), watch(1, start: 2)) == [false, false])
         var former = watch(1, start: 2)
         var host = watch(2, start: 3)
-        _ = former.observeRun(RunnerRunIdentity(number: 7, start: 9, restoration: 0))
-        _ = host.observeRun(former.own)
+        _ = former.handleHeartbeatWithOwnHostName(
+            from: RunnerProcessIdentity(number: 7, start: 9, restoration: 0))
+        _ = host.handleHeartbeatWithOwnHostName(from: former.own)
         for number in [2, 7] as [UInt64] {
-            _ = host.observeRun(RunnerRunIdentity(number: number, start: 9, restoration: 0))
-            var echo = RunnerRunIdentity(number: 8, start: 0, restoration: 0)
+            _ = host.handleHeartbeatWithOwnHostName(
+                from: RunnerProcessIdentity(number: number, start: 9, restoration: 0))
+            var echo = RunnerProcessIdentity(number: 8, start: 0, restoration: 0)
             echo.code = host.own.code
-            _ = host.observeRun(echo)
+            _ = host.handleHeartbeatWithOwnHostName(from: echo)
         }
         #expect(!host.isClone)
     }
@@ -86,15 +90,17 @@ struct ReturningHostTests {
         _ leases: inout [String: FailoverLease], _ terms: [String: LeaseTerm], _ seconds: Range<UInt64>,
         hears: (String, String) -> Bool = { _, _ in true }
     ) {
-        func facts(_ host: String) -> FailoverLease.HostConditions {
-            var facts = FailoverLease.HostConditions(term: terms[host] ?? .none)
+        func facts(_ host: String) -> FailoverLease.LeaseInputs {
+            var facts = FailoverLease.LeaseInputs(term: terms[host] ?? .none)
             facts.living = Set(terms.keys.filter { $0 != host && hears(host, $0) })
             facts.ready = facts.living
             return facts
         }
         for step in (seconds.lowerBound * 10)..<(seconds.upperBound * 10) {
             let now = time(0) + .milliseconds(step * 100)
-            var messages = terms.keys.sorted().flatMap { leases[$0]?.runTimers(facts($0), at: now) ?? [] }
+            var messages = terms.keys.sorted().flatMap {
+                leases[$0]?.runLeaseTimers(facts($0), at: now) ?? []
+            }
             while let message = messages.popLast() {
                 for host in terms.keys.sorted() where hears(host, message.sender) {
                     messages += leases[host]?.receive(message, facts(host), at: now) ?? []
@@ -105,7 +111,7 @@ struct ReturningHostTests {
 
     @Test("a voter that has forgotten a takeover refuses the former home, once it has heard the present one")
     func voter() throws {
-        let record = LeaseRecord(TakeoverLeaseID(host: "a", time: 1))
+        let record = DurableLeaseState(TakeoverLeaseID(host: "a", time: 1))
         let former = LeaseTerm(epoch: 1, holder: "a")
         let present = LeaseTerm(epoch: 2, holder: "c")
         var leases: [String: FailoverLease] = [:]
@@ -132,15 +138,15 @@ struct ReturningHostTests {
         let property: Mutations.Property = (
             "run-mark",
             { bytes in
-                guard let mark = try? RunnerRunIdentity(CBOR(canonical: bytes)) else { return }
-                precondition((try? RunnerRunIdentity(mark.item)) == mark)
+                guard let mark = try? RunnerProcessIdentity(CBOR(canonical: bytes)) else { return }
+                precondition((try? RunnerProcessIdentity(mark.item)) == mark)
                 var watch = ClonedHostDetector(
-                    RunnerRunIdentity(number: 1, start: 2, restoration: 0), secret: [1])
-                _ = watch.observeRun(mark)
+                    RunnerProcessIdentity(number: 1, start: 2, restoration: 0), secret: [1])
+                _ = watch.handleHeartbeatWithOwnHostName(from: mark)
                 precondition(!watch.isClone)
             }
         )
-        var mark = RunnerRunIdentity(number: 2, start: 1, restoration: 0)
+        var mark = RunnerProcessIdentity(number: 2, start: 1, restoration: 0)
         mark.code = [UInt8](repeating: 1, count: 32)
         try Mutations.check("run-mark", of: [property], from: [mark.item.encoded()])
     }

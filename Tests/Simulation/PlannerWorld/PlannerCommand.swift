@@ -84,7 +84,7 @@ struct CommandRun {
     private(set) var batches: Int = 0
     private(set) var move: DockerImportPlan?
     /// The orders as this command last saw or wrote them.
-    private var seen: [WorkloadName: PlacementOrder.Subject] = [:]
+    private var seen: [WorkloadName: PlacementOrder.DeploymentAction] = [:]
 
     init(_ command: PlannerCommand, in world: PlannerWorld) {
         self.command = command

@@ -22,7 +22,7 @@ struct PlannerDomain: Equatable {
 
     static let hosts: [String] = ["a", "b", "c"]
 
-    let scope: OrderScope
+    let scope: DeploymentOrderScope
     private(set) var orders: [WorkloadName: PlacementOrder] = [:]
     private(set) var formerOrders: [WorkloadName: PlacementOrder] = [:]
     var instances: [WorkloadName: Instance] = [:]
@@ -33,7 +33,7 @@ struct PlannerDomain: Equatable {
     private var runs: Int = 0
     private var clock: Int64 = 1_000_000
 
-    init(_ scope: OrderScope) { self.scope = scope }
+    init(_ scope: DeploymentOrderScope) { self.scope = scope }
 
     func isRunning(_ name: WorkloadName) -> Bool { [.starting, .healthy].contains(instances[name]?.state) }
 
@@ -46,7 +46,7 @@ struct PlannerDomain: Equatable {
             PlacementOrder(domain: nil, issuedAt: WallTime(milliseconds: clock), subject: $0.subject)
         }
         let isCurrent: Bool = zip(batch, new).allSatisfy {
-            $1.mayReplace(orders[$0.name], expecting: $0.expected?.digest ?? 0)
+            $1.isReplacingExpectedOrder(orders[$0.name], expectedDigest: $0.expected?.digest ?? 0)
         }
         guard isCurrent || !checksExpectations else { return false }
         for (planned, order) in zip(batch, new) {
@@ -59,7 +59,7 @@ struct PlannerDomain: Equatable {
         return true
     }
 
-    private mutating func follow(_ subject: PlacementOrder.Subject, of name: WorkloadName) {
+    private mutating func follow(_ subject: PlacementOrder.DeploymentAction, of name: WorkloadName) {
         guard case .run(let spec, false, let turn) = subject else {
             instances[name]?.state = .ending
             return
@@ -86,10 +86,10 @@ struct PlannerDomain: Equatable {
 
     // MARK: Facts
 
-    var works: [PlacedWorkloadList.PlacedWorkload] {
+    var works: [DeployedWorkloadList.PlacedWorkload] {
         orders.sorted { $0.key < $1.key }.compactMap { name, order in
             guard case .run(let spec, let isStopped, _) = order.subject else { return nil }
-            var work = PlacedWorkloadList.PlacedWorkload(name)
+            var work = DeployedWorkloadList.PlacedWorkload(name)
             (work.version, work.placement, work.needs, work.volumes) = (
                 0, spec.placement, spec.needs, spec.volumes
             )
@@ -101,7 +101,7 @@ struct PlannerDomain: Equatable {
     }
 
     func facts(on manager: String) -> DomainFacts {
-        var list = PlacedWorkloadList()
+        var list = DeployedWorkloadList()
         (list.host, list.isHeard, list.works) = (manager, true, works)
         let hosts: [HostStatusAndLiveness] = (scope == .host ? ["a"] : PlannerDomain.hosts).map {
             HostStatusAndLiveness(hostStatus: status(of: $0), isAlive: true)
@@ -121,24 +121,26 @@ struct PlannerDomain: Equatable {
         status.volumes = Set(volumes.filter { $0.value.contains(host) }.keys)
         (status.details.instances, status.details.generation) = ([], HostStatus.Details.currentGeneration)
         for (name, instance) in instances where instance.host == host {
-            let standing: HostStatus.Assignment.AssignmentPhase =
+            let standing: HostStatus.InstanceAssignment.AssignmentPhase =
                 instance.state == .healthy ? .ready : instance.state == .ending ? .ending : .starting
             // Instances follow their orders at once here, so all versions can be 0.
             status.assignments[Slot(name)] =
                 instance.state == .crashed
-                ? PlannerDomain.crashed : HostStatus.Assignment(epoch: 0, version: 0, standing: standing)
+                ? PlannerDomain.crashed
+                : HostStatus.InstanceAssignment(epoch: 0, version: 0, standing: standing)
         }
         return status
     }
 
     /// The assignment that a placer reports for a program that has failed, and isn't started again.
-    private static let crashed: HostStatus.Assignment? = {
+    private static let crashed: HostStatus.InstanceAssignment? = {
         var placer = HostPlacer(host: "a", begun: 1)
-        placer.update(SchedulingSpec(workload: .domainStore, version: 0))
+        placer.updateSpec(SchedulingSpec(workload: .domainStore, version: 0))
         var launch = HostPlacer.LocalInstance(epoch: 0, version: 0, standing: .failing("exit code 7"))
         launch.signs = [.ended, .failed]
         _ = placer.decidePlacement(
-            [Slot(.domainStore): launch], HostPlacer.LocalHostState(), at: MonotonicTime(nanoseconds: 1))
+            localInstances: [Slot(.domainStore): launch], localState: HostPlacer.LocalHostState(),
+            at: MonotonicTime(nanoseconds: 1))
         return placer.hostStatus.assignments[Slot(.domainStore)]
     }()
 

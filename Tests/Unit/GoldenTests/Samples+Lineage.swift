@@ -17,7 +17,7 @@ extension Samples {
             $0.recordOfferedVersion($0.point, to: "c")
         }
         try add("volume-marker", [lineage.marker])
-        let records = bareAndFull(VolumeLineageRecord()) {
+        let records = bareAndFull(VolumeIdentityRecord()) {
             $0.lineage = lineage
             $0.marked = point
             $0.isMade = true
@@ -27,9 +27,9 @@ extension Samples {
             $0.chosenOver = 6
             $0.hold = .init(.behind, host: "b")
         }
-        try add("lineage-record", records, item: \.item, read: VolumeLineageRecord.init)
-        let chosen = with(VolumeLineageRecord()) { $0.wasChosen = true }
-        try add("chosen-lineage-record", [chosen], item: \.item, read: VolumeLineageRecord.init)
+        try add("lineage-record", records, item: \.item, read: VolumeIdentityRecord.init)
+        let chosen = with(VolumeIdentityRecord()) { $0.wasChosen = true }
+        try add("chosen-lineage-record", [chosen], item: \.item, read: VolumeIdentityRecord.init)
         let copy = with(VolumeRecord(volumes: ["shop/data"], epoch: 1)) {
             $0.source = "a"
             $0.lineages = ["shop/data": lineage]

@@ -9,12 +9,12 @@ import Primitives
 @testable import Workloads
 
 extension Fixtures {
-    var trust: OrderVerifier { OrderVerifier(bundle: bundle, revoked: []) }
+    var trust: DeploymentOrderVerifier { DeploymentOrderVerifier(bundle: bundle, revoked: []) }
 
     /// With a single reader, since the order of several is arbitrary.
-    var sealing: OrderEncryptionLayer {
-        with(OrderEncryptionLayer(seed: filled(1))) {
-            $0.updateKeysAndTrust([OrderDecryptionKey(operatorKey, placement)!], trust, at: time)
+    var sealing: DeploymentOrderEncryptor {
+        with(DeploymentOrderEncryptor(seed: filled(1))) {
+            $0.updateKeysAndTrust([DeploymentDecryptionKey(operatorKey, placement)!], trust, at: time)
         }
     }
 
@@ -65,23 +65,23 @@ extension Samples {
         ]
         try add("runner-request", requests)
         try add("watch-request", [RunnerRequest.watch(after: 1)])
-        try add("watch-answer", [RunnerAnswer.revision(2)])
+        try add("watch-answer", [RunnerResponse.revision(2)])
         try add("batch-request", [RunnerRequest.stage([1], expecting: 2), .stageFormer([1]), .commit])
-        try add("batch-answer", [RunnerAnswer.outdated("key")])
-        let works = try bareAndFull(PlacedWorkloadList.PlacedWorkload(given.web)) {
+        try add("batch-answer", [RunnerResponse.outdated("key")])
+        let works = try bareAndFull(DeployedWorkloadList.PlacedWorkload(given.web)) {
             $0.source = "shop.yaml"
             $0.version = 1
             $0.placement = try given.placementSettings()[2]
             $0.needs = given.needs
             $0.volumes = ["data"]
         }
-        let lists = bareAndFull(PlacedWorkloadList()) {
+        let lists = bareAndFull(DeployedWorkloadList()) {
             $0.host = "a"
             $0.works = works
             $0.isHeard = true
             $0.formerHosts = [[1]]
         }
-        let answers: [RunnerAnswer] = [
+        let answers: [RunnerResponse] = [
             .list(given.rows), .done, .refused("what", fix: "fix"), .order(nil), .order([1]),
             .hosts([HostStatusWithLiveness(hostStatus: [1], isAlive: true)]), .placed(lists[0]),
             .placed(lists[1]),
@@ -90,12 +90,12 @@ extension Samples {
         try add("runner-answer", answers)
         try add(
             "silent-host",
-            [RunnerAnswer.hosts([HostStatusWithLiveness(hostStatus: [1], isAlive: false, silence: 7)])])
+            [RunnerResponse.hosts([HostStatusWithLiveness(hostStatus: [1], isAlive: false, silence: 7)])])
     }
 
     mutating func addOrders() throws {
         let given = given
-        let subjects: [PlacementOrder.Subject] = [
+        let subjects: [PlacementOrder.DeploymentAction] = [
             .run(try given.specs()[0], isStopped: true, turn: 2), .remove(given.web),
             .host("a", duty: "drained", labels: ["disk": "ssd"]),
         ]
@@ -114,20 +114,23 @@ extension Samples {
         func signed(_ order: PlacementOrder) -> [UInt8] {
             order.signed(by: given.operatorKey, certificate: given.placement)
         }
-        try add("signed-order", orders + [first, second], write: signed, read: given.trust.decodeVerified)
+        try add(
+            "signed-order", orders + [first, second], write: signed, read: given.trust.decodeAndVerifyOrder)
         let restart = with(orders[0]) { $0.restartsInPlace = true }
-        try add("order-with-restart-in-place", [restart], write: signed, read: given.trust.decodeVerified)
+        try add(
+            "order-with-restart-in-place", [restart], write: signed, read: given.trust.decodeAndVerifyOrder)
         let removal = with(orders[2]) { $0.hostKeyID = filled(1, 16) }
-        try add("removal-order", [removal], write: signed, read: given.trust.decodeVerified)
+        try add("removal-order", [removal], write: signed, read: given.trust.decodeAndVerifyOrder)
         try add(
             "give-up-order", [with(orders[2]) { $0.hostRun = 9 }], write: signed,
-            read: given.trust.decodeVerified)
+            read: given.trust.decodeAndVerifyOrder)
         try add("sealed-order", [orders[0], second]) { order in
             var sealing = given.sealing
-            return sealing.encryptOrderForStore(signed(order), under: order.key)
+            return sealing.encryptDeploymentOrderIfPossible(signed(order), under: order.key)
         } read: { bytes in
             var sealing = given.sealing
-            return try sealing.decryptStoredOrder(bytes, under: first.key).map(given.trust.decodeVerified)
+            return try sealing.decryptAndTrackStoreValue(bytes, under: first.key).map(
+                given.trust.decodeAndVerifyOrder)
         }
     }
 
@@ -136,7 +139,7 @@ extension Samples {
         let origin = TakeoverLeaseID(host: "a", time: 1)
         let term = LeaseTerm(epoch: 2, holder: "b")
         let voters = LeaseVoters(hosts: ["a", "b", "c"], term: LeaseTerm(epoch: 1, holder: "a"), version: 3)
-        let leases = bareAndFull(LeaseStatus(LeaseRecord(origin))) {
+        let leases = bareAndFull(LeaseStatus(DurableLeaseState(origin))) {
             $0.record.promise = term
             $0.record.voters = voters
             $0.isHeld = true
@@ -146,15 +149,15 @@ extension Samples {
             kind: .init(rawValue: 1)!, sender: "c", origin: origin, term: term, voters: voters, run: 4,
             time: given.now.monotonic)
         try add("lease-message", [message], item: \.item, read: LeaseMessage.init)
-        let marks = bareAndFull(RunnerRunIdentity(number: 1, start: 2, restoration: 3)) {
+        let marks = bareAndFull(RunnerProcessIdentity(number: 1, start: 2, restoration: 3)) {
             $0.code = filled(4)
         }
-        try add("run-mark", marks, item: \.item, read: RunnerRunIdentity.init)
-        let claims = bareAndFull(HostStatus.Assignment(epoch: 5, version: 6, standing: .starting)) {
+        try add("run-mark", marks, item: \.item, read: RunnerProcessIdentity.init)
+        let claims = bareAndFull(HostStatus.InstanceAssignment(epoch: 5, version: 6, standing: .starting)) {
             $0.isOnTrial = true
-            $0.statedSigns = InstanceFlags(rawValue: 3)
+            $0.statedSigns = InstanceStateFlags(rawValue: 3)
         }
-        let causes: [OrderProblemReport.Cause] = [
+        let causes: [DeploymentProblemReport.Cause] = [
             .ended("e"), .unhealthy("u"), .overridden(by: "b"), .notUpdated("n"), .orphaned, .undone,
         ]
         let ports = try given.publications()
@@ -169,7 +172,7 @@ extension Samples {
             $0.reservations = [Slot(given.database): .init(host: "b", epoch: 7)]
             $0.refusals = [given.web: .init(version: 8, reason: "no room")]
             $0.counts = [given.web: .init(number: 9, reason: "busy")]
-            $0.setbacks = causes.map { OrderProblemReport(given.web, version: 10, $0) }
+            $0.setbacks = causes.map { DeploymentProblemReport(given.web, version: 10, $0) }
             $0.details.volumeTimes = ["data": 11]
             $0.details.operates = ["*/*"]
             $0.details.own = [given.database]
@@ -184,7 +187,7 @@ extension Samples {
         try add("host-status", statuses)
         try add(
             "sealed-host-status", [with(statuses[0]) { $0.setbacks = statuses[1].setbacks }],
-            write: { given.sealing.encodeWithPrivateTextsSealed($0) { _ in nil } },
+            write: { given.sealing.encodeEncryptingPrivateTexts($0) { _ in nil } },
             read: { given.sealing.decodeSealedStatus($0) })
         try add("volume-record", given.volumeRecords, item: \.item, read: VolumeRecord.init)
         let withVolumes = with(statuses[0]) {
@@ -227,7 +230,7 @@ extension Samples {
         try add("alert-settings", settings)
         // A ledger's members are private.
         let duties = CBOR.map([.init(.text("r"), .array([.unsigned(2), .text("a")]))])
-        let ledger = AlertLedger(
+        let ledger = AlertIncidentLog(
             .array([.array([incidents[0].item]), .map([.init(.text("b"), .unsigned(1))]), duties]))
         let statuses = bareAndFull(AlertStatus()) {
             $0.ledger = ledger
@@ -242,7 +245,8 @@ extension Samples {
         try addManagerRecordsAndHistory(settings[1], ledger)
     }
 
-    private mutating func addManagerRecordsAndHistory(_ settings: AlertSettings, _ ledger: AlertLedger) throws
+    private mutating func addManagerRecordsAndHistory(_ settings: AlertSettings, _ ledger: AlertIncidentLog)
+        throws
     {
         let given = given
         let manager = ManagerSigningKey(given.operatorKey, given.placement, given.trust, at: given.time)!
@@ -250,11 +254,12 @@ extension Samples {
         try add(
             "manager-record", [settings],
             write: {
-                ManagerAlertRecord.encodeSigned(
+                SignedAlertSettingsRecord.encodeSigned(
                     by: manager, on: "a", revision: 1, $0, ledger, for: readers, seed: filled(1))
             },
             read: {
-                ManagerAlertRecord(canonical: $0, given.trust, at: given.time)?.decrypt(with: manager.seal)?
+                SignedAlertSettingsRecord(canonical: $0, given.trust, at: given.time)?.decrypt(
+                    with: manager.seal)?
                     .settings
             })
         let entries = bareAndFull(
@@ -265,18 +270,23 @@ extension Samples {
             $0.instance = 3
             $0.output = "panic"
         }
-        try add("history", [HistoryPage(entries)])
+        try add("history", [HistoryJournalPage(entries)])
         try add(
             "sealed-history", [entries],
-            write: { HistoryPage($0).encryptedForPublishing(by: 1, for: readers, seed: filled(1)).encoded() },
-            read: { with(HistoryPage(canonical: $0)) { $0?.decryptOutputs(by: manager.seal) }?.entries })
+            write: {
+                HistoryJournalPage($0).encryptedForPublishing(by: 1, for: readers, seed: filled(1)).encoded()
+            },
+            read: {
+                with(HistoryJournalPage(canonical: $0)) { $0?.decryptEntryOutputs(with: manager.seal) }?
+                    .entries
+            })
     }
 }
 
 extension RunnerRequest: CanonicalFormat {}
-extension RunnerAnswer: CanonicalFormat {}
+extension RunnerResponse: CanonicalFormat {}
 extension HostStatus: CanonicalFormat {}
 extension AlertMessage: CanonicalFormat {}
 extension AlertSettings: CanonicalFormat {}
 extension AlertStatus: CanonicalFormat {}
-extension HistoryPage: CanonicalFormat {}
+extension HistoryJournalPage: CanonicalFormat {}

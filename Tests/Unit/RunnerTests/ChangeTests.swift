@@ -97,7 +97,7 @@ import Workloads
         var (host, web) = try running()
         let before = host.supervisor.instances(of: web.workload)
         for entry in before {
-            let placement = InstanceSupervisor.Placement(
+            let placement = InstanceSupervisor.PlacementDecision(
                 .host, epoch: 1, version: web.versionHash(restartCount: 0))
             _ = host.supervisor.updateSpecWithoutRestart(entry.slot, to: web, by: placement, at: host.now)
         }

@@ -12,20 +12,21 @@ import Workloads
 struct CopyTroublesTests {
     @Test("a failing copy is late after five minutes, stays so for the next runner, and ends with a success")
     func late() throws {
-        var work = PlacedWorkloadList.PlacedWorkload(try WorkloadName(namespace: "p", name: "db"))
+        var work = DeployedWorkloadList.PlacedWorkload(try WorkloadName(namespace: "p", name: "db"))
         (work.volumes, work.placement.home, work.placement.data.copies) = (["p/data"], "a", 2)
         var facts = HostPlacer.LocalHostState()
         facts.details.volumeRecords = [VolumeRecord(volumes: ["p/data"], epoch: 1)]
         facts.details.volumeRecords[0].trouble = "the disk is full"
-        var troubles = VolumeCopyAlertDetector()
+        var troubles = VolumeCopyFailureDetector()
         let begin = MonotonicTime.current()
         func look(after seconds: UInt64, known: [AlertCondition] = []) -> [AlertCondition] {
-            troubles.detectConditions(onHost: "a", [work], facts, known: known, at: begin + .seconds(seconds))
+            troubles.detectCopyProblems(
+                onHost: "a", [work], facts, known: known, at: begin + .seconds(seconds))
         }
         #expect(look(after: 0).isEmpty && look(after: 299).isEmpty)
         let found = look(after: 300)
         #expect(found.map(\.title) == ["the copy of p/db is overdue"])
-        troubles = VolumeCopyAlertDetector()
+        troubles = VolumeCopyFailureDetector()
         #expect(look(after: 301, known: found) == found)
         facts.details.volumeRecords[0].trouble = ""
         #expect(look(after: 302, known: found).isEmpty)
@@ -38,10 +39,11 @@ struct CopyTroublesTests {
             "p/a-b-c-d", "p/data@box-1-20261224-120300+", "p/data@here-20261224-120300",
             "p/data@box-20261224-120300",
         ]
-        var troubles = VolumeCopyAlertDetector()
+        var troubles = VolumeCopyFailureDetector()
         #expect(
-            troubles.detectConditions(onHost: "box-1", [], facts, known: [], at: .current()).map(\.name) == [
-                "p/data@box-20261224-120300"
-            ])
+            troubles.detectCopyProblems(onHost: "box-1", [], facts, known: [], at: .current()).map(\.name)
+                == [
+                    "p/data@box-20261224-120300"
+                ])
     }
 }

@@ -52,7 +52,7 @@ import Workloads
         #expect(watch.finishCheck(.well, at: Self.begin) == false && watch.health.state == .healthy)
         #expect(watch.next == Self.begin + .seconds(10))
         for answer in [
-            HealthTracker.CheckResult.ill("1"), .ill("2"), .well, .ill("1"), .notAsked("full"),
+            HealthTracker.HealthCheckResult.ill("1"), .ill("2"), .well, .ill("1"), .notAsked("full"),
             .notAsked("full"),
             .ill("2"),
         ] {

@@ -10,7 +10,7 @@ import Workloads
     static let name = try! WorkloadName(namespace: "default", name: "web")
     static let web = Slot(name)
     static let begin = MonotonicTime(nanoseconds: 1_000_000_000_000)
-    static let placement = InstanceSupervisor.Placement(.host, epoch: 1, version: 1)
+    static let placement = InstanceSupervisor.PlacementDecision(.host, epoch: 1, version: 1)
 
     static func spec(_ restart: WorkloadSpec.RestartPolicy = .always) -> WorkloadSpec {
         var spec = WorkloadSpec(workload: name, configuration: [1], source: "/web.yaml", directory: "/")
@@ -175,19 +175,19 @@ import Workloads
     func recalls() {
         var supervisor = InstanceSupervisor()
         #expect(
-            supervisor.adoptInstance(
-                InstanceSupervisorTests.spec(), by: InstanceSupervisorTests.placement, isWanted: true,
+            supervisor.adoptFromPreviousRunner(
+                InstanceSupervisorTests.spec(), placement: InstanceSupervisorTests.placement, isWanted: true,
                 process: 10,
                 at: InstanceSupervisorTests.begin) == [])
         #expect(supervisor.dueActions(at: InstanceSupervisorTests.begin) == [])
-        let ending = supervisor.adoptInstance(
-            InstanceSupervisorTests.spec(), by: InstanceSupervisorTests.placement, isWanted: false,
+        let ending = supervisor.adoptFromPreviousRunner(
+            InstanceSupervisorTests.spec(), placement: InstanceSupervisorTests.placement, isWanted: false,
             process: 10,
             at: InstanceSupervisorTests.begin
         )
         #expect(ending == [.signal(InstanceSupervisorTests.web, process: 10, isLast: false)])
-        _ = supervisor.adoptInstance(
-            InstanceSupervisorTests.spec(), by: InstanceSupervisorTests.placement, isWanted: true,
+        _ = supervisor.adoptFromPreviousRunner(
+            InstanceSupervisorTests.spec(), placement: InstanceSupervisorTests.placement, isWanted: true,
             process: nil,
             at: InstanceSupervisorTests.begin
         )

@@ -110,7 +110,7 @@ struct JobRunTests {
     func gossip(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         var ledgers = [JobRunLedger](repeating: JobRunLedger(), count: 4)
-        for index in ledgers.indices { ledgers[index].setCurrentRun(5, of: name) }
+        for index in ledgers.indices { ledgers[index].setRunIDAndDropOtherRuns(5, of: name) }
         /// The hosts that the record of the start has reached, by whichever way.
         var knowing: Set<Int> = [0]
         var hasEnded = false
@@ -132,13 +132,13 @@ struct JobRunTests {
             let now = InstanceSupervisorTests.begin
             _ = supervisor.ensureRunning(job(.never), by: InstanceSupervisorTests.placement, at: now)
             if let record = ledgers[one][slot] {
-                _ = supervisor.applyRunRecord(record, in: slot, age: .seconds(0), at: now)
+                _ = supervisor.applyJobRunRecord(record, in: slot, age: .seconds(0), at: now)
             }
             #expect(supervisor.dueActions(at: now).isEmpty == knowing.contains(one))
         }
         for index in 1..<4 { try tell(index - 1, index) }
         #expect(ledgers.allSatisfy { $0[slot]?.state == (hasEnded ? .exited(code: 3) : .begun) })
-        ledgers[1].setCurrentRun(6, of: name)
+        ledgers[1].setRunIDAndDropOtherRuns(6, of: name)
         try tell(0, 1)
         #expect(ledgers[1].records.isEmpty)
     }

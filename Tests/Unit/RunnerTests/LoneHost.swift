@@ -33,7 +33,7 @@ struct LoneHost {
                 workload: spec.workload, version: spec.versionHash(restartCount: 0), placement: spec.placement
             )
             placed.needs = spec.needs
-            placer.update(placed, isNew: true)
+            placer.updateSpec(placed, wasAppliedHere: true)
         }
         run(for: .milliseconds(0))
     }
@@ -64,12 +64,13 @@ struct LoneHost {
 
     private mutating func settle() {
         for order in placer.decidePlacement(
-            supervisor.instanceStates(in: .host, at: now).all, HostPlacer.LocalHostState(), at: now)
+            localInstances: supervisor.makeInstanceStateReport(in: .host, at: now).all,
+            localState: HostPlacer.LocalHostState(), at: now)
         {
             switch order {
             case .start(let slot, let epoch, let version):
                 guard let spec = specs[slot.workload] else { continue }
-                let placement = InstanceSupervisor.Placement(.host, epoch: epoch, version: version)
+                let placement = InstanceSupervisor.PlacementDecision(.host, epoch: epoch, version: version)
                 carryOut(supervisor.ensureRunning(spec, as: slot.number, by: placement, at: now))
             case .end(let slot, _): carryOut(supervisor.stopAndRemoveInstance(slot, at: now))
             }

@@ -33,7 +33,7 @@ import Workloads
         spec.preparation.directories = [.init(path: "/run/a", mode: 0o700)]
         spec.preparation.umask = 0o27
         spec.preparation.nice = -5
-        try files.save(spec, isWanted: false, by: InstanceSupervisorTests.placement)
+        try files.saveSpecAndConfig(spec, shouldRun: false, placement: InstanceSupervisorTests.placement)
         let other = files.paths.managedDirectory + "/default/broken"
         try FileManager.default.createDirectory(atPath: other, withIntermediateDirectories: true)
         try Data([1, 2]).write(to: URL(filePath: other + "/wish"))
@@ -41,14 +41,14 @@ import Workloads
         let loaded = files.loadInstances { errorOutput.append($0) }
         #expect(loaded.count == 1 && loaded[0].spec == spec && !loaded[0].isWanted && loaded[0].number == 0)
         #expect(loaded[0].placement == InstanceSupervisorTests.placement)
-        let placement = InstanceSupervisor.Placement(.domain, epoch: 3, version: .max)
-        try files.forInstance(4).save(spec, isWanted: true, by: placement)
+        let placement = InstanceSupervisor.PlacementDecision(.domain, epoch: 3, version: .max)
+        try files.forInstance(4).saveSpecAndConfig(spec, shouldRun: true, placement: placement)
         let second = try #require(files.loadInstances { _ in }.first { $0.number == 4 })
         #expect(second.placement == placement && second.isWanted)
-        files.forInstance(4).remove(spec.workload)
+        files.forInstance(4).removeInstanceDirectory(of: spec.workload)
         #expect(errorOutput.count == 1 && errorOutput[0].contains("default/broken"))
         #expect(FileBytes.read(files.configurationPath(spec.workload), limit: 10, followsLink: false) == [1])
-        files.remove(spec.workload)
+        files.removeInstanceDirectory(of: spec.workload)
         #expect(files.loadInstances { _ in }.isEmpty)
     }
 
@@ -56,17 +56,17 @@ import Workloads
     func stopsInPlace() throws {
         defer { finish() }
         let spec = InstanceSupervisorTests.spec()
-        try files.save(spec, isWanted: true, by: InstanceSupervisorTests.placement)
+        try files.saveSpecAndConfig(spec, shouldRun: true, placement: InstanceSupervisorTests.placement)
         let path = files.directory(spec.workload) + "/wish"
         func inode() -> ino_t {
             var status = stat()
             return stat(path, &status) == 0 ? status.st_ino : 0
         }
         let before = inode()
-        try files.save(spec, isWanted: false, by: InstanceSupervisorTests.placement)
+        try files.saveSpecAndConfig(spec, shouldRun: false, placement: InstanceSupervisorTests.placement)
         #expect(inode() == before && before != 0)
         #expect(files.loadInstances { _ in }.first?.isWanted == false)
-        try files.save(spec, isWanted: true, by: InstanceSupervisorTests.placement)
+        try files.saveSpecAndConfig(spec, shouldRun: true, placement: InstanceSupervisorTests.placement)
         #expect(files.loadInstances { _ in }.first?.isWanted == true)
     }
 
@@ -75,10 +75,10 @@ import Workloads
         defer { finish() }
         let name = "shop/data"
         try makePrivateDirectory(files.paths.state)
-        var uses = VolumeUsageTimes(paths: files.paths)
+        var uses = VolumeLastUseTracker(paths: files.paths)
         uses.recordUse([name], at: WallTime(seconds: 7))
         #expect(
-            VolumeUsageTimes(paths: files.paths).lastUseTimes(of: [name, "shop/other"], inUse: []) == [
+            VolumeLastUseTracker(paths: files.paths).lastUseTimes(of: [name, "shop/other"], inUse: []) == [
                 name: 7
             ])
         try makePrivateDirectory(files.paths.volumeDirectory("data", of: "shop"))
@@ -90,13 +90,14 @@ import Workloads
     func ends() throws {
         defer { finish() }
         let name = InstanceSupervisorTests.name
-        try files.save(InstanceSupervisorTests.spec(), isWanted: true, by: InstanceSupervisorTests.placement)
+        try files.saveSpecAndConfig(
+            InstanceSupervisorTests.spec(), shouldRun: true, placement: InstanceSupervisorTests.placement)
         #expect(files.storedExitStatus(of: name) == nil)
         files.recordExitStatus(3 << 8, of: name)
         #expect(files.storedExitStatus(of: name) == .exited(code: 3, said: ""))
         files.recordExitStatus(nil, of: name)
         #expect(files.storedExitStatus(of: name) == nil)
-        try mappingFileErrorToRunnerFailure(
+        try performWriteOrThrowRunnerFailure(
             FileBytes.replace(files.directory(name) + "/end", with: Array("0 of-another-boot".utf8)))
         #expect(files.storedExitStatus(of: name) == nil)
     }
@@ -134,25 +135,25 @@ import Workloads
         kept.health = ManagedWorkload.Health(state: .unhealthy, reason: "refused")
         kept.number = 2
         kept.isPlaced = true
-        var work = PlacedWorkloadList.PlacedWorkload(InstanceSupervisorTests.name)
+        var work = DeployedWorkloadList.PlacedWorkload(InstanceSupervisorTests.name)
         work.source = "/a"
         work.placement.home = "b"
         work.volumes = ["default/data"]
         work.version = 7
         work.needs = [StartDependency(workload: InstanceSupervisorTests.name, condition: .healthy)]
-        var list = PlacedWorkloadList()
+        var list = DeployedWorkloadList()
         list.works = [work]
         list.isHeard = true
         list.formerHosts = [[1]]
         list.host = "a"
         for answer in [
-            RunnerAnswer.placed(list), .placed(PlacedWorkloadList()), .revision(7),
-            RunnerAnswer.list([kept]), .done, .refused("no; not so", fix: "try again"), .order(nil),
+            RunnerResponse.placed(list), .placed(DeployedWorkloadList()), .revision(7),
+            RunnerResponse.list([kept]), .done, .refused("no; not so", fix: "try again"), .order(nil),
             .order([1]),
             .hosts([HostStatusWithLiveness(hostStatus: [1], isAlive: true)]),
             .tell(key: "beat", value: [5]),
         ] {
-            #expect(try RunnerAnswer(canonical: answer.encoded()) == answer)
+            #expect(try RunnerResponse(canonical: answer.encoded()) == answer)
         }
     }
 }

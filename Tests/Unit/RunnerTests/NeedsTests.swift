@@ -102,10 +102,11 @@ import Workloads
         var host = LoneHost()
         var job = try LoneHost.spec("job")
         job.restart = .onFailure
-        let placement = InstanceSupervisor.Placement(
+        let placement = InstanceSupervisor.PlacementDecision(
             .host, epoch: 1, version: job.versionHash(restartCount: 0))
-        _ = host.supervisor.adoptInstance(
-            job, by: placement, isWanted: true, process: nil, end: .exited(code: 0, said: ""), at: host.now)
+        _ = host.supervisor.adoptFromPreviousRunner(
+            job, placement: placement, isWanted: true, process: nil, lastExit: .exited(code: 0, said: ""),
+            at: host.now)
         host.apply(job)
         host.run(for: .seconds(1))
         #expect(host.running(job) == [] && host.progress(job).state == .done)

@@ -76,7 +76,8 @@ import Workloads
         for _ in 0..<100 where ends.isEmpty {
             now = try #require(supervisor.nextDeadline)
             for case .check(_, _, let question) in supervisor.dueActions(at: now) {
-                let answer: HealthTracker.CheckResult = question == .healthOf("page") ? .ill("no") : .well
+                let answer: HealthTracker.HealthCheckResult =
+                    question == .healthOf("page") ? .ill("no") : .well
                 ends += supervisor.recordCheckResult(Self.web, process: 10, of: question, answer, at: now)
                     .filter {
                         if case .end = $0 { true } else { false }

@@ -16,12 +16,13 @@ import Testing
     func delays(_ kind: AlertCondition.Kind, _ seconds: UInt64) {
         let trouble = [AlertCondition(kind, "shop/db", on: "a", "")]
         var reported = AgentAlertDebouncer()
-        #expect(reported.persistentConditions(trouble, known: [], at: at(0)) == [])
-        #expect(reported.persistentConditions([], known: [], at: at(1)) == [])
-        #expect(reported.persistentConditions(trouble, known: [], at: at(2)) == [])
-        #expect(reported.persistentConditions(trouble, known: [], at: at(1 + seconds)) == [])
-        #expect(reported.persistentConditions(trouble, known: [], at: at(2 + seconds)) == trouble)
+        #expect(reported.conditionsToRaise(reported: trouble, alreadyRaised: [], at: at(0)) == [])
+        #expect(reported.conditionsToRaise(reported: [], alreadyRaised: [], at: at(1)) == [])
+        #expect(reported.conditionsToRaise(reported: trouble, alreadyRaised: [], at: at(2)) == [])
+        #expect(reported.conditionsToRaise(reported: trouble, alreadyRaised: [], at: at(1 + seconds)) == [])
+        #expect(
+            reported.conditionsToRaise(reported: trouble, alreadyRaised: [], at: at(2 + seconds)) == trouble)
         var next = AgentAlertDebouncer()
-        #expect(next.persistentConditions(trouble, known: trouble, at: at(0)) == trouble)
+        #expect(next.conditionsToRaise(reported: trouble, alreadyRaised: trouble, at: at(0)) == trouble)
     }
 }

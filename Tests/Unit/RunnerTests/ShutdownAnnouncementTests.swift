@@ -9,9 +9,9 @@ struct ShutdownAnnouncementTests {
     /// The first second at which the shutdown continues.
     private func end(writtenFrom: UInt64, heartbeats: [UInt64], aloneFrom: UInt64 = .max) -> UInt64? {
         func time(_ second: UInt64) -> MonotonicTime { MonotonicTime(nanoseconds: second * 1_000_000_000) }
-        var announcement = ShutdownAnnouncement(at: time(0))
+        var announcement = ShutdownAnnouncementWait(at: time(0))
         return (0...20).first { second in
-            announcement.updateAndCheckComplete(
+            announcement.pollWhetherShutdownMayContinue(
                 isStatusWritten: second >= writtenFrom, areOtherHostsDown: second >= aloneFrom,
                 lastHeartbeat: heartbeats.last { $0 <= second }.map(time), at: time(second))
         }

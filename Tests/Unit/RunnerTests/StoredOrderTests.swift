@@ -15,10 +15,11 @@ import Workloads
         paths = MeshPaths(runtime: directory, state: directory, config: directory, cache: directory)
     }
 
-    private func give(_ subject: PlacementOrder.Subject, _ placing: PlacementContext, at second: Int64) throws
-    {
+    private func give(
+        _ subject: PlacementOrder.DeploymentAction, _ placing: PlacementContext, at second: Int64
+    ) throws {
         let order = PlacementOrder(domain: nil, issuedAt: WallTime(seconds: second), subject: subject)
-        try placing.acceptOrder(order.encodedUnsigned(), at: InstanceSupervisorTests.begin)
+        try placing.acceptSubmittedDeploymentOrder(order.encodedUnsigned(), at: InstanceSupervisorTests.begin)
     }
 
     @Test("the next runner has each order and the spec before it; a stop needs no room, and isn't a change")
@@ -30,7 +31,7 @@ import Workloads
         let placing = PlacementContext(own: paths) { Issue.record("\($0)") }
         try give(.run(first, isStopped: false, turn: 0), placing, at: 1)
         try give(.run(second, isStopped: false, turn: 0), placing, at: 2)
-        let file = paths.orderFile(PlacementOrder.storeKey(of: name), .host)
+        let file = paths.deploymentOrderFile(PlacementOrder.storeKey(of: name), .host)
         func inode() throws -> Int? {
             try FileManager.default.attributesOfItem(atPath: file)[.systemFileNumber] as? Int
         }
@@ -38,10 +39,10 @@ import Workloads
         try give(.run(second, isStopped: true, turn: 0), placing, at: 3)
         #expect(try inode() == before)
 
-        try Data([1, 2]).write(to: URL(filePath: paths.orderFile("order:run/default/torn", .host)))
+        try Data([1, 2]).write(to: URL(filePath: paths.deploymentOrderFile("order:run/default/torn", .host)))
         var errorOutput: [String] = []
         let next = PlacementContext(own: paths) { errorOutput.append($0) }
-        #expect(next.order(of: name)?.subject == .run(second, isStopped: true, turn: 0))
+        #expect(next.currentDeploymentOrder(of: name)?.subject == .run(second, isStopped: true, turn: 0))
         #expect(try next.formerOrders.values.map { try PlacementOrder(unsigned: $0).spec } == [first])
         #expect(errorOutput.count == 1 && errorOutput[0].contains("torn"))
         try give(.remove(name), next, at: 4)

@@ -17,7 +17,7 @@ struct TroubleTests {
             InstanceSupervisor(), ServiceAlertTracker(), InstanceSupervisorTests.begin, Slot(spec.workload)
         )
         _ = supervisor.ensureRunning(
-            spec, by: InstanceSupervisor.Placement(.host, epoch: 1, version: 1), at: now)
+            spec, by: InstanceSupervisor.PlacementDecision(.host, epoch: 1, version: 1), at: now)
         func pass(_ seconds: UInt64) {
             troubles.updateHealth(supervisor, at: now)
             now = now + .seconds(seconds)
@@ -26,14 +26,16 @@ struct TroubleTests {
         for round in 0..<5 {
             supervisor.recordStart(slot, process: 7, at: now)
             pass(seconds)
-            #expect(troubles.alertConditions(on: "a").map(\.kind) == (round == 0 ? [] : [.restarting]))
+            #expect(
+                troubles.activeAlertConditions(hostName: "a").map(\.kind) == (round == 0 ? [] : [.restarting])
+            )
             troubles.recordExit(try #require(supervisor.kept[slot]), .killed(signal: 11), "ended", at: now)
             _ = supervisor.recordExit(slot, .killed(signal: 11), at: now)
             pass(60)
         }
         supervisor.recordStart(slot, process: 7, at: now)
         pass(max(6, seconds * 2))
-        #expect(troubles.alertConditions(on: "a").isEmpty)
+        #expect(troubles.activeAlertConditions(hostName: "a").isEmpty)
     }
 
     @Test("a backup is late an hour after its time, or once it has failed")

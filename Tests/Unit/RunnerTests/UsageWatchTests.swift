@@ -19,15 +19,22 @@ import Testing
         let web = InstanceSupervisorTests.web
         let start = InstanceSupervisorTests.begin
         let second = ProcessUsage.ticksPerSecond
-        var watch = UsageAverager()
-        watch.addSample(web, 10, ProcessUsage(ticks: 5 * second, memory: 1), at: start)
+        var watch = ResourceUsageAverager()
+        watch.addSample(
+            for: web, launcherPID: 10, usage: ProcessUsage(ticks: 5 * second, memory: 1), at: start)
         #expect(watch.usages.isEmpty)
-        watch.addSample(web, 10, ProcessUsage(ticks: 10 * second, memory: 7), at: start + .seconds(10))
+        watch.addSample(
+            for: web, launcherPID: 10, usage: ProcessUsage(ticks: 10 * second, memory: 7),
+            at: start + .seconds(10))
         #expect(watch.usages[web]?.processors == 500 && watch.usages[web]?.memory == 7)
         // Older samples no longer count.
-        watch.addSample(web, 10, ProcessUsage(ticks: 10 * second, memory: 7), at: start + .seconds(20))
+        watch.addSample(
+            for: web, launcherPID: 10, usage: ProcessUsage(ticks: 10 * second, memory: 7),
+            at: start + .seconds(20))
         #expect(watch.usages[web]?.processors == 0)
-        watch.addSample(web, 11, ProcessUsage(ticks: second, memory: 7), at: start + .seconds(25))
+        watch.addSample(
+            for: web, launcherPID: 11, usage: ProcessUsage(ticks: second, memory: 7), at: start + .seconds(25)
+        )
         #expect(watch.usages.isEmpty)
         watch.retainSamples(only: [])
         #expect(watch.usages.isEmpty)

@@ -14,7 +14,7 @@ struct WatchersTests {
 
     /// The connections that are answered at each of these states.
     private mutating func answered(at states: String...) -> [[UInt64]] {
-        states.map { state in watchers.updateAndTakeDueWatchers { state } }
+        states.map { state in watchers.updateStateAndTakeWatchersToNotify { state } }
     }
 
     @Test("a first request is answered at once, and the next one at a change, once")
@@ -42,7 +42,7 @@ struct WatchersTests {
         #expect(answered(at: "a") == [[7]])
         let known = watchers.revision
         watchers.removeWatcher(7)
-        _ = watchers.updateAndTakeDueWatchers {
+        _ = watchers.updateStateAndTakeWatchersToNotify {
             Issue.record("the state was computed")
             return "b"
         }

@@ -29,9 +29,9 @@ struct FrozenOrderTests {
     }
 
     private func work(_ name: String, _ volumes: [String], on home: String) throws
-        -> PlacedWorkloadList.PlacedWorkload
+        -> DeployedWorkloadList.PlacedWorkload
     {
-        var work = PlacedWorkloadList.PlacedWorkload(try WorkloadName(argument: name))
+        var work = DeployedWorkloadList.PlacedWorkload(try WorkloadName(argument: name))
         work.volumes = volumes
         work.placement.home = home
         return work

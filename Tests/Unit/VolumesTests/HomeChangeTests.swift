@@ -23,7 +23,7 @@ struct HomeChangeTests {
     }
 
     private func sent(_ spec: WorkloadSpec, after last: WorkloadSpec?) throws -> WorkloadSpec {
-        let subject = PlacementOrder.Subject.run(spec, isStopped: false, turn: 0).continuingLease(
+        let subject = PlacementOrder.DeploymentAction.run(spec, isStopped: false, turn: 0).continuingLease(
             of: last, at: 1)
         let sent = try #require(
             PlacementOrder(domain: nil, issuedAt: KeyFiles.nowInWholeSeconds(), subject: subject).spec)
@@ -50,7 +50,7 @@ struct HomeChangeTests {
     func restoredAtFormerHome() throws {
         var local = VolumeController.LocalState()
         local.records = [VolumeRecord(volumes: ["shop/data"], epoch: 0)]
-        local.lineages = ["shop/data": VolumeLineageRecord(adopting: nil, over: 2, nonce: 7)]
+        local.lineages = ["shop/data": VolumeIdentityRecord(adopting: nil, over: 2, nonce: 7)]
         for (epoch, former) in [(2, []), (3, ["shop/data"])] as [(UInt64, [String])] {
             let group = VolumeGroup(members: [
                 .init(spec: try spec(home: "a", epoch: epoch), isStopped: true, turn: 0)
@@ -82,7 +82,7 @@ struct HomeChangeTests {
             as [(UInt64, Bool, String?)]
         {
             var home = host("a", [1, 1]).hostStatus
-            let restored = VolumeLineageRecord(adopting: nil, over: over, nonce: 7)
+            let restored = VolumeIdentityRecord(adopting: nil, over: over, nonce: 7)
             home.volumes = ["shop/data", "shop/log"]
             home.details.lineages = ["shop/data": restored, "shop/log": restored]
             let hosts = [DomainHosts.Host(hostStatus: home, isAlive: isAlive), host("b", [2, 2])]

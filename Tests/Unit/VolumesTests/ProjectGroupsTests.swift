@@ -66,8 +66,8 @@ struct ProjectGroupsTests {
                 VolumeGroup.Member(spec: try spec($0) { $0.data.group = "key" }, isStopped: false, turn: 0)
             })
         var statuses = hosts.map(\.hostStatus)
-        var record = VolumeLineageRecord()
-        record.hold = isLost ? VolumeLineageRecord.StartBlocker(.missing) : nil
+        var record = VolumeIdentityRecord()
+        record.hold = isLost ? VolumeIdentityRecord.StartBlocker(.missing) : nil
         statuses[0].details.lineages = ["shop/db": record, "shop/web": record]
         for (holder, volume) in zip(holders, group.volumes) {
             var copy = VolumeRecord(volumes: [volume], epoch: 0)
@@ -75,7 +75,7 @@ struct ProjectGroupsTests {
             statuses[holder].details.volumeRecords.append(copy)
         }
         let view = DomainVolumeView(
-            PlacedWorkloadList(),
+            DeployedWorkloadList(),
             hosts: statuses.map { HostStatusAndLiveness(hostStatus: $0, isAlive: true) },
             seen: [:], now: 1
         )

@@ -30,8 +30,8 @@ struct RivalHomesTests {
     }
 
     /// A backup that was restored, and has been in use in that epoch.
-    private func restored(id: UInt64, epoch: UInt64 = 1) -> VolumeLineageRecord {
-        var record = VolumeLineageRecord()
+    private func restored(id: UInt64, epoch: UInt64 = 1) -> VolumeIdentityRecord {
+        var record = VolumeIdentityRecord()
         record.lineage = VolumeLineage(id: id, point: VolumeVersion(epoch: epoch, number: 1, nonce: id))
         (record.isMade, record.wasChosen) = (true, true)
         return record
@@ -39,12 +39,12 @@ struct RivalHomesTests {
 
     private func host(
         _ name: String, epoch: UInt64 = 1, volumes: [String] = volumes, isAlive: Bool = true,
-        _ change: (String, inout VolumeLineageRecord) -> Void = { _, _ in }
+        _ change: (String, inout VolumeIdentityRecord) -> Void = { _, _ in }
     ) -> HostStatusAndLiveness {
         var status = HostStatus(host: name, begun: 1)
         (status.volumes, status.details.lineages) = (Set(volumes), [:])
         for volume in volumes {
-            var record: VolumeLineageRecord = restored(id: UInt64(Array(name.utf8)[0]), epoch: epoch)
+            var record: VolumeIdentityRecord = restored(id: UInt64(Array(name.utf8)[0]), epoch: epoch)
             change(volume, &record)
             status.details.lineages?[volume] = record
             if record.chosenOver == nil {
@@ -54,8 +54,8 @@ struct RivalHomesTests {
         return HostStatusAndLiveness(hostStatus: status, isAlive: isAlive)
     }
 
-    private func leaveUnused(_ volume: String, _ record: inout VolumeLineageRecord) {
-        if volume == "shop/files" { record = VolumeLineageRecord(adopting: nil, over: 0, nonce: 7) }
+    private func leaveUnused(_ volume: String, _ record: inout VolumeIdentityRecord) {
+        if volume == "shop/files" { record = VolumeIdentityRecord(adopting: nil, over: 0, nonce: 7) }
     }
 
     /// The jobs that the agent of `own` runs once every turn has come, apart from those of a home.
@@ -63,10 +63,10 @@ struct RivalHomesTests {
         -> [VolumeJob
         .Kind]
     {
-        var list = PlacedWorkloadList()
+        var list = DeployedWorkloadList()
         list.host = own
         list.works = specs.map { spec in
-            var work = PlacedWorkloadList.PlacedWorkload(spec.workload)
+            var work = DeployedWorkloadList.PlacedWorkload(spec.workload)
             (work.placement, work.volumes) = (spec.placement, spec.volumes)
             return work
         }
@@ -155,7 +155,7 @@ struct RivalHomesTests {
         "the home starts beside its rival's copy, but not beside a later epoch or a copy of its own later writes"
     )
     func gate() {
-        func hold(from source: String, epoch: UInt64 = 1, ordered: UInt64 = 1) -> VolumeLineageRecord
+        func hold(from source: String, epoch: UInt64 = 1, ordered: UInt64 = 1) -> VolumeIdentityRecord
             .StartBlocker
             .Reason?
         {

@@ -91,8 +91,8 @@ import Workloads
                 _ = try? VolumeIdentityMarker(canonical: bytes)
                 _ = try? VolumeCheckRequest(canonical: bytes)
                 guard let item = try? CBOR(canonical: bytes) else { return }
-                if let record = try? VolumeLineageRecord(item) {
-                    precondition((try? VolumeLineageRecord(record.item)) == record)
+                if let record = try? VolumeIdentityRecord(item) {
+                    precondition((try? VolumeIdentityRecord(record.item)) == record)
                 }
                 guard let mount = try? Mount(item) else { return }
                 precondition(
@@ -123,7 +123,7 @@ import Workloads
         ]
         var lineage = VolumeLineage(id: 1, point: VolumeVersion(epoch: 2, number: 3, nonce: 4))
         lineage.recordOfferedVersion(lineage.point, to: "b")
-        var record = VolumeLineageRecord()
+        var record = VolumeIdentityRecord()
         record.lineage = lineage
         record.hold = .init(.behind, host: "b")
         var mount = Mount(.path("/srv/data"), at: "/data")

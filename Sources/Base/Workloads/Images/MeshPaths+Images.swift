@@ -15,7 +15,7 @@
 //                /.records            a `VolumeRecord` for each volume and copy
 //                /.keys               see `BackupKey`
 //                /.backups            see `HostedRepository`
-//   STATE/lineage/NAMESPACE/NAME      a `VolumeLineageRecord` for each volume
+//   STATE/lineage/NAMESPACE/NAME      a `VolumeIdentityRecord` for each volume
 //   STATE/origins/NAMESPACE/NAME      the `FileListing` of a bind mount's directory, from when its data moved away
 
 import Identity

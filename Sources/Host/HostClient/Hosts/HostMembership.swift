@@ -16,7 +16,8 @@ package enum HostMembership {
         {
             return .replaced
         }
-        let trust = OrderVerifier(bundle: files.bundle, revoked: StoredPolicies.revokedKeyIDs(paths))
+        let trust = DeploymentOrderVerifier(
+            bundle: files.bundle, revoked: StoredPolicies.revokedKeyIDs(paths))
         let cloned = FileBytes.read(paths.cloneFile, limit: 16, followsLink: false)
         return HostExclusionReason(of: issuer, trust, cloned: cloned, paths)
     }

@@ -10,11 +10,11 @@ import Workloads
 
 extension DomainHosts {
     package struct BatchEntry {
-        package let subject: PlacementOrder.Subject
+        package let subject: PlacementOrder.DeploymentAction
         /// The deployment order that this entry expects to replace; nil if the workload is expected to have none.
-        package let expected: PlacementOrder.Subject?
+        package let expected: PlacementOrder.DeploymentAction?
         /// The deployment order to fall back to if the new version fails during its trial period.
-        package var fallback: PlacementOrder.Subject?
+        package var fallback: PlacementOrder.DeploymentAction?
         /// The signed deployment order that `mesh rollback` should return to.
         package var former: [UInt8]?
         /// This and the following fields are copied into the `PlacementOrder`, which documents them.
@@ -25,7 +25,9 @@ extension DomainHosts {
         var hostKeyID: [UInt8]?
         var hostRun: UInt64?
 
-        package init(_ subject: PlacementOrder.Subject, expecting expected: PlacementOrder.Subject?) {
+        package init(
+            _ subject: PlacementOrder.DeploymentAction, expecting expected: PlacementOrder.DeploymentAction?
+        ) {
             self.subject = subject
             self.expected = expected
         }
@@ -39,7 +41,7 @@ extension DomainHosts {
 
     /// Returns the timestamp that a batch of these deployment orders would get. If two concurrent batches name the same
     /// workloads, the batch with the later timestamp wins for all of them.
-    package func nextTimestamp(for subjects: [PlacementOrder.Subject]) -> WallTime {
+    package func nextTimestamp(for subjects: [PlacementOrder.DeploymentAction]) -> WallTime {
         subjects.map { makeOrder($0).issuedAt }.max() ?? WallTime.current()
     }
 
@@ -63,7 +65,7 @@ extension DomainHosts {
                 var next = PlacementOrder(
                     domain: orders[index].domain, issuedAt: orders[index].fallbackTime, subject: fallback)
                 next.origin = orders[index].origin.map {
-                    PlacementOrder.Origin(host: $0.host, after: orders[index])
+                    PlacementOrder.IssueHistory(host: $0.host, after: orders[index])
                 }
                 requests.append(.stageFormer(try encodeAndSign(next)))
             } else if let former = entry.former {
@@ -83,7 +85,7 @@ extension DomainHosts {
     {
         for entry in entries {
             guard let name = (entry.subject.spec ?? entry.expected?.spec)?.workload else { continue }
-            let current: PlacementOrder.Subject? = try fetchAcceptedOrder(.order(name))?.subject
+            let current: PlacementOrder.DeploymentAction? = try fetchAcceptedOrder(.order(name))?.subject
             guard current?.digest ?? 0 == entry.expected?.digest ?? 0 else { return false }
         }
         for request in requests {

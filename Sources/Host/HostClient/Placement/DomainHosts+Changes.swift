@@ -15,7 +15,7 @@ extension DomainHosts {
     /// - Parameter derive: returns a workload's next order, or nil to leave it as it is.
     package func changeOrders(
         _ names: [WorkloadName], at time: WallTime? = nil,
-        _ derive: (PlacementOrder) throws -> PlacementOrder.Subject?
+        _ derive: (PlacementOrder) throws -> PlacementOrder.DeploymentAction?
     ) throws {
         var entries: [BatchEntry] = []
         for name in names {

@@ -36,7 +36,7 @@ extension DomainHosts {
 
     /// Returns whether `answers` lacks a final placement report from a host that has just joined. Such a host sends its first
     /// status late, and then briefly lacks the key to decrypt the deployment order.
-    func isAwaitingNewHostReport(_ answers: [HostPlacementReport]) -> Bool {
+    func isAwaitingNewHostReport(_ answers: [HostPlacementDiagnosis]) -> Bool {
         let heard = answers.filter { $0.refusal?.kind != .obstacle }.map(\.host)
         return recentlyJoinedHosts().contains { !heard.contains($0) }
     }

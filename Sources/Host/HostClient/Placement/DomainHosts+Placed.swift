@@ -9,8 +9,8 @@ import SidecarProtocol
 import Workloads
 
 extension DomainHosts {
-    package func placedWorkloads() throws(CommandError) -> PlacedWorkloadList {
-        guard case .placed(let list) = try sendToRunner(.placed) else { return PlacedWorkloadList() }
+    package func placedWorkloads() throws(CommandError) -> DeployedWorkloadList {
+        guard case .placed(let list) = try sendToRunner(.placed) else { return DeployedWorkloadList() }
         return list
     }
 

@@ -43,7 +43,7 @@ extension DomainHosts {
             version = version ?? view.specs[name]?.version
             guard view.specs[name]?.version == version else { return try supersededOutcome(name, version) }
             let progress = view.rolloutProgress(
-                of: name, in: scope, requiresStableInstance: isChange, awaitsHealth: awaitsHealth)
+                of: name, in: scope, requiresStableInstance: isChange, requiresReadiness: awaitsHealth)
             if progress.state == .done {
                 return try rolloutOutcome(
                     of: name, running: progress.running, view, &retirement, deadline: deadline)
@@ -70,7 +70,8 @@ extension DomainHosts {
             {
                 return failure
             }
-            if isChange, duration > Limits.trialDuration.milliseconds, !view.isNewestVersionProvenStable(name)
+            if isChange, duration > Limits.trialDuration.milliseconds,
+                !view.hasStableInstanceOfNewestVersion(of: name)
             {
                 return .failed(
                     "was not ready within 10 min of the update",
@@ -105,7 +106,7 @@ extension DomainHosts {
             let rows: [ManagedWorkload] =
                 instance.host == view.hostStatus.host
                 ? try runner.listInstances()
-                : (others ?? []).map { $0.managedWorkload(at: WallTime.current()) }
+                : (others ?? []).map { $0.makeManagedWorkloadRow(at: WallTime.current()) }
             // A launcher that can't execute its program exits with 125 to 127.
             guard let code = rows.first(where: { $0.slot == instance.slot })?.exitCode,
                 !(125...127).contains(code)
@@ -157,7 +158,7 @@ extension DomainHosts {
     private func supersededOutcome(_ name: WorkloadName, _ version: UInt64?) throws(CommandError)
         -> DeploymentOutcome
     {
-        var found: (host: String, setback: OrderProblemReport)?
+        var found: (host: String, setback: DeploymentProblemReport)?
         // Wait briefly, because the host status that gives the reason may arrive just after the new deployment order.
         try runner.wait(
             deadline: MonotonicTime.millisecondsExcludingSuspend() + (scope == .host ? 10 : 1_000)

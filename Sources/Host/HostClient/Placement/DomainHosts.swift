@@ -16,7 +16,7 @@ package struct DomainHosts {
     package typealias Host = HostStatusAndLiveness
 
     package let runner: RunnerClient
-    package let scope: OrderScope
+    package let scope: DeploymentOrderScope
     /// The key with which this host signs deployment orders for the domain; nil if it has none. Deployments on this host alone
     /// need no key.
     package let key: OperatorKey?
@@ -62,7 +62,7 @@ package struct DomainHosts {
         names.contains(.meshOwn) && names.count > 1
     }
 
-    package func sendToRunner(_ request: RunnerRequest) throws(CommandError) -> RunnerAnswer {
+    package func sendToRunner(_ request: RunnerRequest) throws(CommandError) -> RunnerResponse {
         try runner.sendRequest(scope == .host ? .own(request) : request)
     }
 
@@ -101,7 +101,7 @@ package struct DomainHosts {
     }
 
     /// Creates a deployment order for `subject`, and fills in when and on which host it was issued.
-    func makeOrder(_ subject: PlacementOrder.Subject) -> PlacementOrder {
+    func makeOrder(_ subject: PlacementOrder.DeploymentAction) -> PlacementOrder {
         var order = PlacementOrder(domain: key?.bundle.id, issuedAt: WallTime.current(), subject: subject)
         let last: PlacementOrder? = StoredOrders.order(order.key, scope, in: runner.paths)
         // Whatever the hosts' clocks say, the new deployment order's timestamp must be later than that of the previous order, and
@@ -109,7 +109,7 @@ package struct DomainHosts {
         if let last { order.issuedAt = max(order.issuedAt, last.fallbackTime + .milliseconds(1)) }
         if scope == .domain {
             order.origin = ImageServerWorkload.localHostName(runner.paths).map {
-                PlacementOrder.Origin(host: $0, after: last)
+                PlacementOrder.IssueHistory(host: $0, after: last)
             }
         }
         return order
@@ -150,7 +150,7 @@ package struct DomainHosts {
     }
 
     /// Returns the domain's other hosts that are missing from `answers`, because they have sent no status.
-    func hostsWithoutStatus(_ answers: [HostPlacementReport]) -> [String] {
+    func hostsWithoutStatus(_ answers: [HostPlacementDiagnosis]) -> [String] {
         Set(otherHosts().map(\.name)).subtracting(answers.map(\.host)).sorted()
     }
 

@@ -68,7 +68,7 @@ package struct OperatorKey {
         return now < certificate.notBefore ? "it isn't valid yet: check the clock" : nil
     }
 
-    package func isAuthorizedToSign(_ subject: PlacementOrder.Subject) -> Bool {
+    package func isAuthorizedToSign(_ subject: PlacementOrder.DeploymentAction) -> Bool {
         let names = certificate.contents.names
         return switch subject {
         case .run(let spec, _, _): names.contains { $0.matches(spec.workload) }
@@ -77,7 +77,7 @@ package struct OperatorKey {
         }
     }
 
-    func signedOrder(for subject: PlacementOrder.Subject) -> [UInt8] {
+    func signedOrder(for subject: PlacementOrder.DeploymentAction) -> [UInt8] {
         PlacementOrder(domain: bundle.id, issuedAt: WallTime.current(), subject: subject)
             .signed(by: key, certificate: certificate)
     }
@@ -85,11 +85,12 @@ package struct OperatorKey {
     /// Signs with this key a deployment order that another key signed, so that the result replaces the original. The order's
     /// timestamp advances no more than necessary.
     package func orderSignedAgain(_ order: PlacementOrder) -> [UInt8] {
-        order.signedAgain(by: key, certificate: certificate, in: bundle)
+        order.signedWithNewKey(key, certificate: certificate, in: bundle)
     }
 
     /// Returns a signed deployment order whose timestamp is just after the time `former`.
-    package func signedOrder(for subject: PlacementOrder.Subject, after former: WallTime) -> [UInt8] {
+    package func signedOrder(for subject: PlacementOrder.DeploymentAction, after former: WallTime) -> [UInt8]
+    {
         orderSignedAgain(PlacementOrder(domain: bundle.id, issuedAt: former, subject: subject))
     }
 }

@@ -6,7 +6,7 @@ import Orders
 import Placement
 import Workloads
 
-extension HostPlacementReport {
+extension HostPlacementDiagnosis {
     /// This report as the text that follows the host's name, such as `runs shop/web` or `is not eligible: it is drained`.
     package var wording: String { verdictWording + (pressure.map { "; \($0.wording)" } ?? "") }
 
@@ -46,7 +46,7 @@ extension HostResourcePressure {
     }
 }
 
-extension HostPlacementReport.ExclusionReason {
+extension HostPlacementDiagnosis.ExclusionReason {
     fileprivate var wording: String {
         switch self {
         case .duty(let duty): "it is \(duty.rawValue)"
@@ -57,7 +57,7 @@ extension HostPlacementReport.ExclusionReason {
     }
 }
 
-extension DisruptionBudgetWait {
+extension BudgetBlockedDisruption {
     package var wording: String { "\(slot) waits there: \(reason)" }
 
     fileprivate var reason: String {
@@ -68,7 +68,7 @@ extension DisruptionBudgetWait {
     }
 }
 
-extension OrderProblemReport {
+extension DeploymentProblemReport {
     /// Returns the text that follows the workload's name in a message.
     ///
     /// - Parameter host: the reporting host; nil if there is only one.

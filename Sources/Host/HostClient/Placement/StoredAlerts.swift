@@ -86,12 +86,14 @@ package struct StoredAlerts {
             scopes.flatMap { (try? $0.placedWorkloads().works.map(\.workload)) ?? [] }
             + scopes.flatMap { (try? $0.allHosts().flatMap(\.hostStatus.details.own)) ?? [] }
         return settings.receivers.flatMap { receiver in
-            receiver.names.filter { filter in !names.contains { AlertReceiver.pattern(filter, matches: $0) } }
-                .map {
-                    .bad(
-                        "alerts", "\(receiver.label): for: \($0) matches no workload",
-                        fix: "write a project or a workload as mesh ps shows it, such as shop or shop/web")
-                }
+            receiver.names.filter { filter in
+                !names.contains { AlertReceiver.matchesWorkloadPattern(filter, workload: $0) }
+            }
+            .map {
+                .bad(
+                    "alerts", "\(receiver.label): for: \($0) matches no workload",
+                    fix: "write a project or a workload as mesh ps shows it, such as shop or shop/web")
+            }
         }
     }
 

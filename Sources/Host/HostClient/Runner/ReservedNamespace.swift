@@ -36,7 +36,8 @@ package enum ReservedNamespace {
         return found.isEmpty ? [] : Set(found.keys).subtracting(sources.keys.map(\.portRelay))
     }
 
-    package static func userWorkloads(among works: [PlacedWorkloadList.PlacedWorkload]) -> Set<WorkloadName> {
+    package static func userWorkloads(among works: [DeployedWorkloadList.PlacedWorkload]) -> Set<WorkloadName>
+    {
         userWorkloads(in: Dictionary(works.map { ($0.workload, $0.source) }) { $1 })
     }
 

@@ -14,7 +14,7 @@ package final class RunnerClient {
     /// The connection to the runner; nil after `disconnect`.
     private var line: RunnerConnectionBox?
     /// Cached responses, keyed by request; nil while caching is off.
-    private var answers: [[UInt8]: RunnerAnswer]?
+    private var answers: [[UInt8]: RunnerResponse]?
 
     private final class RunnerConnectionBox {
         let connection: FrameConnection
@@ -112,7 +112,9 @@ package final class RunnerClient {
         -> RunnerClient?
     {
         if let client = try connectIfCompatible(directories.paths) { return client }
-        let directoryPaths = [directories.paths.managedDirectory, directories.paths.ordersDirectory(.host)]
+        let directoryPaths = [
+            directories.paths.managedDirectory, directories.paths.deploymentOrdersDirectory(.host),
+        ]
         return directoryPaths.allSatisfy { FileBytes.entryNames(inDirectory: $0).isEmpty }
             ? nil : try connectOrStart(directories)
     }
@@ -130,13 +132,13 @@ package final class RunnerClient {
     /// Caches all responses from now on. Intended for read-only commands that don't wait for a change.
     package func enableResponseCache() { answers = [:] }
 
-    package func sendRequest(_ request: RunnerRequest) throws(CommandError) -> RunnerAnswer {
+    package func sendRequest(_ request: RunnerRequest) throws(CommandError) -> RunnerResponse {
         let bytes = request.encoded()
         if let answer = answers?[bytes] { return answer }
         if line == nil { line = try RunnerConnectionBox(paths) }
         line?.connection.send(bytes)
         guard case .frame(let body)? = line?.connection.receive(within: 30),
-            let answer = try? RunnerAnswer(canonical: body)
+            let answer = try? RunnerResponse(canonical: body)
         else {
             throw CommandError(
                 "mesh-runner at \(paths.runnerSocket) is not responding",

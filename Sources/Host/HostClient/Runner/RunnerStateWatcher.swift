@@ -27,7 +27,7 @@ package final class RunnerStateWatcher {
     package func waitForChange(milliseconds: Int) -> Bool {
         if connection?.awaitInput(milliseconds: max(0, milliseconds)) == false { return false }
         if case .frame(let bytes)? = connection?.receive(within: 30),
-            case .revision(let revision)? = try? RunnerAnswer(canonical: bytes)
+            case .revision(let revision)? = try? RunnerResponse(canonical: bytes)
         {
             connection?.send(RunnerRequest.watch(after: revision).encoded())
         } else {

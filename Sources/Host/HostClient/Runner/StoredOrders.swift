@@ -9,21 +9,25 @@ import SystemIO
 import Workloads
 
 package enum StoredOrders {
-    package static func order(_ key: String, _ scope: OrderScope, in paths: MeshPaths) -> PlacementOrder? {
-        (try? FileContent.read(paths.orderFile(key, scope), atMost: Limits.runnerFrameBytesMaximum))
+    package static func order(_ key: String, _ scope: DeploymentOrderScope, in paths: MeshPaths)
+        -> PlacementOrder?
+    {
+        (try? FileContent.read(paths.deploymentOrderFile(key, scope), atMost: Limits.runnerFrameBytesMaximum))
             .flatMap { PlacementOrder(accepted: $0) }
     }
 
     /// Returns the workload's spec from its local order, else from the domain's order, else from its first instance on this host.
     package static func spec(of name: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
-        OrderScope.allCases.lazy.compactMap { order(PlacementOrder.storeKey(of: name), $0, in: paths)?.spec }
-            .first
+        DeploymentOrderScope.allCases.lazy.compactMap {
+            order(PlacementOrder.storeKey(of: name), $0, in: paths)?.spec
+        }
+        .first
             ?? WorkloadSpec.storedSpec(of: name, in: paths)
     }
 
     /// Whether this host's operator key signed the domain's order for the workload.
     package static func isOrderSignedByThisHost(_ name: WorkloadName, in paths: MeshPaths) -> Bool {
-        let file = paths.orderFile(PlacementOrder.storeKey(of: name), .domain)
+        let file = paths.deploymentOrderFile(PlacementOrder.storeKey(of: name), .domain)
         guard let bytes = try? FileContent.read(file, atMost: Limits.runnerFrameBytesMaximum),
             let key = try? OperatorKey.loadOrCreate(paths)
         else { return false }
@@ -40,7 +44,7 @@ package enum StoredOrders {
     package static func currentAndPreviousSpecs(in paths: MeshPaths) -> [WorkloadSpec] {
         specs(in: paths).keys.flatMap { name -> [WorkloadSpec] in
             let key = PlacementOrder.storeKey(of: name)
-            let specs = OrderScope.allCases.flatMap { scope in
+            let specs = DeploymentOrderScope.allCases.flatMap { scope in
                 [key, PlacementOrder.formerPrefix + key].map { order($0, scope, in: paths)?.spec }
             }
             return (specs + [WorkloadSpec.storedSpec(of: name, in: paths)]).compactMap { $0 }
@@ -56,8 +60,8 @@ package enum StoredOrders {
                 specs[workload] = WorkloadSpec.storedSpec(of: workload, in: paths)
             }
         }
-        for scope in [OrderScope.domain, .host] {
-            for key in FileBytes.entryNames(inDirectory: paths.ordersDirectory(scope))
+        for scope in [DeploymentOrderScope.domain, .host] {
+            for key in FileBytes.entryNames(inDirectory: paths.deploymentOrdersDirectory(scope))
             where key.hasPrefix(PlacementOrder.keyPrefix) {
                 if let spec = order(key, scope, in: paths)?.spec { specs[spec.workload] = spec }
             }

@@ -10,7 +10,7 @@ import Workloads
 package struct BlockedVolume {
     /// The volume's name, as `NAMESPACE/NAME`.
     package let volume: String
-    package let hold: VolumeLineageRecord.StartBlocker
+    package let hold: VolumeIdentityRecord.StartBlocker
     /// The user's directory if the volume is a bind mount; otherwise empty.
     package let location: String
     private let disks: [String]
@@ -27,7 +27,7 @@ package struct BlockedVolume {
         guard !volumes.isEmpty else { return nil }
         let own: String = try hosts.placedWorkloads().host
         let isHere: Bool = home.isEmpty || home == own
-        let published: [String: VolumeLineageRecord]? =
+        let published: [String: VolumeIdentityRecord]? =
             isHere
             ? nil
             : try hosts.allHosts().first { $0.hostStatus.host == home && $0.isAlive }?.hostStatus.details

@@ -58,7 +58,7 @@ extension DomainHosts {
     }
 
     package func volumeView() throws(CommandError) -> DomainVolumeView {
-        let list: PlacedWorkloadList = try placedWorkloads()
+        let list: DeployedWorkloadList = try placedWorkloads()
         let known: [String: KnownHost] = KnownHosts.savedHostsOrEmpty(runner.paths)
         let hosts: [Host] = try allHosts().map {
             Host(
@@ -78,7 +78,7 @@ extension DomainHosts {
     ///
     /// - Parameter isWanted: selects the workloads to include. In a domain, only workloads with a home host are considered.
     package func volumeGroups(
-        where isWanted: (PlacedWorkloadList.PlacedWorkload) -> Bool = { !$0.volumes.isEmpty }
+        where isWanted: (DeployedWorkloadList.PlacedWorkload) -> Bool = { !$0.volumes.isEmpty }
     )
         throws(CommandError)
         -> [VolumeGroup]
@@ -138,7 +138,7 @@ extension DomainHosts {
     ///
     /// - Parameter text: the volume's name, as for `volumeGroup(withVolume:)`.
     package func homeConflict(of text: String) throws(CommandError) -> VolumeHomeConflict? {
-        let works: [PlacedWorkloadList.PlacedWorkload] = try placedWorkloads().works
+        let works: [DeployedWorkloadList.PlacedWorkload] = try placedWorkloads().works
         let meant = Set(works.flatMap(\.volumes).filter { $0 == text || $0.hasSuffix("/" + text) })
         return VolumeHomeConflict.conflicts(in: works).first { meant == [$0.volume] }
     }

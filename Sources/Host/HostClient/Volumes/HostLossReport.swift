@@ -54,7 +54,7 @@ package struct HostLossReport {
         let groups: [VolumeGroup] = try own.volumeGroups().filter { !$0.dataVolumes.isEmpty }
         guard !groups.isEmpty else { return }
         // Build a host status that includes the volume records, because the status for this host's local workloads has none.
-        let list: PlacedWorkloadList = try own.placedWorkloads()
+        let list: DeployedWorkloadList = try own.placedWorkloads()
         var status = HostStatus(host: list.host, begun: 0)
         status.details.volumeRecords = VolumeRecords(paths: paths).all
         let view = DomainVolumeView(

@@ -1,4 +1,4 @@
-// Reads and writes this host's `VolumeLineageRecord` files, which the runner reports to the other hosts.
+// Reads and writes this host's `VolumeIdentityRecord` files, which the runner reports to the other hosts.
 
 import Glibc
 import HostSupport
@@ -12,8 +12,8 @@ package struct LineageRecords {
 
     package init(paths: MeshPaths) { self.paths = paths }
 
-    package var all: [String: VolumeLineageRecord] {
-        var records: [String: VolumeLineageRecord] = [:]
+    package var all: [String: VolumeIdentityRecord] {
+        var records: [String: VolumeIdentityRecord] = [:]
         for namespace in FileBytes.entryNames(inDirectory: paths.lineageDirectory) {
             for name in FileBytes.entryNames(inDirectory: recordPath(namespace)) where !name.hasPrefix(".") {
                 records["\(namespace)/\(name)"] = record(of: "\(namespace)/\(name)")
@@ -25,8 +25,8 @@ package struct LineageRecords {
     /// Returns a volume's record.
     ///
     /// - Parameter volume: the name as `NAMESPACE/NAME`.
-    package func record(of volume: String) -> VolumeLineageRecord? {
-        FileBytes.read(recordPath(volume)).flatMap { try? VolumeLineageRecord(try CBOR(canonical: $0)) }
+    package func record(of volume: String) -> VolumeIdentityRecord? {
+        FileBytes.read(recordPath(volume)).flatMap { try? VolumeIdentityRecord(try CBOR(canonical: $0)) }
     }
 
     /// Returns the lineage (history) of each of `volumes`, omitting volumes that are blocked from use.
@@ -49,7 +49,7 @@ package struct LineageRecords {
     }
 
     /// Writes a volume's record. An existing file can be overwritten without free space, so that data can be moved off a full disk.
-    package func write(_ record: VolumeLineageRecord, of volume: String) throws(CommandError) {
+    package func write(_ record: VolumeIdentityRecord, of volume: String) throws(CommandError) {
         let path: String = recordPath(volume)
         let bytes: [UInt8] = record.item.encoded()
         let directory: String = FilePath.directory(of: path)

@@ -50,7 +50,7 @@ package struct TakeoverReport {
             text = "no takeover now: of the voters \(voters), too few are reachable besides \(group.home)"
             fix = "bring the others back, or add a host"
         } else if !others.contains(where: {
-            group.members.map(\.spec.workload).allSatisfy($0.hostStatus.details.mayDeploy)
+            group.members.map(\.spec.workload).allSatisfy($0.hostStatus.details.hasOperatorKey)
         }) {
             text = "no takeover: no host besides \(group.home) has an operator key for it"
             fix = "give another host a key: mesh trust operator-key"
@@ -59,7 +59,7 @@ package struct TakeoverReport {
             text =
                 "\(copy.host) takes over if \(group.home) is lost, from a copy that is \(held.ageText) old now"
         } else if let host = others.map(\.hostStatus).first(where: {
-            !$0.details.volumeCopies(containing: group.volumes).isEmpty
+            !$0.details.volumeCopies(containingAnyOf: group.volumes).isEmpty
         }),
             let obstacle = group.startFailureReason(on: host)
         {

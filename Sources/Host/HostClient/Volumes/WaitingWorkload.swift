@@ -79,7 +79,7 @@ package struct WaitingWorkload {
     /// another deployment order names a different home host for that volume.
     private static func blockedByHomeConflict(_ hosts: DomainHosts) throws(CommandError) -> [WaitingWorkload]
     {
-        let works: [PlacedWorkloadList.PlacedWorkload] = try hosts.placedWorkloads().works
+        let works: [DeployedWorkloadList.PlacedWorkload] = try hosts.placedWorkloads().works
         let splits: [VolumeHomeConflict] = VolumeHomeConflict.conflicts(in: works)
         let known: [DomainHosts.Host] = splits.isEmpty ? [] : try hosts.allHosts()
         return works.filter(\.shouldRun).compactMap { work in
@@ -122,7 +122,7 @@ package struct WaitingWorkload {
         }
     }
 
-    private init(_ work: PlacedWorkloadList.PlacedWorkload, reason: String, advice: [String]) {
+    private init(_ work: DeployedWorkloadList.PlacedWorkload, reason: String, advice: [String]) {
         workload = work.workload
         home = work.homeHost
         self.reason = reason
@@ -130,7 +130,8 @@ package struct WaitingWorkload {
     }
 
     private init(
-        _ work: PlacedWorkloadList.PlacedWorkload, _ known: [DomainHosts.Host], _ list: PlacedWorkloadList,
+        _ work: DeployedWorkloadList.PlacedWorkload, _ known: [DomainHosts.Host],
+        _ list: DeployedWorkloadList,
         _ hosts: DomainHosts
     ) throws(CommandError) {
         workload = work.workload
@@ -183,7 +184,7 @@ package struct WaitingWorkload {
 
     /// Returns advice on how to start the workload without its lost home host.
     private static func recoveryOptions(
-        _ work: PlacedWorkloadList.PlacedWorkload, _ copies: RankedVolumeCopies, isCopied: Bool,
+        _ work: DeployedWorkloadList.PlacedWorkload, _ copies: RankedVolumeCopies, isCopied: Bool,
         _ command: String,
         _ startAtBoot: String
     ) -> [String] {

@@ -78,9 +78,9 @@ extension AppliedWorkload {
     }
 
     /// Returns the spec with the workload's config embedded, which is the form that a deployment order stores. `former` is the
-    /// running spec, if any; see `WorkloadSpec.embedding(_:runningSpec:)`.
+    /// running spec, if any; see `WorkloadSpec.embeddingConfiguration(_:runningSpec:)`.
     package func spec(continuing former: WorkloadSpec?) -> WorkloadSpec {
-        spec.embedding(configuration, runningSpec: former)
+        spec.embeddingConfiguration(configuration, runningSpec: former)
     }
 
 }

@@ -20,13 +20,15 @@ enum AddressConflictChecks {
         throws
     {
         let names = Set(applied.map(\.spec.workload) + removed)
-        let works: [PlacedWorkloadList.PlacedWorkload] = try [DomainHosts(runner), DomainHosts(own: runner)]
-            .compactMap { $0 }
-            .flatMap { try $0.placedWorkloads().works }
-        let others: [PlacedWorkloadList.PlacedWorkload] = works.filter { !names.contains($0.workload) }
+        let works: [DeployedWorkloadList.PlacedWorkload] = try [
+            DomainHosts(runner), DomainHosts(own: runner),
+        ]
+        .compactMap { $0 }
+        .flatMap { try $0.placedWorkloads().works }
+        let others: [DeployedWorkloadList.PlacedWorkload] = works.filter { !names.contains($0.workload) }
         for workload in applied {
             let name: WorkloadName = workload.spec.workload
-            let own: PlacedWorkloadList.PlacedWorkload? = works.first { $0.workload == name }
+            let own: DeployedWorkloadList.PlacedWorkload? = works.first { $0.workload == name }
             for line in workload.configuration.publish {
                 guard
                     let site = others.first(where: {

@@ -96,7 +96,7 @@ package struct EjectedProject {
     {
         // Include services of unselected profiles, and services that have been removed from the compose file.
         let known = (plan.project.root["services"]?.entries ?? []).map { ProgramName.sanitized($0.key) }
-        let works: [PlacedWorkloadList.PlacedWorkload] = try hosts.placedWorkloads().works.filter {
+        let works: [DeployedWorkloadList.PlacedWorkload] = try hosts.placedWorkloads().works.filter {
             $0.workload.namespace == plan.namespace
                 && ($0.source == compose.source || known.contains($0.workload.name))
         }

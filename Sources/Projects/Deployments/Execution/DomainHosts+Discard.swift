@@ -22,7 +22,7 @@ extension DomainHosts {
     /// Waits until no host status lists these volumes, because the next `up` chooses the volumes' home hosts from those statuses.
     func waitUntilNoHostReports(_ volumes: [String]) throws(CommandError) {
         try waitForStatuses {
-            $0.volumes.isDisjoint(with: volumes) && $0.details.volumeCopies(containing: volumes).isEmpty
+            $0.volumes.isDisjoint(with: volumes) && $0.details.volumeCopies(containingAnyOf: volumes).isEmpty
         }
     }
 }

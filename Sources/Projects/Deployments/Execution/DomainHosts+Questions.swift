@@ -54,7 +54,7 @@ extension DomainHosts {
         guard let runner = try RunnerClient.connectIfWorkloadsExist(directories) else { return false }
         let domain: DomainHosts? = try DomainHosts(runner)
         try domain?.waitUntilSynced()
-        let works: [PlacedWorkloadList.PlacedWorkload] =
+        let works: [DeployedWorkloadList.PlacedWorkload] =
             try DomainHosts(own: runner).placedWorkloads().works + (domain?.placedWorkloads().works ?? [])
         return works.contains { $0.shouldRun && names.contains($0.workload) }
     }

@@ -45,7 +45,7 @@ package struct PlanExecutor {
     private let directories: MeshDirectories
     private let source: (any ProjectSource)?
     private var archives: [String: [UInt8]] = [:]
-    private var scopes: [OrderScope: DomainHosts] = [:]
+    private var scopes: [DeploymentOrderScope: DomainHosts] = [:]
     /// The PIDs that each workload had running on this host before the executor submitted the plan's first deployment order.
     private var processes: [WorkloadName: Set<Int32>]?
 
@@ -194,7 +194,7 @@ package struct PlanExecutor {
     }
 
     private mutating func confirmStopped(
-        _ name: WorkloadName, in scope: OrderScope, report: OutcomeText, isRemark: Bool
+        _ name: WorkloadName, in scope: DeploymentOrderScope, report: OutcomeText, isRemark: Bool
     ) throws {
         if scope == .domain, let host = try hostsClient(for: scope).unresponsiveHosts(running: name).first {
             outcomes.addFailure(
@@ -208,7 +208,7 @@ package struct PlanExecutor {
         }
     }
 
-    private mutating func wait(for need: StartDependency, in scope: OrderScope) throws {
+    private mutating func wait(for need: StartDependency, in scope: DeploymentOrderScope) throws {
         guard let reason = try hostsClient(for: scope).waitForDependency(need) else { return }
         outcomes.addFailure(
             need.workload, "is a dependency, and waiting \(reason) cannot succeed",
@@ -216,7 +216,7 @@ package struct PlanExecutor {
     }
 
     /// Returns the cached `DomainHosts` for a scope, starting the runner if it isn't running.
-    private mutating func hostsClient(for scope: OrderScope) throws -> DomainHosts {
+    private mutating func hostsClient(for scope: DeploymentOrderScope) throws -> DomainHosts {
         if let hosts = scopes[scope] { return hosts }
         let runner: RunnerClient = try scopes.values.first?.runner ?? RunnerClient.connectOrStart(directories)
         guard let hosts = scope == .host ? DomainHosts(own: runner) : try DomainHosts(runner) else {
@@ -239,7 +239,9 @@ package struct PlanExecutor {
         }
     }
 
-    private mutating func submitOrders(_ orders: [PlannedOrder], in scope: OrderScope) throws -> Bool {
+    private mutating func submitOrders(_ orders: [PlannedOrder], in scope: DeploymentOrderScope) throws
+        -> Bool
+    {
         let hosts: DomainHosts = try hostsClient(for: scope)
         processes = try processes ?? hosts.runner.runningProcesses()
         let entries: [DomainHosts.BatchEntry] = try orders.map { order in

@@ -112,7 +112,7 @@ struct PlannerFactGatherer {
         }
     }
 
-    private func hostsClient(for scope: OrderScope) -> DomainHosts? {
+    private func hostsClient(for scope: DeploymentOrderScope) -> DomainHosts? {
         scope == .domain ? domain : runner.map(DomainHosts.init(own:))
     }
 
@@ -196,11 +196,13 @@ struct PlannerFactGatherer {
 
     /// Returns whether a workload keeps running. Waits for a few seconds if an instance has just started or was just adopted by a
     /// new runner. Returns true if the result is still unknown after that.
-    private func keepsRunning(_ name: WorkloadName, in scope: OrderScope) throws(CommandError) -> Bool {
+    private func keepsRunning(_ name: WorkloadName, in scope: DeploymentOrderScope) throws(CommandError)
+        -> Bool
+    {
         guard let hosts = hostsClient(for: scope) else { return true }
         var lasts: Bool?
         try hosts.runner.wait(deadline: startDeadline) { () throws(CommandError) in
-            lasts = try hosts.placerSnapshot().isStayingUpIfKnown(name, in: scope)
+            lasts = try hosts.placerSnapshot().isRunningStablyIfKnown(name, in: scope)
             return lasts != nil
         }
         return lasts ?? true

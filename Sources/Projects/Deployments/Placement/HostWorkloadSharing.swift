@@ -33,7 +33,7 @@ package enum HostWorkloadSharing {
         -> [String]
     {
         do {
-            let works: [PlacedWorkloadList.PlacedWorkload] = try DomainHosts(own: domain.runner)
+            let works: [DeployedWorkloadList.PlacedWorkload] = try DomainHosts(own: domain.runner)
                 .placedWorkloads()
                 .works
             guard domain.key != nil, works.contains(where: { !IdentityPattern.meshOwn.matches($0.workload) })

@@ -19,10 +19,11 @@ package enum ExposedSecrets {
         // cover more workloads than the host is allowed to run.
         let names: [IdentityPattern] =
             host.keyIDs.isEmpty ? KnownHosts.savedHostsOrEmpty(paths)[host.name]?.names ?? [] : []
-        let earlier = HostsNeedingPlainTextOrders(
+        let earlier = HostsWithoutOrderEncryption(
             (try? DomainHosts.connectIfRunning(paths)?.allHosts()) ?? [], paths)
         var hasOthers = false
-        let lines: [String] = FileBytes.entryNames(inDirectory: paths.ordersDirectory(.domain)).sorted()
+        let lines: [String] = FileBytes.entryNames(inDirectory: paths.deploymentOrdersDirectory(.domain))
+            .sorted()
             .compactMap { key in
                 guard key.hasPrefix(PlacementOrder.keyPrefix),
                     let spec = StoredOrders.order(key, .domain, in: paths)?.spec,
@@ -33,7 +34,7 @@ package enum ExposedSecrets {
                 guard
                     names.isEmpty || names.contains(where: { $0.matches(spec.workload) })
                         || spec.saltLine.isEmpty
-                        || earlier.mustWritePlainTextOrders(of: spec.workload)
+                        || earlier.mustWriteOrdersUnencrypted(of: spec.workload)
                 else {
                     hasOthers = hasOthers || !found.isEmpty
                     return nil

@@ -19,7 +19,7 @@ package enum OrderEncryptionChecks {
         else {
             return []
         }
-        let earlier = HostsNeedingPlainTextOrders(all, paths)
+        let earlier = HostsWithoutOrderEncryption(all, paths)
         var findings: [Finding] = earlier.names.sorted { $0.key < $1.key }.map { host, patterns in
             let names = patterns.filter { $0 != .meshOwn }.map(\.description).joined(separator: ", ")
             return .note(
@@ -53,8 +53,8 @@ package enum OrderEncryptionChecks {
         guard let domain = DomainHosts.connectIfRunning(paths) else { return nil }
         let names: [WorkloadName] = applied.filter(domain.mayOperate)
         let all = try domain.allHosts()
-        let earlier = HostsNeedingPlainTextOrders(all, paths)
-        let plain = names.filter(earlier.mustWritePlainTextOrders)
+        let earlier = HostsWithoutOrderEncryption(all, paths)
+        let plain = names.filter(earlier.mustWriteOrdersUnencrypted)
         let guests: [String] = KnownHosts.savedHostsOrEmpty(paths).values.filter { host in
             !host.names.isEmpty && plain.contains { name in !host.names.contains { $0.matches(name) } }
         }.map(\.name)
@@ -65,7 +65,7 @@ package enum OrderEncryptionChecks {
     }
 }
 
-extension HostsNeedingPlainTextOrders {
+extension HostsWithoutOrderEncryption {
     init(_ all: [DomainHosts.Host], _ paths: MeshPaths) {
         self.init(
             all.map { ($0.hostStatus, $0.isAlive) }, known: KnownHosts.savedHostsOrEmpty(paths),

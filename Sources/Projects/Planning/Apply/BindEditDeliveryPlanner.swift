@@ -9,9 +9,9 @@ import Workloads
 
 struct BindEditDeliveryPlanner {
     private let draft: PlanDraft
-    private let scope: OrderScope
+    private let scope: DeploymentOrderScope
 
-    init(_ draft: PlanDraft, _ scope: OrderScope) {
+    init(_ draft: PlanDraft, _ scope: DeploymentOrderScope) {
         self.draft = draft
         self.scope = scope
     }

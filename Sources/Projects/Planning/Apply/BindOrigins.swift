@@ -150,7 +150,9 @@ struct BindOrigins {
             // outside the project stays required in two cases: the placement conditions exclude this host, or the path is missing
             // here and another host may have it.
             let isNamed: Bool =
-                view.status(of: here).map { !spec.placement.conditions.allSatisfy($0.meets) } ?? true
+                view.status(of: here).map {
+                    !spec.placement.conditions.allSatisfy($0.meetsPlacementConstraint)
+                } ?? true
             let isKnown: Bool =
                 mount.path.map {
                     $0.isWithin(path: spec.directory)
@@ -178,7 +180,7 @@ struct BindOrigins {
     private func isStoredOnAnyHost(_ volumes: [String]) -> Bool {
         (view.hosts.map(\.hostStatus) + view.list.formerStatuses).contains { status in
             volumes.contains(where: status.volumes.contains)
-                || !status.details.volumeCopies(containing: volumes).isEmpty
+                || !status.details.volumeCopies(containingAnyOf: volumes).isEmpty
         }
     }
 
@@ -221,7 +223,7 @@ struct BindOrigins {
         of mount: Mount, in spec: WorkloadSpec, _ group: HomeGroup, _ homes: VolumeHomeAssignments
     ) -> String? {
         guard let path = mount.origin?.path, !path.isEmpty, let status = view.status(of: here),
-            spec.placement.conditions.allSatisfy(status.meets)
+            spec.placement.conditions.allSatisfy(status.meetsPlacementConstraint)
         else { return nil }
         guard !hasContent(mount, of: spec) else { return here }
         guard group.meetsConditions(status),

@@ -11,7 +11,7 @@ struct FileEmbedder {
 
     init(_ draft: PlanDraft) { self.draft = draft }
 
-    func withFilesAdded(to workload: AppliedWorkload, in scope: OrderScope) -> AppliedWorkload {
+    func withFilesAdded(to workload: AppliedWorkload, in scope: DeploymentOrderScope) -> AppliedWorkload {
         var result: AppliedWorkload =
             scope == .host ? withFilesEmbeddedForHost(workload) : withFilesEmbeddedForDomain(workload)
         // Pin the image digests in each deployment order, so that a crash or a restart can't change the image.

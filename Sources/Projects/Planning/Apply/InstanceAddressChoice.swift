@@ -25,7 +25,7 @@ struct InstanceAddressChoice {
     }
 
     mutating func assignAddressing(
-        _ workload: inout AppliedWorkload, previousSpec former: WorkloadSpec?, in scope: OrderScope
+        _ workload: inout AppliedWorkload, previousSpec former: WorkloadSpec?, in scope: DeploymentOrderScope
     ) {
         let hosts: [HostStatusAndLiveness] = scope == .domain ? draft.facts.domain?.view.hosts ?? [] : []
         let name: WorkloadName = workload.spec.workload

@@ -38,7 +38,7 @@ struct NameOwnershipCheck {
 
     private func rejectNamesInUse(_ specs: [WorkloadSpec], by domain: ScopeFacts) throws(PlanRefusal) {
         let names = Set(specs.map(\.workload))
-        let taken: [PlacedWorkloadList.PlacedWorkload] = domain.view.list.works.filter {
+        let taken: [DeployedWorkloadList.PlacedWorkload] = domain.view.list.works.filter {
             names.contains($0.workload)
         }
         guard taken.isEmpty else { throw nameInUseRefusal(for: taken, domain.view.hosts) }
@@ -54,7 +54,7 @@ struct NameOwnershipCheck {
     }
 
     private func nameInUseRefusal(
-        for works: [PlacedWorkloadList.PlacedWorkload], _ hosts: [HostStatusAndLiveness]
+        for works: [DeployedWorkloadList.PlacedWorkload], _ hosts: [HostStatusAndLiveness]
     )
         -> PlanRefusal
     {
@@ -70,7 +70,7 @@ struct NameOwnershipCheck {
     }
 
     private func statusDescription(
-        of work: PlacedWorkloadList.PlacedWorkload, _ hosts: [HostStatusAndLiveness]
+        of work: DeployedWorkloadList.PlacedWorkload, _ hosts: [HostStatusAndLiveness]
     )
         -> String
     {
@@ -86,12 +86,12 @@ struct NameOwnershipCheck {
 
     /// Returns advice that names a host from which these workloads can be changed.
     private func operatorAdvice(
-        of works: [PlacedWorkloadList.PlacedWorkload], _ hosts: [HostStatusAndLiveness]
+        of works: [DeployedWorkloadList.PlacedWorkload], _ hosts: [HostStatusAndLiveness]
     )
         -> String
     {
         let able: [HostStatusAndLiveness] = hosts.filter { host in
-            works.allSatisfy { host.hostStatus.details.mayDeploy($0.workload) }
+            works.allSatisfy { host.hostStatus.details.hasOperatorKey(for: $0.workload) }
         }
         let key: String = "give this host an operator key: mesh trust operator-key"
         if let host = able.first(where: \.isAlive) { return "apply it on \(host.hostStatus.host), or \(key)" }

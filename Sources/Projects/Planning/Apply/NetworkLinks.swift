@@ -91,7 +91,10 @@ package struct NetworkLinks {
     /// Plans new deployment orders that add the missing network links to `neighbours`.
     func addOrders(for neighbours: [WorkloadName], _ draft: PlanDraft) throws(PlanRefusal) {
         for name in neighbours {
-            guard let scope = OrderScope.allCases.first(where: { draft.facts[$0]?.orders[name] != nil }),
+            guard
+                let scope = DeploymentOrderScope.allCases.first(where: {
+                    draft.facts[$0]?.orders[name] != nil
+                }),
                 case .run(var spec, let isStopped, let turn)? = draft.plannedSubject(of: name, in: scope),
                 let before = spec.decodedConfiguration
             else { continue }
@@ -130,7 +133,9 @@ package struct NetworkLinks {
 
     /// Returns whether the workload's deployment order can be safely replaced: false while a change may still be rolled back
     /// automatically, or if a new order would restart a program that has exited.
-    private func canReplaceOrder(_ spec: WorkloadSpec, in scope: OrderScope, _ draft: PlanDraft) -> Bool {
+    private func canReplaceOrder(_ spec: WorkloadSpec, in scope: DeploymentOrderScope, _ draft: PlanDraft)
+        -> Bool
+    {
         guard let facts = draft.facts[scope],
             draft.formerOrder(of: spec.workload, in: scope)?.issuedAt
                 != facts.orders[spec.workload]?.fallbackTime

@@ -26,7 +26,7 @@ struct PortPublishing {
     /// The most ports that one workload may publish through the gateway, so that it can't fill the gateway's port list.
     private static let gatewayPortsMaximum = Limits.configurationListMaximum / 4
 
-    let scope: OrderScope
+    let scope: DeploymentOrderScope
     let draft: PlanDraft
 
     /// Returns the workloads to deploy: `applied` in the form that its deployment order uses, and then a port relay (a workload

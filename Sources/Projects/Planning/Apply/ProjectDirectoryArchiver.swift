@@ -16,7 +16,7 @@ struct ProjectDirectoryArchiver {
     /// Attaches an archive to each mount of a read-only project directory. On a standalone host, or for an empty directory, the
     /// mount stays an ordinary bind mount.
     mutating func attachArchives(
-        _ spec: inout WorkloadSpec, previousSpec current: WorkloadSpec?, in scope: OrderScope
+        _ spec: inout WorkloadSpec, previousSpec current: WorkloadSpec?, in scope: DeploymentOrderScope
     ) {
         for (index, mount) in spec.mounts.enumerated() where mount.role == .project && scope == .domain {
             spec.mounts[index].files = archiveReference(

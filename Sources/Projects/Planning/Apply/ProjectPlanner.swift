@@ -60,7 +60,7 @@ struct ProjectPlanner {
             try rollout.addStepsWithDeployedSpec(for: spec, in: scope(of: spec.workload))
         }
         for part in parts { try rollout.addStep(for: part.workload, in: part.scope, &homes) }
-        for scope in OrderScope.allCases {
+        for scope in DeploymentOrderScope.allCases {
             try BindEditDeliveryPlanner(draft, scope).planDeliveries(for: rollout.specs(in: scope)) { spec in
                 project.workloads.first { $0.spec.workload == spec.workload }?.spec.sourceDirectory
             }
@@ -89,7 +89,9 @@ struct ProjectPlanner {
         if !rest.isEmpty { draft.add(.unlessFailed(nil, subject: nil, rest)) }
     }
 
-    private func scope(of name: WorkloadName) -> OrderScope { facts.mayOperate(name) ? .domain : .host }
+    private func scope(of name: WorkloadName) -> DeploymentOrderScope {
+        facts.mayOperate(name) ? .domain : .host
+    }
 
     private func currentSpec(of name: WorkloadName) -> WorkloadSpec? {
         facts[scope(of: name)]?.orders[name]?.spec ?? facts.own.orders[name]?.spec
@@ -143,7 +145,7 @@ struct ProjectPlanner {
         func domainScopedSpecs(of workloads: [AppliedWorkload]) -> [WorkloadSpec] {
             workloads.filter { facts.mayOperate($0.spec.workload) }.map(\.specWithDataVolumes)
         }
-        let works: [PlacedWorkloadList.PlacedWorkload] = facts.domain?.view.list.works ?? []
+        let works: [DeployedWorkloadList.PlacedWorkload] = facts.domain?.view.list.works ?? []
         let applied: [WorkloadSpec] = domainScopedSpecs(of: workloads)
         var homes = VolumeHomeAssignments(standing: works, applied: applied)
         if let domain = facts.domain {
@@ -165,7 +167,7 @@ struct ProjectPlanner {
     /// A workload or its port relay, with the scope of its deployment order.
     private struct ScopedWorkload {
         let workload: AppliedWorkload
-        let scope: OrderScope
+        let scope: DeploymentOrderScope
     }
 
     private func scopedWorkloads(
@@ -177,7 +179,7 @@ struct ProjectPlanner {
         var addresses = InstanceAddressChoice(applied: workloads.map(\.spec), draft)
         var parts: [ScopedWorkload] = []
         for var workload in StartDependency.sorted(workloads, by: \.spec) {
-            let scope: OrderScope = scope(of: workload.spec.workload)
+            let scope: DeploymentOrderScope = scope(of: workload.spec.workload)
             let current: WorkloadSpec? = currentSpec(of: workload.spec.workload)
             keys.assignKey(&workload.spec, previousSpec: current)
             directories.attachArchives(&workload.spec, previousSpec: current, in: scope)
@@ -194,7 +196,7 @@ struct ProjectPlanner {
     /// Stops services that were removed from the file if a new service uses their volumes. Otherwise the old and new instances of
     /// a renamed service would write to the same data.
     private func stopOrphansWriting(to taken: Set<String>) {
-        for scope in OrderScope.allCases where !taken.isEmpty {
+        for scope in DeploymentOrderScope.allCases where !taken.isEmpty {
             var orders: [PlannedOrder] = []
             for name in project.departed where scope == .host || facts.mayOperate(name) {
                 guard case .run(let spec, false, let turn)? = draft.plannedSubject(of: name, in: scope) else {
@@ -224,7 +226,7 @@ struct ProjectPlanner {
     /// Removes the port relays of workloads that no longer publish ports, or that now open their ports directly.
     private func removeUnneededPortRelays(of parts: [ScopedWorkload]) {
         let kept = Set(parts.map(\.workload.spec.workload))
-        for scope in OrderScope.allCases {
+        for scope in DeploymentOrderScope.allCases {
             let relays: [WorkloadName] = parts.filter {
                 $0.scope == scope && $0.workload.spec.published.isEmpty
             }

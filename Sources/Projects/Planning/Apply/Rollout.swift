@@ -10,7 +10,7 @@ import Workloads
 
 struct Rollout {
     private struct Step {
-        let scope: OrderScope
+        let scope: DeploymentOrderScope
         @Boxed private(set) var spec: WorkloadSpec
         let turn: UInt64
         let change: SpecChange
@@ -18,7 +18,7 @@ struct Rollout {
         var isSame: Bool = false
         var needsOrder: Bool = true
         /// The previous deployment order, if it works and can be restored should the new version fail.
-        var fallback: PlacementOrder.Subject?
+        var fallback: PlacementOrder.DeploymentAction?
         /// Whether the workload's home host already holds the data of a bind mount. If so, no other host can be chosen as the home.
         var hasOrigin: Bool = false
         /// The Kubernetes StatefulSet that this workload belongs to, if the set's other members must keep running while this
@@ -60,7 +60,9 @@ struct Rollout {
     /// The data volumes of workloads that have no deployment order yet.
     var newVolumes: Set<String> { Set(steps.filter { $0.change == .new }.flatMap(\.spec.dataVolumes)) }
 
-    func specs(in scope: OrderScope) -> [WorkloadSpec] { steps.filter { $0.scope == scope }.map(\.spec) }
+    func specs(in scope: DeploymentOrderScope) -> [WorkloadSpec] {
+        steps.filter { $0.scope == scope }.map(\.spec)
+    }
 
     /// The dependencies that have changed and must be waited for, although the services that depend on them are unchanged. This
     /// matches docker compose, which waits for a running service's dependencies too, and fails if one of them is a job that
@@ -89,12 +91,13 @@ struct Rollout {
     }
 
     mutating func addStep(
-        for applied: AppliedWorkload, in scope: OrderScope, _ homes: inout VolumeHomeAssignments
+        for applied: AppliedWorkload, in scope: DeploymentOrderScope, _ homes: inout VolumeHomeAssignments
     )
         throws(PlanRefusal)
     {
         var workload: AppliedWorkload = applied
-        let current: PlacementOrder.Subject? = draft.plannedSubject(of: applied.spec.workload, in: scope)
+        let current: PlacementOrder.DeploymentAction? = draft.plannedSubject(
+            of: applied.spec.workload, in: scope)
         let old: WorkloadSpec? = current?.spec
         let isStopped: Bool = current?.isStopped == true
         let before: WorkloadConfiguration? = old.flatMap(draft.configuration)
@@ -127,7 +130,7 @@ struct Rollout {
 
     /// Adds steps that start a workload with its currently deployed spec, updating only the instance count and the dependencies
     /// from its file.
-    mutating func addStepsWithDeployedSpec(for applied: WorkloadSpec, in scope: OrderScope)
+    mutating func addStepsWithDeployedSpec(for applied: WorkloadSpec, in scope: DeploymentOrderScope)
         throws(PlanRefusal)
     {
         for name in [applied.workload, applied.workload.portRelay] {
@@ -148,8 +151,8 @@ struct Rollout {
     }
 
     private func makeStep(
-        to spec: WorkloadSpec, _ change: SpecChange, currentOrder current: PlacementOrder.Subject?,
-        in scope: OrderScope
+        to spec: WorkloadSpec, _ change: SpecChange, currentOrder current: PlacementOrder.DeploymentAction?,
+        in scope: DeploymentOrderScope
     ) -> Step {
         var (old, isStopped, turn): (WorkloadSpec?, Bool, UInt64) = (nil, false, 0)
         if case .run(let spec, let stopped, let last)? = current {
@@ -219,7 +222,8 @@ struct Rollout {
 
     /// Carries over the settings that depend on the workload's previous deployment.
     private func carryOverSettings(
-        of workload: inout AppliedWorkload, after old: WorkloadSpec?, wasStopped: Bool, in scope: OrderScope
+        of workload: inout AppliedWorkload, after old: WorkloadSpec?, wasStopped: Bool,
+        in scope: DeploymentOrderScope
     ) {
         // Don't infer that a workload with data volumes is a job: a database may also set `restart: "no"`, and has to run
         // wherever its data moves.
@@ -241,25 +245,27 @@ struct Rollout {
 
     /// Returns whether a service that an earlier release started should keep running under an init process. The service keeps its
     /// init process unless it fails to start that way, as a service that uses s6-overlay does.
-    private func keepsInitProcess(_ former: WorkloadSpec?, in scope: OrderScope) -> Bool {
+    private func keepsInitProcess(_ former: WorkloadSpec?, in scope: DeploymentOrderScope) -> Bool {
         guard let former, former.hasInit == nil, former.configurationWithoutPeers?.images.isEmpty != true
         else {
             return false
         }
         guard !former.job.isDeclared, !former.schedule.isSet else { return true }
-        return facts[scope]?.placer.isStayingUpIfKnown(former.workload, in: scope)
+        return facts[scope]?.placer.isRunningStablyIfKnown(former.workload, in: scope)
             ?? draft.boolAnswer(.lasts(former.workload, scope))
     }
 
     /// Returns whether the workload has an exited instance that should be started again. A standalone host reruns a job at each
     /// apply, as docker compose does. A domain reruns a job only once per change.
-    private func hasEndedInstance(of spec: WorkloadSpec, in scope: OrderScope) -> Bool {
+    private func hasEndedInstance(of spec: WorkloadSpec, in scope: DeploymentOrderScope) -> Bool {
         if draft.defect == .leavesCrashedInDomain, scope == .domain { return false }
         return facts[scope]?.hasExitedInstance(
             of: spec, includesJobs: scope == .host || options.lifecycle.followsCompose) == true
     }
 
-    private func needsOrderDespiteSameSpec(_ step: Step, currentOrder current: PlacementOrder.Subject?)
+    private func needsOrderDespiteSameSpec(
+        _ step: Step, currentOrder current: PlacementOrder.DeploymentAction?
+    )
         -> Bool
     {
         guard let old = current?.spec else { return true }
@@ -291,7 +297,9 @@ struct Rollout {
     /// - A scheduled job: its previous version would run again and count as completed.
     /// - A previous spec with `frozenVolumes`: an earlier release would overwrite the volumes' data with the files embedded in
     ///   that spec.
-    private func fallbackOrder(for step: Step, previousSpec former: WorkloadSpec) -> PlacementOrder.Subject? {
+    private func fallbackOrder(for step: Step, previousSpec former: WorkloadSpec) -> PlacementOrder
+        .DeploymentAction?
+    {
         guard !former.isOutline, !former.schedule.isSet, !step.spec.schedule.isSet,
             former.frozenVolumes.isEmpty,
             let running = facts[step.scope]?.placer.rolloutProgress(of: step.name, in: step.scope).running,
@@ -322,7 +330,7 @@ struct Rollout {
         // Handle port relays (workloads that publish another workload's ports) last. A relay can start only after the other
         // workload has released the port.
         for part in [steps.filter { !$0.isPortRelay }, steps.filter(\.isPortRelay)] {
-            for scope in OrderScope.allCases {
+            for scope in DeploymentOrderScope.allCases {
                 let due: [Step] = part.filter { $0.scope == scope && $0.set == nil && $0.needsOrder }
                 draft.addOrders(due.map(\.order), in: scope)
             }
@@ -372,7 +380,7 @@ struct Rollout {
     // MARK: Image updates and home host changes
 
     /// Replaces the specs of running workloads with specs that have newer images.
-    static func planImageUpdate(_ specs: [WorkloadSpec], in scope: OrderScope, _ draft: PlanDraft) {
+    static func planImageUpdate(_ specs: [WorkloadSpec], in scope: DeploymentOrderScope, _ draft: PlanDraft) {
         var rollout = Rollout(draft)
         for spec in StartDependency.sorted(specs, by: { $0 }) {
             guard case .run(let old, false, let turn)? = draft.plannedSubject(of: spec.workload, in: scope)

@@ -24,7 +24,7 @@ package enum SpecChange: Equatable {
             self = .restart(["its config"])
             return
         }
-        let found = SpecDifference(
+        let found = WorkloadSpecDiff(
             from: old, before, to: new.spec, new.configuration, hasStaleFiles: new.hasStaleFiles)
         if !found.fixed.isEmpty {
             self = .restart(found.fixed)

@@ -85,7 +85,9 @@ struct WorkloadDomainTransfer {
                 domain.localHostName, duty: HostStatus.SchedulingStatus.open.rawValue, labels: [:], .host))
     }
 
-    private func domainOrders(_ subject: PlacementOrder.Subject) throws(PlanRefusal) -> [PlannedOrder] {
+    private func domainOrders(_ subject: PlacementOrder.DeploymentAction) throws(PlanRefusal)
+        -> [PlannedOrder]
+    {
         guard case .run(let spec, let isStopped, let turn) = subject, let domain = draft.facts.domain else {
             return []
         }

@@ -9,12 +9,12 @@ import Workloads
 
 struct EmbeddedFileRefresher {
     private let draft: PlanDraft
-    private let scope: OrderScope
+    private let scope: DeploymentOrderScope
     /// The project directory from which edited files are read, or nil if the command has read no compose file.
     private let checkout: String?
     private var here: String { scope == .host ? "" : draft.facts.domain?.localHostName ?? "" }
 
-    init(_ draft: PlanDraft, _ scope: OrderScope, checkout: String?) {
+    init(_ draft: PlanDraft, _ scope: DeploymentOrderScope, checkout: String?) {
         self.draft = draft
         self.scope = scope
         self.checkout = checkout
@@ -41,7 +41,7 @@ struct EmbeddedFileRefresher {
                     + "edits on that host")
         }
         guard spec != applied else { return applied }
-        let changed: WorkloadSpec = spec.embedding(configuration, runningSpec: nil)
+        let changed: WorkloadSpec = spec.embeddingConfiguration(configuration, runningSpec: nil)
         return scope == .domain ? draft.salted(changed) : changed
     }
 

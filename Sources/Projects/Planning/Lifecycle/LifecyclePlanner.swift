@@ -19,10 +19,10 @@ struct LifecyclePlanner {
 
     func plan(_ change: LifecycleChange, _ selection: WorkloadSelection) throws(PlanRefusal) {
         let groups: [[WorkloadName]] = try selection.groups + resolveInstanceArguments(for: change, selection)
-        let scopes: [OrderScope: [WorkloadName]] =
+        let scopes: [DeploymentOrderScope: [WorkloadName]] =
             selection.scope.map { [$0: groups.flatMap { $0 }] } ?? groupByScope(groups, for: change)
         let grouped = Set(groups.filter { $0.count > 1 }.joined())
-        for scope in OrderScope.allCases {
+        for scope in DeploymentOrderScope.allCases {
             guard let names = scopes[scope], !names.isEmpty else { continue }
             if scope == .domain { try requireOperatorKey(names) }
             if scope == .domain, options.stopTimeout != nil { try draft.requireStopTimeoutSupport(of: names) }
@@ -40,8 +40,9 @@ struct LifecyclePlanner {
         guard !existing.isEmpty else {
             throw .invalid("there is no service to start", fix: "create the services with mesh up -d")
         }
-        let scopes: [OrderScope: [WorkloadName]] = groupByScope(existing.map { [$0] }, for: .restart)
-        for scope in OrderScope.allCases {
+        let scopes: [DeploymentOrderScope: [WorkloadName]] = groupByScope(
+            existing.map { [$0] }, for: .restart)
+        for scope in DeploymentOrderScope.allCases {
             let due: [WorkloadName] = (scopes[scope] ?? []).filter { name in
                 guard case .run(let spec, let isStopped, _)? = draft.plannedSubject(of: name, in: scope)
                 else {
@@ -80,7 +81,7 @@ struct LifecyclePlanner {
         try plan(.remove, WorkloadSelection(names.filter(hasOrder)))
         // Also wait for workloads that an earlier, interrupted command has already removed. Their deployment orders are gone, but
         // their programs may still be stopping.
-        for scope in OrderScope.allCases {
+        for scope in DeploymentOrderScope.allCases {
             let ending: [WorkloadName] = names.filter {
                 !hasOrder(for: $0) && facts[scope]?.assignments[$0] != nil
             }
@@ -97,7 +98,7 @@ struct LifecyclePlanner {
         draft.add(.project(.removeData(own + unasked)))
     }
 
-    private func isOnUnreachableHost(_ name: WorkloadName, in scope: OrderScope) -> Bool {
+    private func isOnUnreachableHost(_ name: WorkloadName, in scope: DeploymentOrderScope) -> Bool {
         facts[scope]?.view.hosts.contains { !$0.isAlive && $0.hostStatus.hasActiveInstance(name) } == true
     }
 
@@ -149,7 +150,8 @@ struct LifecyclePlanner {
     }
 
     /// Groups the workloads by the scope of the deployment order to change: this host's or the domain's.
-    private func groupByScope(_ groups: [[WorkloadName]], for change: LifecycleChange) -> [OrderScope:
+    private func groupByScope(_ groups: [[WorkloadName]], for change: LifecycleChange)
+        -> [DeploymentOrderScope:
         [WorkloadName]]
     {
         func belongsToDomain(_ name: WorkloadName) -> Bool {
@@ -157,7 +159,7 @@ struct LifecyclePlanner {
                 || change == .remove && facts.domain?.orphans.contains(name) == true
         }
         let isEnd: Bool = change == .stop || change == .remove
-        var scopes: [OrderScope: [WorkloadName]] = [:]
+        var scopes: [DeploymentOrderScope: [WorkloadName]] = [:]
         var seen: Set<WorkloadName> = []
         for group in groups {
             let names: [WorkloadName] = group.filter { seen.insert($0).inserted }
@@ -188,7 +190,7 @@ struct LifecyclePlanner {
     private func requireVolumesUnused(_ volumes: [String], ignoring names: Set<WorkloadName>)
         throws(PlanRefusal)
     {
-        for scope in OrderScope.allCases.compactMap({ facts[$0] }) {
+        for scope in DeploymentOrderScope.allCases.compactMap({ facts[$0] }) {
             for work in scope.view.list.works where work.shouldRun && !names.contains(work.workload) {
                 guard let title = work.volumes.first(where: volumes.contains),
                     scope.assignments[work.workload]?.contains(where: { !$0.hasFinishedRun }) == true
@@ -232,7 +234,8 @@ struct LifecyclePlanner {
         names.flatMap { [$0.portRelay, $0] }
     }
 
-    private func addStopOrders(_ names: [WorkloadName], in scope: OrderScope, because cause: String) {
+    private func addStopOrders(_ names: [WorkloadName], in scope: DeploymentOrderScope, because cause: String)
+    {
         let orders: [PlannedOrder] = withPortRelays(names).compactMap { name in
             // A workload that is already stopped gets another stop order in two cases. One is to turn a pause (a stop until a
             // command has finished) into a permanent stop. The other is to apply a timeout to a shutdown that an earlier command
@@ -250,7 +253,7 @@ struct LifecyclePlanner {
         draft.add(.awaitEnd(withPortRelays(names), scope))
     }
 
-    private func planStop(_ names: [WorkloadName], in scope: OrderScope) {
+    private func planStop(_ names: [WorkloadName], in scope: DeploymentOrderScope) {
         for level in shutdownLevels(of: names) { addStopOrders(level, in: scope, because: "stop") }
         for name in names {
             draft.add(.confirmEnd(name, scope, report: OutcomeText("stopped", json: "has ended")))
@@ -259,7 +262,7 @@ struct LifecyclePlanner {
 
     /// Removes workloads. Dependents are first stopped, and all workloads are then removed together, so that an interrupted
     /// command can be repeated with the same names.
-    private func planRemoval(_ names: [WorkloadName], in scope: OrderScope) {
+    private func planRemoval(_ names: [WorkloadName], in scope: DeploymentOrderScope) {
         let specs: [WorkloadSpec] = names.compactMap { draft.spec(of: $0, in: scope) }
         for level in shutdownLevels(of: names).dropLast(options.stopTimeout == nil ? 1 : 0) {
             // Skip encrypted deployment orders that this host can't read, because it can remove them but not change them.
@@ -282,7 +285,7 @@ struct LifecyclePlanner {
     ///   - awaited: workloads besides `names` that remain start dependencies, even if they aren't ready yet.
     ///   - startsNewTurn: returns whether all instances of a workload restart, given its spec and whether it is stopped.
     private func planRestart(
-        _ names: [WorkloadName], in scope: OrderScope, awaiting awaited: Set<WorkloadName> = [],
+        _ names: [WorkloadName], in scope: DeploymentOrderScope, awaiting awaited: Set<WorkloadName> = [],
         startsNewTurn: (WorkloadSpec, Bool) -> Bool
     )
         throws(PlanRefusal)
@@ -336,7 +339,9 @@ struct LifecyclePlanner {
 
     /// Throws if the project's directory no longer exists, as after a rename, because a restart would stop the service and then
     /// fail to find its bind mounts.
-    private func requireProjectDirectory(of spec: WorkloadSpec, in scope: OrderScope) throws(PlanRefusal) {
+    private func requireProjectDirectory(of spec: WorkloadSpec, in scope: DeploymentOrderScope)
+        throws(PlanRefusal)
+    {
         let directory: String = spec.sourceDirectory
         let binds: [String] =
             scope == .host
@@ -375,7 +380,7 @@ extension PlanDraft {
     /// Adds a plan step that waits for the workload. If no gateway opens the workload's published ports, also adds one for the
     /// port relay (the workload that opens them instead).
     func addWaits(
-        for spec: WorkloadSpec, in scope: OrderScope, _ reason: AwaitedState.Reason,
+        for spec: WorkloadSpec, in scope: DeploymentOrderScope, _ reason: AwaitedState.Reason,
         _ options: LifecycleOptions = LifecycleOptions(), among others: [WorkloadSpec] = []
     ) {
         var state = AwaitedState(spec.workload, scope, reason)

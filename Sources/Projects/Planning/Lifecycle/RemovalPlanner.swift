@@ -103,7 +103,7 @@ struct RemovalPlanner {
     private func hostStoresData(_ host: HostStatusAndLiveness, anyOf volumes: [String]) -> Bool {
         let status: HostStatus = host.hostStatus
         return !status.volumes.isDisjoint(with: volumes)
-            || !status.details.volumeCopies(containing: volumes).isEmpty
+            || !status.details.volumeCopies(containingAnyOf: volumes).isEmpty
             || facts.domain?.view.list.works.contains {
                 $0.homeHost == status.host && $0.volumes.contains(where: volumes.contains)
             } == true
@@ -141,7 +141,7 @@ struct RemovalPlanner {
         // that isn't being removed.
         let hosts: [HostStatus] = facts.domain?.view.hosts.map(\.hostStatus) ?? []
         for host in hosts {
-            let others: [String] = host.details.volumeCopies(containing: data.removedVolumes).flatMap(
+            let others: [String] = host.details.volumeCopies(containingAnyOf: data.removedVolumes).flatMap(
                 \.volumes
             ).filter {
                 title in

@@ -12,9 +12,9 @@ struct RollbackPlanner {
     private static let togetherDuration: MonotonicTime.Duration = .seconds(5)
 
     private let draft: PlanDraft
-    private let scope: OrderScope
+    private let scope: DeploymentOrderScope
 
-    init(_ draft: PlanDraft, _ scope: OrderScope) {
+    init(_ draft: PlanDraft, _ scope: DeploymentOrderScope) {
         self.draft = draft
         self.scope = scope
     }
@@ -77,7 +77,8 @@ struct RollbackPlanner {
         guard let relay = draft.facts[scope]?.orders[name.portRelay],
             relay.issuedAt + RollbackPlanner.togetherDuration > last.issuedAt
         else { return [own] }
-        let former: PlacementOrder.Subject? = draft.formerOrder(of: name.portRelay, in: scope)?.subject
+        let former: PlacementOrder.DeploymentAction? = draft.formerOrder(of: name.portRelay, in: scope)?
+            .subject
         return [PlannedOrder(name.portRelay, former ?? .remove(name.portRelay), because: "rollback"), own]
     }
 }

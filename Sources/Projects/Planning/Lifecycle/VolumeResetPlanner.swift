@@ -5,7 +5,7 @@ import Placement
 
 /// A volume in a workload's group that mesh has blocked from use, with the reason.
 package struct VolumeBlockDetails {
-    let reason: VolumeLineageRecord.StartBlocker.Reason
+    let reason: VolumeIdentityRecord.StartBlocker.Reason
     /// The user's directory, if the volume backs a bind mount; otherwise empty.
     let location: String
     /// Whether no host has a copy of the volume to compare the directory with.
@@ -15,7 +15,7 @@ package struct VolumeBlockDetails {
     let description: String
 
     package init(
-        _ reason: VolumeLineageRecord.StartBlocker.Reason, location: String, isOnlyInstance: Bool,
+        _ reason: VolumeIdentityRecord.StartBlocker.Reason, location: String, isOnlyInstance: Bool,
         isMounted: Bool,
         description: String
     ) {

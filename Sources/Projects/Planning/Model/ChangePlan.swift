@@ -40,19 +40,19 @@ package indirect enum PlannedOperation {
     /// Writes the user's edits in a bind mount's directory to the volume that backs the mount.
     case deliverEdits(RelocatedBindMount)
     /// Submits deployment orders to the runner, which accepts all of them or none.
-    case place([PlannedOrder], OrderScope)
+    case place([PlannedOrder], DeploymentOrderScope)
     /// Sets a host's scheduling status (`duty`) and labels.
-    case placeHost(String, duty: String, labels: [String: String], OrderScope)
+    case placeHost(String, duty: String, labels: [String: String], DeploymentOrderScope)
     case restartInstance(Slot)
     /// Unblocks the volumes of a workload's group, accepting their current content.
-    case acceptVolumes(of: WorkloadName, OrderScope, notice: String)
+    case acceptVolumes(of: WorkloadName, DeploymentOrderScope, notice: String)
     case awaitState(AwaitedState)
     /// Waits until no live host runs the workloads, and their ports are closed.
-    case awaitEnd([WorkloadName], OrderScope)
+    case awaitEnd([WorkloadName], DeploymentOrderScope)
     /// Reports that a workload has stopped, or fails if an unreachable host may still be running it.
-    case confirmEnd(WorkloadName, OrderScope, report: OutcomeText, isRemark: Bool = false)
+    case confirmEnd(WorkloadName, DeploymentOrderScope, report: OutcomeText, isRemark: Bool = false)
     case endRuns([OneOffRun], timeout: MonotonicTime.Duration)
-    case awaitNeed(StartDependency, OrderScope)
+    case awaitNeed(StartDependency, DeploymentOrderScope)
     /// Discards data on `host`, or on this host if `host` is nil.
     case discardData(DataDiscardRequest, host: String?)
     /// Waits until no host's status lists these volumes.
@@ -94,24 +94,24 @@ package struct PlannedOrder {
         /// If the spec changes, the deployment order being replaced becomes the rollback target.
         case replaced
         /// The hosts restore the given deployment order automatically if the new version fails.
-        case fallback(PlacementOrder.Subject)
+        case fallback(PlacementOrder.DeploymentAction)
         /// Keep the existing rollback target.
         case unchanged
-        case earlier(PlacementOrder.Subject, issuedAt: WallTime)
+        case earlier(PlacementOrder.DeploymentAction, issuedAt: WallTime)
     }
 
     package let name: WorkloadName
-    package internal(set) var subject: PlacementOrder.Subject
+    package internal(set) var subject: PlacementOrder.DeploymentAction
     package internal(set) var former: RollbackTarget = .replaced
     /// The deployment order that the planner saw. The runner rejects the batch if a different order is current.
-    package internal(set) var expected: PlacementOrder.Subject?
+    package internal(set) var expected: PlacementOrder.DeploymentAction?
     package let cause: String
     /// A stop timeout that overrides the workload's own. See `PlacementOrder`.
     package internal(set) var stopTimeout: MonotonicTime.Duration?
     package internal(set) var isUnstarted: Bool = false
     package internal(set) var restartsInPlace: Bool = false
 
-    init(_ name: WorkloadName, _ subject: PlacementOrder.Subject, because cause: String) {
+    init(_ name: WorkloadName, _ subject: PlacementOrder.DeploymentAction, because cause: String) {
         self.name = name
         self.subject = subject
         self.cause = cause
@@ -139,7 +139,7 @@ package struct AwaitedState {
     }
 
     package let name: WorkloadName
-    package let scope: OrderScope
+    package let scope: DeploymentOrderScope
     package let reason: Reason
     /// The version to wait for, or nil for the version that is current when the wait starts.
     package internal(set) var version: UInt64?
@@ -164,7 +164,7 @@ package struct AwaitedState {
     /// home host is fixed.
     package internal(set) var movable: Set<WorkloadName> = []
 
-    init(_ name: WorkloadName, _ scope: OrderScope, _ reason: Reason) {
+    init(_ name: WorkloadName, _ scope: DeploymentOrderScope, _ reason: Reason) {
         self.name = name
         self.scope = scope
         self.reason = reason

@@ -36,7 +36,7 @@ package struct DomainFacts {
         self.entropy = entropy
     }
 
-    package subscript(scope: OrderScope) -> ScopeFacts? { scope == .host ? own : domain }
+    package subscript(scope: DeploymentOrderScope) -> ScopeFacts? { scope == .host ? own : domain }
 
     /// Returns whether this host may issue domain-wide deployment orders for the workload.
     package func mayOperate(_ name: WorkloadName) -> Bool {
@@ -50,23 +50,25 @@ package struct DomainFacts {
 }
 
 package struct ScopeFacts {
-    package let scope: OrderScope
+    package let scope: DeploymentOrderScope
     package let view: DomainVolumeView
     /// Each workload's deployment order. Orders without a workload spec are omitted.
     package let orders: [WorkloadName: PlacementOrder]
     @Boxed private(set) var placer: HostPlacer
     /// Each workload's assignments (the instances that hosts report running) on live hosts.
-    let assignments: [WorkloadName: [HostStatus.Assignment]]
+    let assignments: [WorkloadName: [HostStatus.InstanceAssignment]]
     /// The workloads that still run under a deployment order issued by a host that has been removed.
     package let orphans: Set<WorkloadName>
 
-    package init(_ scope: OrderScope, _ view: DomainVolumeView, orders: [WorkloadName: PlacementOrder]) {
+    package init(
+        _ scope: DeploymentOrderScope, _ view: DomainVolumeView, orders: [WorkloadName: PlacementOrder]
+    ) {
         self.scope = scope
         self.view = view
         self.orders = orders
         placer = HostPlacer(viewing: view.list, view.hosts.map { ($0.hostStatus, $0.isAlive) })
         let living: [HostStatus] = view.hosts.filter(\.isAlive).map(\.hostStatus)
-        var assignments: [WorkloadName: [HostStatus.Assignment]] = [:]
+        var assignments: [WorkloadName: [HostStatus.InstanceAssignment]] = [:]
         for (slot, assignment) in living.flatMap(\.assignments) {
             assignments[slot.workload, default: []].append(assignment)
         }
@@ -76,7 +78,7 @@ package struct ScopeFacts {
 
     /// Returns the facts of a host on which the runner has never run.
     package static func empty(on host: String) -> ScopeFacts {
-        var list = PlacedWorkloadList()
+        var list = DeployedWorkloadList()
         list.host = host
         return ScopeFacts(.host, DomainVolumeView(list, hosts: [], seen: [:], now: 0), orders: [:])
     }

@@ -10,7 +10,7 @@ package indirect enum Intent {
     /// Deploys a project, for `mesh apply` and `mesh up`.
     case apply(Project, ApplyOptions)
     /// Redeploys these workloads with newer images, by updating their current deployment orders.
-    case update([WorkloadSpec], OrderScope)
+    case update([WorkloadSpec], DeploymentOrderScope)
     /// Transfers this host's standalone workloads to the domain.
     case share
     /// Chooses another home host for a group of new workloads, because the hosts in `refused` have rejected the group.
@@ -53,11 +53,11 @@ package struct WorkloadSelection {
     /// The single instances selected by arguments such as `shop/web.2`.
     package var instances: [Slot] = []
     /// If set, only the deployment orders of this scope (this host alone, or the whole domain) are changed.
-    package var scope: OrderScope?
+    package var scope: DeploymentOrderScope?
 
     package init(groups: [[WorkloadName]]) { self.groups = groups }
 
-    package init(_ names: [WorkloadName], in scope: OrderScope? = nil) {
+    package init(_ names: [WorkloadName], in scope: DeploymentOrderScope? = nil) {
         groups = names.map { [$0] }
         self.scope = scope
     }

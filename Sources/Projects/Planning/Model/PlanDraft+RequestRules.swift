@@ -11,7 +11,7 @@ extension PlanDraft {
     ///
     /// - Parameter earlier: the other specs that this plan has prepared so far.
     func requireEnforceableHTTPRules(
-        of spec: WorkloadSpec, plannedSpecs earlier: [WorkloadSpec], in scope: OrderScope
+        of spec: WorkloadSpec, plannedSpecs earlier: [WorkloadSpec], in scope: DeploymentOrderScope
     )
         throws(PlanRefusal)
     {

@@ -21,7 +21,7 @@ final class PlanDraft {
     var volumesWithOtherFiles: Set<String> = []
     private(set) var openQuestions: [PlanQuestion] = []
     private var asked: Set<PlanQuestion> = []
-    private var planned: [OrderScope: [WorkloadName: PlacementOrder.Subject]] = [:]
+    private var planned: [DeploymentOrderScope: [WorkloadName: PlacementOrder.DeploymentAction]] = [:]
     private var newDirectories: Set<String> = []
     private var derivedCount: UInt64 = 0
 
@@ -44,17 +44,20 @@ final class PlanDraft {
 
     /// Returns the subject of the workload's deployment order, as it will be after the planned operations. Returns nil if the
     /// workload has no order or is removed.
-    func plannedSubject(of name: WorkloadName, in scope: OrderScope) -> PlacementOrder.Subject? {
-        let subject: PlacementOrder.Subject? = planned[scope]?[name] ?? facts[scope]?.orders[name]?.subject
+    func plannedSubject(of name: WorkloadName, in scope: DeploymentOrderScope) -> PlacementOrder
+        .DeploymentAction?
+    {
+        let subject: PlacementOrder.DeploymentAction? =
+            planned[scope]?[name] ?? facts[scope]?.orders[name]?.subject
         return subject?.spec == nil ? nil : subject
     }
 
-    func spec(of name: WorkloadName, in scope: OrderScope) -> WorkloadSpec? {
+    func spec(of name: WorkloadName, in scope: DeploymentOrderScope) -> WorkloadSpec? {
         plannedSubject(of: name, in: scope)?.spec
     }
 
     /// Returns the workload names of all deployment orders, including those planned so far.
-    func workloadNames(in scope: OrderScope) -> [WorkloadName] {
+    func workloadNames(in scope: DeploymentOrderScope) -> [WorkloadName] {
         Set((facts[scope]?.orders ?? [:]).keys).union((planned[scope] ?? [:]).keys).sorted()
     }
 
@@ -84,7 +87,7 @@ final class PlanDraft {
     /// Adds operations that submit the deployment orders in batches.
     ///
     /// - Parameter isAtomic: whether to submit all orders in a single batch, regardless of their number.
-    func addOrders(_ orders: [PlannedOrder], in scope: OrderScope, isAtomic: Bool = false) {
+    func addOrders(_ orders: [PlannedOrder], in scope: DeploymentOrderScope, isAtomic: Bool = false) {
         let time = UInt64(clamping: facts.now.milliseconds)
         let completed: [PlannedOrder] = orders.map { given in
             var order: PlannedOrder = given
@@ -107,7 +110,7 @@ final class PlanDraft {
     {
         needs.filter { need in
             starting.contains(need.workload)
-                || OrderScope.allCases.contains { facts[$0]?.placer.isDependencyMet(need) == true }
+                || DeploymentOrderScope.allCases.contains { facts[$0]?.placer.isDependencyMet(need) == true }
         }
     }
 
@@ -188,7 +191,7 @@ final class PlanDraft {
         if case .runs(let runs)? = ask(.runs(namespace: namespace)) { runs } else { OneOffRuns() }
     }
 
-    func formerOrder(of name: WorkloadName, in scope: OrderScope) -> PlacementOrder? {
+    func formerOrder(of name: WorkloadName, in scope: DeploymentOrderScope) -> PlacementOrder? {
         if case .order(let order)? = ask(.formerOrder(name, scope)) { order } else { nil }
     }
 

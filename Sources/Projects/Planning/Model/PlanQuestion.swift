@@ -37,14 +37,14 @@ package enum PlanQuestion: Hashable {
     /// The backup key that this host stored most recently for one of these volumes; answered by `text`.
     case lastBackupKey([String])
     /// The workload's previous deployment order; answered by `order`.
-    case formerOrder(WorkloadName, OrderScope)
+    case formerOrder(WorkloadName, DeploymentOrderScope)
     /// The result of compiling a config's text; answered by `PlanAnswer.configuration`. Needed for specs from the first releases,
     /// which stored only the text.
     case configuration(text: [UInt8], source: String)
     /// Whether the image store has the image with this digest; answered by `flag`.
     case hasImage(ContainerImageName, digest: String)
     /// Whether a program that has just started keeps running; answered by `flag` within seconds.
-    case lasts(WorkloadName, OrderScope)
+    case lasts(WorkloadName, DeploymentOrderScope)
     /// Whether this host is in contact with enough other hosts to know the domain's workloads; answered by `flag`.
     case knowsDomain
     /// Advice on how to get a new manager host, if none is left; answered by `text`.
@@ -52,7 +52,7 @@ package enum PlanQuestion: Hashable {
     /// The one-off runs of a namespace; answered by `runs`.
     case runs(namespace: String)
     /// The volumes in the workload's volume group on which no program may start; answered by `PlanAnswer.holds`.
-    case holds(WorkloadName, OrderScope)
+    case holds(WorkloadName, DeploymentOrderScope)
     case addressBook
     case policy
 }

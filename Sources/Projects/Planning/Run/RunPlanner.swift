@@ -112,7 +112,7 @@ struct RunPlanner {
             )
         }
         let homes: Set<String>? = try eligibleVolumeHosts()
-        let work: PlacedWorkloadList.PlacedWorkload? = facts.domain?.view.list.works.first {
+        let work: DeployedWorkloadList.PlacedWorkload? = facts.domain?.view.list.works.first {
             $0.workload == name
         }
         let able: [HostStatusAndLiveness] = known.filter { host in
@@ -165,7 +165,7 @@ struct RunPlanner {
         // Only hosts that meet the placement conditions may get new volumes, because the service is then tied to the host on
         // which this run creates them.
         let permitted: [HostStatus] = hosts.filter {
-            intent.workload.spec.placement.conditions.allSatisfy($0.meets)
+            intent.workload.spec.placement.conditions.allSatisfy($0.meetsPlacementConstraint)
         }
         guard
             !homes.isEmpty || !holders.isEmpty || !permitted.isEmpty
@@ -182,11 +182,12 @@ struct RunPlanner {
         host.hostStatus.hasActiveInstance(name)
     }
 
-    private func mayRun(_ work: PlacedWorkloadList.PlacedWorkload, on host: HostStatusAndLiveness) -> Bool {
+    private func mayRun(_ work: DeployedWorkloadList.PlacedWorkload, on host: HostStatusAndLiveness) -> Bool {
         let status: HostStatus = host.hostStatus
         guard work.homeHost.isEmpty || work.volumes.isEmpty else { return status.host == work.homeHost }
         return intent.host != nil || hasActiveInstance(on: host)
-            || work.placement.conditions.allSatisfy(status.meets) && status.refusals[name]?.kind != .obstacle
+            || work.placement.conditions.allSatisfy(status.meetsPlacementConstraint)
+                && status.refusals[name]?.kind != .obstacle
     }
 
     private func requireLocalData() throws(PlanRefusal) {

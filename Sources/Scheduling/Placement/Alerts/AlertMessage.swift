@@ -62,7 +62,7 @@ package enum AlertDeliveryFailure: Int32, Error, Sendable {
     /// because rejections tend to persist and servers ban hosts that are rejected repeatedly.
     ///
     /// - Parameter failures: the number of consecutive failures, including this one.
-    package static func decode(exitCode: Int32, failures: UInt64) -> (
+    package static func failureAndRetryDelay(exitCode: Int32, consecutiveFailures failures: UInt64) -> (
         failure: AlertDeliveryFailure, pause: MonotonicTime.Duration
     ) {
         let isTold: Bool = (waitingCode...waitingCode + doublingsMaximum).contains(exitCode)

@@ -40,15 +40,15 @@ package struct AlertReceiver: Hashable, Sendable {
         form == .mail ? "mail to \(recipients.joined(separator: ", "))" : "\(form.rawValue) at \(server)"
     }
 
-    package func subscribesTo(_ trouble: AlertCondition) -> Bool {
+    package func shouldBeNotified(of trouble: AlertCondition) -> Bool {
         guard kinds.isEmpty || kinds.contains(trouble.kind.rawValue) else { return false }
         guard !names.isEmpty, let workload = trouble.workload else { return true }
-        return names.contains { AlertReceiver.pattern($0, matches: workload) }
+        return names.contains { AlertReceiver.matchesWorkloadPattern($0, workload: workload) }
     }
 
     /// Returns whether the pattern `name` matches `workload`. A pattern without a slash matches a project, or a workload of any
     /// project.
-    package static func pattern(_ name: String, matches workload: WorkloadName) -> Bool {
+    package static func matchesWorkloadPattern(_ name: String, workload: WorkloadName) -> Bool {
         (name.contains("/") ? [name] : ["\(name)/*", "*/\(name)"]).contains {
             (try? IdentityPattern(parsing: $0, namespace: "default", trustDomain: nil))?.matches(workload)
                 == true

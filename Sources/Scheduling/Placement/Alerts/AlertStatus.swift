@@ -4,8 +4,8 @@ import Primitives
 import Workloads
 
 package struct AlertStatus: Hashable, Sendable {
-    package var ledger = AlertLedger()
-    /// The revision of this host's last `ManagerAlertRecord`.
+    package var ledger = AlertIncidentLog()
+    /// The revision of this host's last `SignedAlertSettingsRecord`.
     package var revision: UInt64 = 0
     /// The time at which the alert settings that the runner uses were applied.
     package var settingsTime = WallTime(seconds: 0)
@@ -31,7 +31,7 @@ package struct AlertStatus: Hashable, Sendable {
         guard let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 7),
             let time = WallTime(fields[2])
         else { return nil }
-        ledger = AlertLedger(fields[0])
+        ledger = AlertIncidentLog(fields[0])
         revision = fields[1]?.asCounter ?? 0
         settingsTime = time
         senders = fields.arrayElementsSkippingInvalid(3, as: \.asText)

@@ -61,20 +61,20 @@ extension HistoryEntry {
         guard let before = old.decodedConfiguration, let after = new.decodedConfiguration else {
             return old.launchVersion == new.launchVersion ? [] : ["its config"]
         }
-        let difference = SpecDifference(from: old, before, to: new, after)
+        let difference = WorkloadSpecDiff(from: old, before, to: new, after)
         let names = difference.names + difference.fixed.filter { !difference.names.contains($0) }
         return names.compactMap { name in
             switch name {
             case "image": "image \(before.image.name) → \(after.image.name)"
             case "its image": names.contains("image") ? nil : "the content of its image"
             case "instances" where old.placement.count != new.placement.count:
-                "instances \(text(of: old.placement.count)) → \(text(of: new.placement.count))"
+                "instances \(instanceCountText(old.placement.count)) → \(instanceCountText(new.placement.count))"
             default: name
             }
         }
     }
 
-    private static func text(of count: PlacementSettings.InstanceCount) -> String {
+    private static func instanceCountText(_ count: PlacementSettings.InstanceCount) -> String {
         if case .number(let number) = count { "\(number)" } else { "each-host" }
     }
 }

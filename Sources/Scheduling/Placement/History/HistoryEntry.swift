@@ -40,12 +40,12 @@ package struct HistoryEntry: Hashable, Sendable {
     /// The entry's text followed by its output, for display.
     package var displayText: String { output.isEmpty ? text : "\(text): \(output)" }
 
-    package struct Identity: Hashable, Sendable {
+    package struct DeduplicationKey: Hashable, Sendable {
         let first: WallTime
         let name: String
     }
 
-    package var identity: Identity { Identity(first: first, name: name) }
+    package var identity: DeduplicationKey { DeduplicationKey(first: first, name: name) }
 
     /// Returns whether this entry repeats `other`. The output is compared only for refusals, because other output often contains
     /// a time or a process ID.

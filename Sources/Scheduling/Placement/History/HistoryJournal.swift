@@ -37,14 +37,14 @@ package struct HistoryJournal: Sendable {
             entry.first = entry.time
         }
         lastTime = entry.time
-        if let (number, earlier) = findEntryRepeated(by: entry) {
+        if let (number, earlier) = findEntryToCountRepetition(of: entry) {
             (entry.first, entry.count) = (earlier.first, earlier.count + entry.count)
             remove(earlier, fromPage: number)
             current = number
         }
-        while !insert(entry, mayStartPage: false) {
+        while !insertIntoPageWithRoom(entry, mayStartNewPage: false) {
             let old = oldestEntry { $0.time + Limits.historyDuration < entry.time }
-            if old == nil, insert(entry, mayStartPage: true) { return }
+            if old == nil, insertIntoPageWithRoom(entry, mayStartNewPage: true) { return }
             guard let (number, lost) = old ?? oldestEntryOfLargestGroup() else { return }
             remove(lost, fromPage: number)
             current = number
@@ -57,7 +57,9 @@ package struct HistoryJournal: Sendable {
         let before = current
         for entry in entries where !known.contains(entry.identity) {
             current = number
-            _ = insert(entry, mayStartPage: false) || insert(entry, mayStartPage: true)
+            _ =
+                insertIntoPageWithRoom(entry, mayStartNewPage: false)
+                || insertIntoPageWithRoom(entry, mayStartNewPage: true)
         }
         current = before
     }
@@ -71,7 +73,7 @@ package struct HistoryJournal: Sendable {
 
     /// Returns the existing entry that should count `entry` as a repetition, with its page number. The journal must hold three
     /// equal entries with short gaps and no config change between them, and the newest is returned. Otherwise returns nil.
-    private func findEntryRepeated(by entry: HistoryEntry) -> (Int, HistoryEntry)? {
+    private func findEntryToCountRepetition(of entry: HistoryEntry) -> (Int, HistoryEntry)? {
         let change = HistoryEntry.Kind.change.rawValue
         var own: [(number: Int, entry: HistoryEntry)] = []
         for (number, entries) in pages {
@@ -94,7 +96,9 @@ package struct HistoryJournal: Sendable {
 
     private static func encodedSize(of entry: HistoryEntry) -> Int { entry.item.encoded().count }
 
-    private mutating func insert(_ entry: HistoryEntry, mayStartPage opensPage: Bool) -> Bool {
+    private mutating func insertIntoPageWithRoom(_ entry: HistoryEntry, mayStartNewPage opensPage: Bool)
+        -> Bool
+    {
         let size = HistoryJournal.encodedSize(of: entry)
         let numbers = (0..<Limits.historyPagesMaximum).lazy.map { [current] in
             (current + $0) % Limits.historyPagesMaximum
@@ -129,7 +133,7 @@ package struct HistoryJournal: Sendable {
         return found
     }
 
-    private struct EntryGroupKey: Hashable {
+    private struct NameAndKindKey: Hashable {
         let name: String
         let kind: String
 
@@ -140,10 +144,10 @@ package struct HistoryJournal: Sendable {
     }
 
     private func oldestEntryOfLargestGroup() -> (Int, HistoryEntry)? {
-        var counts: [EntryGroupKey: Int] = [:]
-        for entry in pages.values.joined() { counts[EntryGroupKey(entry), default: 0] += 1 }
+        var counts: [NameAndKindKey: Int] = [:]
+        for entry in pages.values.joined() { counts[NameAndKindKey(entry), default: 0] += 1 }
         let most = counts.values.max()
-        return oldestEntry { counts[EntryGroupKey($0)] == most }
+        return oldestEntry { counts[NameAndKindKey($0)] == most }
     }
 }
 

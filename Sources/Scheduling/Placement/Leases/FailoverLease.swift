@@ -19,7 +19,7 @@
 import Primitives
 
 package struct FailoverLease: Sendable {
-    package struct HostConditions: Sendable {
+    package struct LeaseInputs: Sendable {
         /// The lease's epoch and the host that should hold it, according to the deployment order that this host has.
         package var term: LeaseTerm
         /// Whether a program that depends on the lease is running on this host.
@@ -39,7 +39,7 @@ package struct FailoverLease: Sendable {
     }
 
     /// The lease's durable state. After a call changes it, it must be on disk before that call's messages are sent.
-    package private(set) var record: LeaseRecord
+    package private(set) var record: DurableLeaseState
     private let host: String
     private let run: UInt64
     private var term = LeaseTerm.none
@@ -58,7 +58,7 @@ package struct FailoverLease: Sendable {
     package private(set) var deadline: MonotonicTime?
 
     /// Restores a lease from its record. `run` must differ for each start of the host's runner.
-    package init(_ record: LeaseRecord, host: String, run: UInt64, at now: MonotonicTime) {
+    package init(_ record: DurableLeaseState, host: String, run: UInt64, at now: MonotonicTime) {
         self.record = record
         self.host = host
         self.run = run
@@ -70,7 +70,7 @@ package struct FailoverLease: Sendable {
         requestsAt = now
     }
 
-    /// The time at which `runTimers` must be called next.
+    /// The time at which `runLeaseTimers` must be called next.
     package var nextDeadline: MonotonicTime {
         isDesignatedHolder ? requestsAt : steppedAt + Limits.leaseRenewalInterval
     }
@@ -82,10 +82,10 @@ package struct FailoverLease: Sendable {
         return status
     }
 
-    private var isDesignatedHolder: Bool { term.holder == host && record.mayVote(for: term) }
+    private var isDesignatedHolder: Bool { term.holder == host && record.mayVoteForTerm(term) }
 
     /// Runs the lease's timers, and returns the messages to send to all other hosts.
-    package mutating func runTimers(_ facts: HostConditions, at now: MonotonicTime) -> [LeaseMessage] {
+    package mutating func runLeaseTimers(_ facts: LeaseInputs, at now: MonotonicTime) -> [LeaseMessage] {
         updateTerm(facts, at: now)
         var requests: [LeaseMessage] = []
         // Loop, because another request can become due immediately: a sole voter grants its own request at once, and that grant
@@ -99,13 +99,15 @@ package struct FailoverLease: Sendable {
             let isUrgent = deadline == nil && now - termBegin < Limits.leaseRenewalInterval
             requestsAt = now + Limits.leaseRenewalInterval / (isUrgent ? 20 : deadline == nil ? 2 : 1)
             requests = [request]
-            if vote(on: request, facts, at: now) { recordGrant(from: host, requestTime: now, facts, at: now) }
+            if grantLeaseIfAllowed(for: request, facts, at: now) {
+                recordVoteAndExtendLease(from: host, requestTime: now, facts, at: now)
+            }
         }
         return requests
     }
 
     /// Handles a lease message, and returns the messages to send to all other hosts.
-    package mutating func receive(_ message: LeaseMessage, _ facts: HostConditions, at now: MonotonicTime)
+    package mutating func receive(_ message: LeaseMessage, _ facts: LeaseInputs, at now: MonotonicTime)
         -> [LeaseMessage]
     {
         guard message.origin == record.origin, message.sender != host else { return [] }
@@ -120,7 +122,7 @@ package struct FailoverLease: Sendable {
             // needn't wait for it to expire.
             guard message.voters.hosts.contains(host) || record.promise.holder == host else { return [] }
             var answer = message
-            answer.kind = vote(on: message, facts, at: now) ? .grant : .refusal
+            answer.kind = grantLeaseIfAllowed(for: message, facts, at: now) ? .grant : .refusal
             answer.sender = host
             answer.voters = record.voters
             return [answer]
@@ -134,13 +136,13 @@ package struct FailoverLease: Sendable {
                 message.run == run,
                 message.time <= now
             else { return [] }
-            recordGrant(from: message.sender, requestTime: message.time, facts, at: now)
-            return runTimers(facts, at: now)
+            recordVoteAndExtendLease(from: message.sender, requestTime: message.time, facts, at: now)
+            return runLeaseTimers(facts, at: now)
         case .refusal: return []
         }
     }
 
-    private mutating func updateTerm(_ facts: HostConditions, at now: MonotonicTime) {
+    private mutating func updateTerm(_ facts: LeaseInputs, at now: MonotonicTime) {
         // If this host was suspended or can't reach a majority, it can't tell whether the lease holder is working. Start
         // measuring the holder's silence again.
         let isDeaf = !record.voters.isQuorum(facts.living.union([host]), poweredOff: facts.off)
@@ -158,12 +160,14 @@ package struct FailoverLease: Sendable {
 
     // MARK: Voting
 
-    private mutating func vote(on request: LeaseMessage, _ facts: HostConditions, at now: MonotonicTime)
+    private mutating func grantLeaseIfAllowed(
+        for request: LeaseMessage, _ facts: LeaseInputs, at now: MonotonicTime
+    )
         -> Bool
     {
         guard request.term == term, request.sender == term.holder else { return false }
         if request.kind == .request { quietSince = now }
-        guard record.mayVote(for: term), !record.voters.isNewer(than: request.voters),
+        guard record.mayVoteForTerm(term), !record.voters.isNewer(than: request.voters),
             term.holder == host || !facts.isRunning
         else { return false }
         if !["", host, term.holder].contains(record.promise.holder), let grantedAt,
@@ -178,11 +182,11 @@ package struct FailoverLease: Sendable {
 
     // MARK: Holding the lease
 
-    private mutating func recordGrant(
-        from voter: String, requestTime time: MonotonicTime, _ facts: HostConditions, at now: MonotonicTime
+    private mutating func recordVoteAndExtendLease(
+        from voter: String, requestTime time: MonotonicTime, _ facts: LeaseInputs, at now: MonotonicTime
     ) {
         grants[voter] = max(time, grants[voter] ?? time)
-        let voters = record.voters.effectiveVoters(poweredOff: facts.off, holder: host)
+        let voters = record.voters.votersExcluding(poweredOff: facts.off, orElseHolder: host)
         let times = voters.compactMap { grants[$0] }.sorted(by: >)
         let quorum: Int = record.voters.quorumSize(poweredOff: facts.off)
         guard times.count >= quorum else { return }
@@ -192,7 +196,9 @@ package struct FailoverLease: Sendable {
         guard end > now else { return }
         deadline = max(end, deadline ?? end)
         let granting: Set<String> = Set(grants.filter { $0.value >= confirmedAt }.keys)
-        let next = voters == record.voters.hosts ? nextVoters(facts, granting: granting) : voters
+        let next =
+            voters == record.voters.hosts
+            ? votersAfterNextMembershipChange(facts, grantingVoters: granting) : voters
         if facts.mayChangeVoters, next != record.voters.hosts { changeVoters(to: next, at: now) }
     }
 
@@ -207,7 +213,9 @@ package struct FailoverLease: Sendable {
     /// votes alone if all other live hosts are witnesses (hosts that may not run the service).
     ///
     /// - Parameter granting: the voters that granted the last lease request that reached a quorum.
-    private func nextVoters(_ facts: HostConditions, granting: Set<String>) -> [String] {
+    private func votersAfterNextMembershipChange(_ facts: LeaseInputs, grantingVoters granting: Set<String>)
+        -> [String]
+    {
         let present = record.voters.hosts
         let others = present.filter { $0 != host }
         let living: [String] =
@@ -242,7 +250,7 @@ package struct FailoverLease: Sendable {
 
 extension LeaseVoters {
     /// Returns the voters that an operator hasn't declared powered off. If all voters are declared powered off, returns only `holder`.
-    package func effectiveVoters(poweredOff off: Set<String>, holder: String) -> [String] {
+    package func votersExcluding(poweredOff off: Set<String>, orElseHolder holder: String) -> [String] {
         let left = hosts.filter { !off.contains($0) }
         return left.isEmpty ? [holder] : left
     }

@@ -37,15 +37,15 @@ package struct LeaseAssessment: Sendable {
     ) {
         let statuses = living.filter { $0.value.record.origin == origin }
         let records = statuses.values.map(\.record)
-        voters = records.map(\.voters).max { $1.isNewer(than: $0) } ?? LeaseRecord(origin).voters
+        voters = records.map(\.voters).max { $1.isNewer(than: $0) } ?? DurableLeaseState(origin).voters
         answering = voters.hosts.filter { statuses[$0] != nil }
         isHeld = statuses[term.holder]?.isHeld == true
         epoch = records.map { max($0.promise.epoch, $0.voters.term.epoch) }.max() ?? 0
-        let counted = voters.effectiveVoters(poweredOff: off, holder: term.holder)
+        let counted = voters.votersExcluding(poweredOff: off, orElseHolder: term.holder)
         if !isHeld, counted.count(where: { statuses[$0] != nil }) < voters.quorumSize(poweredOff: off) {
             verdict = .noMajority
-        } else if !records.allSatisfy({ $0.mayVote(for: term) }) {
-            verdict = .stale(home: voters.term.isSameOrSucceeded(by: term) ? term.holder : voters.term.holder)
+        } else if !records.allSatisfy({ $0.mayVoteForTerm(term) }) {
+            verdict = .stale(home: voters.term.equalsOrMayPrecede(term) ? term.holder : voters.term.holder)
         } else {
             let missing = Set(statuses.filter { $0.value.lapsed == term }.keys)
             verdict = !isHeld && voters.isQuorum(missing, poweredOff: off) ? .lapsed : .sound

@@ -22,7 +22,7 @@ package struct JobRunLedger: Sendable {
 
     /// Sets the run that a workload's order requests, and drops the records of other runs. `run` is nil if the workload was
     /// removed or isn't a job.
-    package mutating func setCurrentRun(_ run: UInt64?, of name: WorkloadName) {
+    package mutating func setRunIDAndDropOtherRuns(_ run: UInt64?, of name: WorkloadName) {
         guard runs[name] != run || run == nil else { return }
         runs[name] = run
         records = records.filter { $0.key.workload != name || $0.value.run == run }

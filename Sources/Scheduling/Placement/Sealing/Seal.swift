@@ -14,7 +14,7 @@
 import Identity
 import Primitives
 
-package struct SealDecryptionKey: Sendable {
+package struct SealedDataDecryptionKey: Sendable {
     private let pair: X25519KeyPair
 
     package var publicKey: X25519PublicKey { pair.publicKey }

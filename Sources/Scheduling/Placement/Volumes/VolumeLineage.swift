@@ -39,7 +39,7 @@ package struct VolumeIdentityMarker: Hashable, Sendable {
 
 package struct VolumeLineage: Hashable, Sendable {
     /// The versions of the volume that another host may have.
-    package struct HostCopyHistory: Hashable, Sendable {
+    package struct VersionsSentToHost: Hashable, Sendable {
         package var confirmed: VolumeVersion?
         /// The versions most recently offered to the host. Any of these versions may have arrived even if no confirmation came back.
         package var offered: [VolumeVersion] = []
@@ -49,7 +49,7 @@ package struct VolumeLineage: Hashable, Sendable {
 
     package let id: UInt64
     package var point: VolumeVersion
-    package private(set) var history: [String: HostCopyHistory] = [:]
+    package private(set) var history: [String: VersionsSentToHost] = [:]
 
     package init(id: UInt64, point: VolumeVersion) {
         self.id = id
@@ -73,7 +73,7 @@ package struct VolumeLineage: Hashable, Sendable {
 
     /// Records that a volume version is offered to `host`. The caller must save this lineage to disk before sending the offer.
     package mutating func recordOfferedVersion(_ offered: VolumeVersion, to host: String) {
-        var holder: HostCopyHistory = history[host] ?? HostCopyHistory()
+        var holder: VersionsSentToHost = history[host] ?? VersionsSentToHost()
         holder.offered = Array((holder.offered + [offered]).suffix(Limits.lineageOffersMaximum))
         history[host] = holder
         guard history.count > Limits.lineageHoldersMaximum else { return }
@@ -138,7 +138,7 @@ extension VolumeLineage {
             guard let points = item.asArray, let first = points.first,
                 let offered = try? points.dropFirst().map(VolumeVersion.init)
             else { return nil }
-            return HostCopyHistory(confirmed: try? VolumeVersion(first), offered: offered)
+            return VersionsSentToHost(confirmed: try? VolumeVersion(first), offered: offered)
         }
     }
 }

@@ -152,7 +152,7 @@ extension VolumeRecord.BackupStatus {
 
 extension VolumeRecord.BackupStatus {
     /// Returns the time from which the backup schedule counts, or nil if the last backup is dated more than an hour in the future.
-    package func scheduleBaseTime(at now: WallTime) -> WallTime? {
+    package func backupScheduleStartTime(at now: WallTime) -> WallTime? {
         let limit = UInt64(clamping: now.seconds) + 3_600
         return time > limit ? nil : WallTime(seconds: Int64(max(time, foundTime > limit ? 0 : foundTime)))
     }

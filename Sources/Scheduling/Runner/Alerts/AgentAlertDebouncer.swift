@@ -11,7 +11,7 @@ struct AgentAlertDebouncer {
         switch kind {
         case .site, .severalHomes: .seconds(30)
         case .waiting: .seconds(60)
-        case .copy, .takeover: VolumeCopyAlertDetector.lateDuration
+        case .copy, .takeover: VolumeCopyFailureDetector.lateDuration
         default: .seconds(0)
         }
     }
@@ -19,8 +19,8 @@ struct AgentAlertDebouncer {
     /// Returns the reported problems that are already known or have lasted long enough.
     ///
     /// - Parameter known: the problems raised so far, which survive a restart of the runner.
-    mutating func persistentConditions(
-        _ reported: [AlertCondition], known: [AlertCondition], at now: MonotonicTime
+    mutating func conditionsToRaise(
+        reported: [AlertCondition], alreadyRaised known: [AlertCondition], at now: MonotonicTime
     ) -> [AlertCondition] {
         since = Dictionary(reported.map { ($0.key, since[$0.key] ?? now) }) { first, _ in first }
         let keys = Set(known.map(\.key))

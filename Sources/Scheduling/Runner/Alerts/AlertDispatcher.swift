@@ -11,13 +11,13 @@ final class AlertDispatcher {
     private let launch: LauncherSpawner
     private let poller: EventPoller
     private let history: HistoryRecorder
-    private var alerting: AlertingState
+    private var alerting: HostAlertState
 
     init(launch: LauncherSpawner, poller: EventPoller, history: HistoryRecorder) {
         self.launch = launch
         self.poller = poller
         self.history = history
-        alerting = AlertingState(launch.files.paths)
+        alerting = HostAlertState(launch.files.paths)
     }
 
     var hasReceivers: Bool { alerting.hasReceivers }
@@ -28,39 +28,39 @@ final class AlertDispatcher {
     /// Reloads the alert settings file, and returns whether it has newer settings.
     func reloadSettingsIfChanged() -> Bool { alerting.reloadSettingsIfChanged() }
 
-    func mergeManagerRecord(_ record: ManagerAlertRecord, _ key: ManagerSigningKey) {
-        alerting.mergeManagerRecord(record, key)
+    func mergeManagerAlertRecord(_ record: SignedAlertSettingsRecord, ownKey key: ManagerSigningKey) {
+        alerting.mergeSettingsAndLedger(from: record, key: key)
     }
 
-    /// Makes the next call of `publishManagerRecord` share this host's alert settings and alert ledger with the other managers.
-    func markNeedsPublishing() { alerting.isUnshared = true }
+    /// Makes the next call of `publishOwnAlertRecordIfNeeded` share this host's alert settings and alert ledger with the other managers.
+    func markOwnAlertRecordUnpublished() { alerting.isUnshared = true }
 
-    func detectSuspension(at now: MonotonicTime) { alerting.view.noteActivity(at: now) }
+    func detectHostSuspension(at now: MonotonicTime) { alerting.view.recordActivityAndDetectSuspend(at: now) }
 
     func clearAlertConditions() { alerting.status.troubles = [] }
 
     /// Cancels the timer and saves the state. Called instead of `updateAndDeliverAlerts` on a host that is no longer part of its domain.
     func suspendAlerting() {
         alerting.next = nil
-        alerting.save()
+        alerting.saveSettingsAndStatus()
     }
 
     func updateAndDeliverAlerts(
         _ mine: [AlertCondition], on hostName: String, _ placing: PlacementContext?,
-        _ managers: DomainManagerKeys,
+        _ managers: ManagerKeyRegistry,
         at now: MonotonicTime
     ) {
-        defer { alerting.save() }
+        defer { alerting.saveSettingsAndStatus() }
         let isManager = placing == nil || managers.own != nil
         placing?.reports.own = HostAlertReport(
             revision: isManager ? alerting.status.revision : 0, troubles: mine)
         let isBusy = alerting.hasReceivers && (!mine.isEmpty || !alerting.status.ledger.incidents.isEmpty)
         alerting.next = isBusy ? now + .milliseconds(500) : nil
-        var view = AlertLedger.DomainHealthSnapshot(host: hostName)
+        var view = AlertIncidentLog.DomainHealthSnapshot(host: hostName)
         view.living[hostName] = 0
         if let placing {
             let open = alerting.status.ledger.incidents.filter { $0.end == nil }
-            guard let seen = alerting.view.currentSnapshot(placing, managers, openIncidents: open, at: now)
+            guard let seen = alerting.view.makeHealthSnapshot(placing, managers, openIncidents: open, at: now)
             else {
                 return
             }
@@ -69,7 +69,7 @@ final class AlertDispatcher {
                 Set(view.troubles.filter { $0.kind == .hostLost }.map(\.host)), view, placing)
         }
         view.troubles = mine + view.troubles
-        updateStatus(view, isManager: isManager)
+        updateAlertingStatus(view, isManager: isManager)
         let before = alerting.status.ledger
         reapDeliveryProcesses(view, at: now)
         if isManager, alerting.hasReceivers || !before.incidents.isEmpty,
@@ -87,7 +87,7 @@ final class AlertDispatcher {
         if alerting.status.ledger != before { alerting.isUnshared = true }
     }
 
-    private func updateStatus(_ view: AlertLedger.DomainHealthSnapshot, isManager: Bool) {
+    private func updateAlertingStatus(_ view: AlertIncidentLog.DomainHealthSnapshot, isManager: Bool) {
         let managers = view.managers.filter { $0 != view.host || isManager }
         let time = alerting.settings.time
         let behind = managers.filter { $0 != view.host && isManager && alerting.settingsTimes[$0] != time }
@@ -96,26 +96,28 @@ final class AlertDispatcher {
         alerting.status.troubles = view.troubles
     }
 
-    func publishManagerRecord(_ placing: PlacementContext, _ managers: DomainManagerKeys) {
+    func publishOwnAlertRecordIfNeeded(in placing: PlacementContext, managerKeys managers: ManagerKeyRegistry)
+    {
         guard alerting.isUnshared, let key = managers.own else { return }
         let revision = max(alerting.status.revision + 1, UInt64(clamping: WallTime.current().milliseconds))
         alerting.isUnshared = false
         alerting.status.revision = revision
-        let record = ManagerAlertRecord.encodeSigned(
+        let record = SignedAlertSettingsRecord.encodeSigned(
             by: key, on: placing.host, revision: revision, alerting.settings, alerting.status.ledger,
             for: managers.recipientKeys, seed: MultiRecipientEncryptor.randomSeed())
-        placing.store?.enqueueMessage(HostReportBuffer.encodeManagerRecordMessage(record, of: placing.host))
-        placing.store?.enqueueWrite(ManagerAlertRecord.keyPrefix + placing.host, record)
+        placing.store?.enqueueMessage(
+            AlertAndHistoryBuffer.encodeManagerAlertMessage(record, of: placing.host))
+        placing.store?.enqueueWrite(SignedAlertSettingsRecord.keyPrefix + placing.host, record)
     }
 
     // MARK: Deliveries
 
     private func startNextDelivery(
-        to receiver: AlertReceiver, _ view: AlertLedger.DomainHealthSnapshot, at now: MonotonicTime
+        to receiver: AlertReceiver, _ view: AlertIncidentLog.DomainHealthSnapshot, at now: MonotonicTime
     ) {
-        var channel = alerting.channels[receiver.id] ?? AlertingState.DeliveryState()
+        var channel = alerting.channels[receiver.id] ?? HostAlertState.ReceiverDeliveryState()
         guard channel.running == nil, channel.waitsUntil <= now,
-            var message = alerting.status.ledger.nextMessage(for: receiver, view)
+            var message = alerting.status.ledger.nextMessageToSend(to: receiver, domainHealth: view)
         else { return }
         // If the receiver was unreachable, this host itself may have been disconnected, and the hosts that seemed lost may be
         // reachable again. So send only a probe to the receiver before reporting an unconfirmed host loss.
@@ -135,7 +137,7 @@ final class AlertDispatcher {
         alerting.channels[receiver.id] = channel
     }
 
-    private func reapDeliveryProcesses(_ view: AlertLedger.DomainHealthSnapshot, at now: MonotonicTime) {
+    private func reapDeliveryProcesses(_ view: AlertIncidentLog.DomainHealthSnapshot, at now: MonotonicTime) {
         for (id, var channel) in alerting.channels {
             guard let (process, message) = channel.running, let status = ChildProcess.reapIfEnded(process)
             else {
@@ -143,8 +145,8 @@ final class AlertDispatcher {
             }
             channel.running = nil
             if status != 0 {
-                let (failure, pause) = AlertDeliveryFailure.decode(
-                    exitCode: status >> 8 & 0xFF, failures: channel.failures + 1)
+                let (failure, pause) = AlertDeliveryFailure.failureAndRetryDelay(
+                    exitCode: status >> 8 & 0xFF, consecutiveFailures: channel.failures + 1)
                 if alerting.status.failures.updateValue(failure.text, forKey: id) != failure.text {
                     history.record(
                         .alert, "cannot deliver alerts to \(message.receiver.label): \(failure.text)")
@@ -160,7 +162,7 @@ final class AlertDispatcher {
                 channel.wasUnreachable = false
                 channel.waitsUntil = now + Limits.returnDuration
             } else {
-                channel = AlertingState.DeliveryState()
+                channel = HostAlertState.ReceiverDeliveryState()
                 alerting.status.failures[id] = nil
                 alerting.status.ledger.recordDelivery(message)
                 let trouble = message.incident.trouble

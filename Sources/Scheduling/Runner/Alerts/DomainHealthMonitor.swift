@@ -29,7 +29,7 @@ struct DomainHealthMonitor {
 
     /// Records that the runner is active. After a long gap since the last call, assumes that this host was suspended and delays
     /// alerting.
-    mutating func noteActivity(at now: MonotonicTime) {
+    mutating func recordActivityAndDetectSuspend(at now: MonotonicTime) {
         if let lookedAt, now - lookedAt > Limits.hostSilenceTimeout {
             resumesAt = now + Limits.hostSilenceTimeout
         }
@@ -37,12 +37,12 @@ struct DomainHealthMonitor {
     }
 
     /// Returns the current view of the domain, or nil while this host isn't in sync with the shared store.
-    mutating func currentSnapshot(
-        _ placing: PlacementContext, _ managers: DomainManagerKeys, openIncidents incidents: [AlertIncident],
+    mutating func makeHealthSnapshot(
+        _ placing: PlacementContext, _ managers: ManagerKeyRegistry, openIncidents incidents: [AlertIncident],
         at now: MonotonicTime
-    ) -> AlertLedger.DomainHealthSnapshot? {
-        noteActivity(at: now)
-        guard placing.isSynced(at: now) else {
+    ) -> AlertIncidentLog.DomainHealthSnapshot? {
+        recordActivityAndDetectSuspend(at: now)
+        guard placing.hasSyncedDomainState(at: now) else {
             awakeSince = nil
             silentSince = [:]
             isSettled = false
@@ -50,7 +50,7 @@ struct DomainHealthMonitor {
         }
         let since = awakeSince ?? now
         awakeSince = since
-        var view = AlertLedger.DomainHealthSnapshot(host: placing.host)
+        var view = AlertIncidentLog.DomainHealthSnapshot(host: placing.host)
         view.living[placing.host] = placing.placer.hostStatus.begun
         var (isComplete, silent) = (true, [String: (time: MonotonicTime, run: UInt64)]())
         // Copy the placer and the statuses once. They are large, and each access in the loop or the sort would copy them again.
@@ -87,7 +87,7 @@ struct DomainHealthMonitor {
         bootedAt = bootedAt.filter { silent[$0.key] != nil }
         view.managers = view.living.keys.filter { $0 == placing.host || managers.records[$0] != nil }.sorted()
         view.unknown.formUnion(
-            incidents.map(\.trouble).filter { isResolutionUnconfirmed($0, view, placing) }.map(\.key))
+            incidents.map(\.trouble).filter { mustKeepAlertOpen($0, view, placing) }.map(\.key))
         let isAwaiting = isAwaitingManagerHeartbeat(view, managers, at: now)
         isSettled =
             hasLatestManagerRecords(view, placing, managers, at: now) && !isAwaiting && resumesAt <= now
@@ -137,7 +137,7 @@ struct DomainHealthMonitor {
     /// After a partition, the record may arrive before the heartbeat. If this host didn't wait, this host and that manager would
     /// repeatedly take the alerting duties from each other, and repeatedly report each other as lost.
     private mutating func isAwaitingManagerHeartbeat(
-        _ view: AlertLedger.DomainHealthSnapshot, _ managers: DomainManagerKeys, at now: MonotonicTime
+        _ view: AlertIncidentLog.DomainHealthSnapshot, _ managers: ManagerKeyRegistry, at now: MonotonicTime
     ) -> Bool {
         for (host, record) in managers.records {
             let known = revisions[host]
@@ -150,8 +150,8 @@ struct DomainHealthMonitor {
     /// Returns whether a problem can't be considered resolved yet. The problems of a silent host stay open. A problem of a domain
     /// service is resolved only once an instance is serving, because the service may be moving to another host, or all hosts may
     /// have given up on it.
-    private func isResolutionUnconfirmed(
-        _ trouble: AlertCondition, _ view: AlertLedger.DomainHealthSnapshot, _ placing: PlacementContext
+    private func mustKeepAlertOpen(
+        _ trouble: AlertCondition, _ view: AlertIncidentLog.DomainHealthSnapshot, _ placing: PlacementContext
     ) -> Bool {
         guard trouble.kind.concernsService, let name = trouble.workload, placing.placer.specs[name] != nil
         else {
@@ -168,7 +168,8 @@ struct DomainHealthMonitor {
     }
 
     private mutating func hasLatestManagerRecords(
-        _ view: AlertLedger.DomainHealthSnapshot, _ placing: PlacementContext, _ managers: DomainManagerKeys,
+        _ view: AlertIncidentLog.DomainHealthSnapshot, _ placing: PlacementContext,
+        _ managers: ManagerKeyRegistry,
         at now: MonotonicTime
     ) -> Bool {
         var behind: [String: MonotonicTime] = [:]

@@ -14,7 +14,7 @@ struct GuestTokenAlertDetector {
 
     private static let interval: MonotonicTime.Duration = .seconds(5)
 
-    mutating func detectConditions(
+    mutating func detectGuestTokenAlerts(
         onHost host: String, _ paths: MeshPaths, at now: MonotonicTime, bundle: () -> TrustBundle?
     )
         -> [AlertCondition]

@@ -11,7 +11,7 @@ struct HostAlertDetector {
     var services: ServiceAlertTracker
     private let paths: MeshPaths
     private var others: [AlertCondition]
-    private var copies = VolumeCopyAlertDetector()
+    private var copies = VolumeCopyFailureDetector()
     private var guestTokens = GuestTokenAlertDetector()
     private var reported = AgentAlertDebouncer()
     private var memory = ResourcePressureMonitor()
@@ -23,21 +23,23 @@ struct HostAlertDetector {
         others = known.filter { !$0.kind.concernsService && $0.kind != .hostLost }
     }
 
-    func allConditions(on host: String) -> [AlertCondition] { others + services.alertConditions(on: host) }
+    func activeAlertConditions(on host: String) -> [AlertCondition] {
+        others + services.activeAlertConditions(hostName: host)
+    }
 
     /// Checks the host for alert conditions, and returns the conditions that have begun or ended since the last call. `isOver` is
     /// true for a condition that has ended.
-    mutating func detectChanges(
+    mutating func detectRaisedAndResolvedAlerts(
         onHost host: String, _ placings: [PlacementContext], at now: MonotonicTime
     ) -> [(trouble: AlertCondition, isOver: Bool)] {
         var found =
-            diskAndMemoryConditions(host, at: now) + backupConditions(host, placings)
-            + certificateConditions(host, placings)
-        found += guestTokens.detectConditions(onHost: host, paths, at: now) {
-            try? placings[0].trust.loadCurrent().bundle
+            detectDiskAndMemoryAlerts(onHost: host, at: now) + detectBackupAlerts(onHost: host, placings)
+            + detectCertificateAlerts(onHost: host, placings)
+        found += guestTokens.detectGuestTokenAlerts(onHost: host, paths, at: now) {
+            try? placings[0].trust.loadCurrentVerifier().bundle
         }
         for placing in placings where placing.scope == .domain {
-            found += copies.detectConditions(
+            found += copies.detectCopyProblems(
                 onHost: host, Array(placing.works.values), placing.facts, known: others, at: now)
         }
         found += placings.flatMap(\.facts.setbacks).compactMap { setback in
@@ -48,7 +50,7 @@ struct HostAlertDetector {
             [paths.siteTroublesFile]
             + (placings.contains { $0.scope == .domain } ? [paths.domainTroublesFile] : [])
         let (written, own) = (files.flatMap { readConditions(from: $0, host: host) }, Set(found.map(\.key)))
-        found += reported.persistentConditions(written, known: others, at: now).filter {
+        found += reported.conditionsToRaise(reported: written, alreadyRaised: others, at: now).filter {
             !own.contains($0.key)
         }
         // If an alert was already raised, keep its original text, even if the figures in that text have changed.
@@ -59,7 +61,9 @@ struct HostAlertDetector {
             + former.filter { !keys.contains($0.key) }.map { ($0, true) }
     }
 
-    private mutating func diskAndMemoryConditions(_ host: String, at now: MonotonicTime) -> [AlertCondition] {
+    private mutating func detectDiskAndMemoryAlerts(onHost host: String, at now: MonotonicTime)
+        -> [AlertCondition]
+    {
         var (found, reading) = ([AlertCondition](), ResourcePressureMonitor.Reading(of: paths))
         // An open disk alert is resolved only once free space exceeds the reserve by a margin.
         let margin = others.contains { $0.kind == .disk } ? reading.diskReserve / 5 : 0
@@ -69,7 +73,7 @@ struct HostAlertDetector {
             found.append(AlertCondition(.disk, on: host, text))
         }
         reading.diskTotal = 0
-        memory.record(reading, at: now)
+        memory.updatePressure(with: reading, at: now)
         if memory.pressure?.isAcute == true {
             let text =
                 "\(reading.memoryAvailable >> 20) of \(reading.memoryTotal >> 20) MiB of memory are available"
@@ -79,15 +83,16 @@ struct HostAlertDetector {
     }
 
     /// Returns the problems of late or failed backups. The error message is omitted, because it may contain a repository's password.
-    private func backupConditions(_ host: String, _ placings: [PlacementContext]) -> [AlertCondition] {
+    private func detectBackupAlerts(onHost host: String, _ placings: [PlacementContext]) -> [AlertCondition] {
         var (found, facts, now) = ([AlertCondition](), HostPlacer.LocalHostState?.none, WallTime.current())
         for placing in placings {
             for work in placing.works.values where placing.scope == .host || work.homeHost == host {
-                guard let settings = work.placement.data.backup, let order = placing.order(of: work.workload)
+                guard let settings = work.placement.data.backup,
+                    let order = placing.currentDeploymentOrder(of: work.workload)
                 else { continue }
                 if facts == nil {
                     var surveyed = HostPlacer.LocalHostState()
-                    VolumeUsageTimes.collectVolumeFacts(paths, into: &surveyed)
+                    VolumeLastUseTracker.addVolumesToHostState(paths, into: &surveyed)
                     facts = surveyed
                 }
                 guard let volume = work.volumes.first(where: { facts?.volumes.contains($0) == true }) else {
@@ -103,7 +108,9 @@ struct HostAlertDetector {
         return found.sorted { $0.name < $1.name }
     }
 
-    private func certificateConditions(_ host: String, _ placings: [PlacementContext]) -> [AlertCondition] {
+    private func detectCertificateAlerts(onHost host: String, _ placings: [PlacementContext])
+        -> [AlertCondition]
+    {
         var (found, now) = ([AlertCondition](), WallTime.current())
         guard let issuer = PlacementContext.issuerCertificate(paths) else { return [] }
         // Raise the alert only if instances are assigned to this host. A node that has just been started first renews its issuer
@@ -114,7 +121,7 @@ struct HostAlertDetector {
             let text = "expires at \(issuer.notAfter.rfc3339) and was not renewed in time"
             found.append(AlertCondition(.certificate, "host \(host)", on: host, text))
         }
-        if let root = (try? placings[0].trust.loadCurrent())?.bundle.roots.map(\.notAfter).max(),
+        if let root = (try? placings[0].trust.loadCurrentVerifier())?.bundle.roots.map(\.notAfter).max(),
             root < now + Limits.certificateWarningDuration
         {
             found.append(
@@ -143,7 +150,7 @@ extension VolumeRecord.BackupStatus {
         }
         var schedule = settings.schedule
         if !schedule.isSet { try? schedule.parseSetting("@daily") }
-        guard let since = scheduleBaseTime(at: now),
+        guard let since = backupScheduleStartTime(at: now),
             let due = time == 0
                 ? appliedAt : schedule.nextStartTime(after: since, zoneOffset: TimeZones.utcOffsetSeconds),
             due + Limits.backupDelayMaximum < now

@@ -13,7 +13,7 @@ import Primitives
 import Workloads
 
 struct ServiceAlertTracker {
-    private struct OpenServiceProblem {
+    private struct UnresolvedProblem {
         var kind: AlertCondition.Kind
         var text: String
         /// How long the workload must stay healthy before its problem is resolved.
@@ -24,7 +24,7 @@ struct ServiceAlertTracker {
         var wellSince: MonotonicTime?
     }
 
-    private var watches: [WorkloadName: OpenServiceProblem] = [:]
+    private var watches: [WorkloadName: UnresolvedProblem] = [:]
     /// When each workload last exited, within the last hour.
     private var ends: [WorkloadName: MonotonicTime] = [:]
 
@@ -33,12 +33,12 @@ struct ServiceAlertTracker {
     init(_ known: [AlertCondition] = []) {
         for trouble in known where trouble.kind.concernsService {
             if let name = trouble.workload {
-                watches[name] = OpenServiceProblem(kind: trouble.kind, text: trouble.text)
+                watches[name] = UnresolvedProblem(kind: trouble.kind, text: trouble.text)
             }
         }
     }
 
-    func alertConditions(on host: String) -> [AlertCondition] {
+    func activeAlertConditions(hostName host: String) -> [AlertCondition] {
         watches.sorted { $0.key < $1.key }.map { AlertCondition($1.kind, "\($0)", on: host, $1.text) }
     }
 
@@ -55,12 +55,13 @@ struct ServiceAlertTracker {
         let restart = entry.spec.restart
         let startsAgain =
             restart == .always && !entry.spec.schedule.isSet
-            || restart == .onFailure && !isClean && entry.mayRetry(after: end, at: now)
+            || restart == .onFailure && !isClean && entry.jobLimitsAllowRetry(after: end, at: now)
         guard startsAgain || !isClean && end != .unseen else { return }
         var ran = MonotonicTime.Duration.seconds(0)
         if case .running(_, let since) = entry.phase { ran = now - since }
-        recordProblem(
-            entry.endsUnhealthy != nil ? .unhealthy : startsAgain ? .restarting : .failed, entry, how, ran,
+        recordUnresolvedProblem(
+            entry.endsUnhealthy != nil ? .unhealthy : startsAgain ? .restarting : .failed, instance: entry,
+            description: how, runDuration: ran,
             at: now)
     }
 
@@ -68,8 +69,9 @@ struct ServiceAlertTracker {
     mutating func recordProgramExit(
         _ entry: InstanceSupervisor.SupervisedInstance, _ how: String, at now: MonotonicTime
     ) {
-        recordProblem(
-            .restarting, entry, how, ends[entry.slot.workload].map { now - $0 } ?? .seconds(0), at: now)
+        recordUnresolvedProblem(
+            .restarting, instance: entry, description: how,
+            runDuration: ends[entry.slot.workload].map { now - $0 } ?? .seconds(0), at: now)
         // Extend the time for which the workload must stay healthy. The launcher is still running, so the program's restart
         // backoff keeps growing.
         if let calm = watches[entry.slot.workload]?.calm {
@@ -77,15 +79,16 @@ struct ServiceAlertTracker {
         }
     }
 
-    private mutating func recordProblem(
-        _ kind: AlertCondition.Kind, _ entry: InstanceSupervisor.SupervisedInstance, _ how: String,
-        _ ran: MonotonicTime.Duration,
+    private mutating func recordUnresolvedProblem(
+        _ kind: AlertCondition.Kind, instance entry: InstanceSupervisor.SupervisedInstance,
+        description how: String,
+        runDuration ran: MonotonicTime.Duration,
         at now: MonotonicTime
     ) {
         let name = entry.slot.workload
         ends = ends.filter { now - $0.value < .seconds(3_600) }
         let isRelapse = ends.updateValue(now, forKey: name) != nil
-        var watch = OpenServiceProblem(kind: kind, text: how, version: entry.placement.version)
+        var watch = UnresolvedProblem(kind: kind, text: how, version: entry.placement.version)
         if kind == .restarting, isRelapse || ran < .seconds(12) {
             watch.calm = min(max(Limits.calmDuration, ran * 2), Limits.calmMaximum)
         }
@@ -98,7 +101,7 @@ struct ServiceAlertTracker {
             let name = entry.slot.workload
             let health = entry.overallHealth?.state
             if health == .unhealthy, watches[name] == nil, !name.isMeshOwn {
-                watches[name] = OpenServiceProblem(
+                watches[name] = UnresolvedProblem(
                     kind: .unhealthy, text: "fails its health check", calm: Limits.calmDuration / 2)
             }
             guard watches[name] != nil else { continue }

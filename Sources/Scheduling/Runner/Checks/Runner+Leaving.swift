@@ -13,44 +13,47 @@ import Workloads
 extension Runner {
     /// Signals an instance's launcher to stop. If the workload as a whole stays up, the instance's callers can move away first.
     func stopGracefully(_ slot: Slot, _ process: pid_t) {
-        if shouldRemainAvailable(slot.workload) {
-            if instances.protocolLevel(of: process) >= LaunchProtocolVersion.leaving,
+        if isWorkloadMeantToKeepRunning(slot.workload) {
+            if instances.launchProtocolLevel(ofLauncher: process) >= LaunchProtocolVersion.leaving,
                 mesh_queue_signal(process, SIGTERM, LaunchProtocolVersion.leaveValue) == 0
             {
-                return supervisor.postponeKill(of: slot, by: Limits.leavingDuration)
+                return supervisor.postponeSIGKILL(of: slot, by: Limits.leavingDuration)
             }
             // A launcher of an earlier release can't move the instance's callers away, so just mark the instance as not ready.
-            if isServedByOtherInstances(slot) { instances.reportReadiness(process, isReady: false) }
+            if hasOtherServingInstance(besides: slot) {
+                instances.sendReadinessToSidecar(ofLauncher: process, isReady: false)
+            }
         }
         kill(process, SIGTERM)
     }
 
     /// Returns whether the workload as a whole should stay available when one of its instances stops.
-    func shouldRemainAvailable(_ name: WorkloadName) -> Bool {
+    func isWorkloadMeantToKeepRunning(_ name: WorkloadName) -> Bool {
         guard !IdentityPattern.meshOwn.matches(name) else { return false }
         guard let placing = own.works[name] == nil ? placing : own else { return false }
-        return placing.isMeantToRun(name) && placing.order(of: name)?.spec?.schedule.isSet == false
+        return placing.shouldRunNowOrAfterPause(name)
+            && placing.currentDeploymentOrder(of: name)?.spec?.schedule.isSet == false
     }
 
-    private func isServedByOtherInstances(_ slot: Slot) -> Bool {
+    private func hasOtherServingInstance(besides slot: Slot) -> Bool {
         let isHere = supervisor.instances(of: slot.workload).contains { other in
             other.slot != slot && other.isRunning && other.isReady
         }
-        return isHere || placing?.placer.isServedElsewhere(slot.workload) == true
+        return isHere || placing?.placer.hasReadyInstanceOnOtherHost(slot.workload) == true
     }
 }
 
 extension InstanceSupervisor {
     /// Delays the SIGKILL of a stopping instance, because the stop timeout starts only when the program receives its signal.
-    fileprivate mutating func postponeKill(of slot: Slot, by duration: MonotonicTime.Duration) {
+    fileprivate mutating func postponeSIGKILL(of slot: Slot, by duration: MonotonicTime.Duration) {
         guard case .ending(let process, let since, let killAt?)? = kept[slot]?.phase else { return }
         kept[slot]?.phase = .ending(process: process, since: since, killAt: killAt + duration)
     }
 }
 
-extension LauncherFileLocator {
+extension RunningInstanceLocator {
     /// Returns the launcher's `LaunchProtocolVersion`, or 0 if the launcher is of an earlier release or hasn't started yet.
-    fileprivate func protocolLevel(of process: pid_t) -> UInt64 {
+    fileprivate func launchProtocolLevel(ofLauncher process: pid_t) -> UInt64 {
         guard
             let record = instanceFilePath("launch", of: process).flatMap({
                 FileBytes.read($0, limit: 4096, followsLink: false)

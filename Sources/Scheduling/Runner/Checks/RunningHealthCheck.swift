@@ -55,7 +55,7 @@ struct RunningHealthCheck {
     }
 
     /// Returns the check's result, or nil while the check is running.
-    mutating func pollResult() -> HealthTracker.CheckResult? {
+    mutating func pollResult() -> HealthTracker.HealthCheckResult? {
         var buffer = [UInt8](repeating: 0, count: 65_536)
         let count = recv(connection, &buffer, buffer.count, 0)
         if count < 0, errno == EAGAIN || errno == EINTR { return nil }

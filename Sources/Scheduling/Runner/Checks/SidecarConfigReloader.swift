@@ -13,11 +13,11 @@ final class SidecarConfigReloader {
     }
 
     private let poller: EventPoller
-    private let instances: LauncherFileLocator
+    private let instances: RunningInstanceLocator
     private let log: (String) -> Void
     private var reloads: [Slot: PendingReload] = [:]
 
-    init(poller: EventPoller, instances: LauncherFileLocator, log: @escaping (String) -> Void) {
+    init(poller: EventPoller, instances: RunningInstanceLocator, log: @escaping (String) -> Void) {
         self.poller = poller
         self.instances = instances
         self.log = log
@@ -61,7 +61,7 @@ final class SidecarConfigReloader {
     }
 
     /// Reads a sidecar's response, and returns whether the instance has to be restarted.
-    func readResponseNeedsRestart(for slot: Slot, _ supervisor: InstanceSupervisor) -> Bool {
+    func readResponseAndCheckIfRestartNeeded(for slot: Slot, _ supervisor: InstanceSupervisor) -> Bool {
         guard let reload = reloads[slot] else { return false }
         let response = Socket.receive(from: reload.socket, atMost: 4_096)
         if response?.isEmpty == true { return false }

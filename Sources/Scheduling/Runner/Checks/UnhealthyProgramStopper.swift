@@ -41,10 +41,10 @@ final class PendingProgramStop {
 
 final class UnhealthyProgramStopper {
     private let poller: EventPoller
-    private let instances: LauncherFileLocator
+    private let instances: RunningInstanceLocator
     private let log: (String) -> Void
 
-    init(poller: EventPoller, instances: LauncherFileLocator, log: @escaping (String) -> Void) {
+    init(poller: EventPoller, instances: RunningInstanceLocator, log: @escaping (String) -> Void) {
         self.poller = poller
         self.instances = instances
         self.log = log
@@ -67,18 +67,20 @@ final class UnhealthyProgramStopper {
         poller.watch(ending.connection, as: .ending(ending))
     }
 
-    func finishStopIfExited(_ ending: PendingProgramStop, _ token: UInt64) {
-        if ending.hasExited() { removePendingStop(ending, token) }
+    func finishStopIfProgramExited(_ ending: PendingProgramStop, pollerToken token: UInt64) {
+        if ending.hasExited() { closeConnectionOfPendingStop(ending, pollerToken: token) }
     }
 
-    private func removePendingStop(_ ending: PendingProgramStop, _ token: UInt64) {
+    private func closeConnectionOfPendingStop(_ ending: PendingProgramStop, pollerToken token: UInt64) {
         poller.removeToken(token)
         close(ending.connection)
     }
 
     /// Drops the pending stops of a launcher that has exited.
-    func removeAll(of process: pid_t) {
-        for (token, ending) in stops where ending.process == process { removePendingStop(ending, token) }
+    func removePendingStops(ofLauncher process: pid_t) {
+        for (token, ending) in stops where ending.process == process {
+            closeConnectionOfPendingStop(ending, pollerToken: token)
+        }
     }
 
     var nextKillDeadline: MonotonicTime? { stops.compactMap(\.ending.killAt).min() }

@@ -10,7 +10,7 @@ extension Runner {
     /// Validates, saves and applies a batch of deployment orders.
     ///
     /// - Parameter staged: the `stage` and `stageFormer` requests since the connection's last commit.
-    func commitOrderBatch(_ staged: [RunnerRequest], to placing: PlacementContext?) -> RunnerAnswer {
+    func commitDeploymentOrders(_ staged: [RunnerRequest], to placing: PlacementContext?) -> RunnerResponse {
         guard let placing else {
             return .refused(
                 "this host is not part of a multi-host domain", fix: "add a host with mesh invite first")
@@ -23,35 +23,37 @@ extension Runner {
                         "mesh-runner cannot decode the deployment request",
                         fix: "install the same version of mesh and mesh-runner")
                 }
-                guard order.mayReplace(placing.orders[order.key]?.order, expecting: expected) else {
+                guard
+                    order.isReplacingExpectedOrder(placing.orders[order.key]?.order, expectedDigest: expected)
+                else {
                     return .outdated(order.key)
                 }
-                admitted.append(try validateOrder(bytes, to: placing, after: admitted.map(\.order)))
+                admitted.append(try validateDeploymentOrder(bytes, to: placing, after: admitted.map(\.order)))
             }
-            for case .stageFormer(let bytes) in staged { _ = try placing.decodeUnredactedOrder(bytes) }
-            try placing.saveOrderBatch(admitted, at: MonotonicTime.current())
+            for case .stageFormer(let bytes) in staged { _ = try placing.decodeOrderRequiringFullSpec(bytes) }
+            try placing.saveRunOrdersOrRollBack(admitted, at: MonotonicTime.current())
             for request in staged {
-                if case .stage(let bytes, _) = request { try applyOrder(bytes, placing) }
+                if case .stage(let bytes, _) = request { try applyDeploymentOrder(bytes, placing) }
                 if case .stageFormer(let bytes) = request {
-                    try placing.acceptPreviousOrder(bytes, at: MonotonicTime.current())
+                    try placing.acceptSubmittedPreviousOrder(bytes, at: MonotonicTime.current())
                 }
             }
-            if !admitted.isEmpty { reconcileAfterOrders(admitted.map(\.order), placing) }
+            if !admitted.isEmpty { reconcileAfterDeployment(admitted.map(\.order), placing) }
             return .done
         } catch { return .refused(error.what, fix: error.fix) }
     }
 
     /// Validates and applies a single deployment order.
-    func acceptOrder(_ bytes: [UInt8], _ placing: PlacementContext) throws(RunnerFailure) {
-        let order: PlacementOrder = try validateOrder(bytes, to: placing, after: []).order
-        try applyOrder(bytes, placing)
-        reconcileAfterOrders([order], placing)
+    func acceptDeploymentOrder(_ bytes: [UInt8], _ placing: PlacementContext) throws(RunnerFailure) {
+        let order: PlacementOrder = try validateDeploymentOrder(bytes, to: placing, after: []).order
+        try applyDeploymentOrder(bytes, placing)
+        reconcileAfterDeployment([order], placing)
     }
 
     /// Validates a deployment order without applying it.
     ///
     /// - Parameter earlier: the preceding deployment orders of the same batch.
-    private func validateOrder(
+    private func validateDeploymentOrder(
         _ bytes: [UInt8], to placing: PlacementContext, after earlier: [PlacementOrder]
     )
         throws(RunnerFailure) -> (order: PlacementOrder, bytes: [UInt8])
@@ -62,20 +64,21 @@ extension Runner {
             try enforceWorkloadLimit(earlier.compactMap(\.spec) + [spec])
             if !isStopped { try requireHostNotExcluded() }
         }
-        do throws(RunnerFailure) { return try placing.validateOrder(bytes) } catch {
-            history.recordRefusal(of: bytes, error)
+        do throws(RunnerFailure) { return try placing.validateAndNormalizeOrder(bytes) } catch {
+            history.recordRejectedDeployment(bytes, failure: error)
             throw error
         }
     }
 
-    private func applyOrder(_ bytes: [UInt8], _ placing: PlacementContext) throws(RunnerFailure) {
+    private func applyDeploymentOrder(_ bytes: [UInt8], _ placing: PlacementContext) throws(RunnerFailure) {
         let isFirst: Bool =
             PlacementOrder(accepted: bytes)?.spec.map { placing.works[$0.workload] == nil } == true
-        let order: PlacementOrder = try history.acceptAndRecordOrder(bytes, placing, own: own)
-        if placing.scope == .domain, isFirst, let spec = order.spec { transferToDomain(spec) }
+        let order: PlacementOrder = try history.acceptAndRecordDeployment(
+            bytes, in: placing, localContext: own)
+        if placing.scope == .domain, isFirst, let spec = order.spec { transferLocalWorkloadToDomain(spec) }
     }
 
-    private func reconcileAfterOrders(_ orders: [PlacementOrder], _ placing: PlacementContext) {
+    private func reconcileAfterDeployment(_ orders: [PlacementOrder], _ placing: PlacementContext) {
         reconcileInstances()
         guard placing.scope == .host else { return }
         // When an order for this host is applied again, restart its exited programs immediately.
@@ -106,17 +109,19 @@ extension Runner {
     }
 
     /// Transfers a local workload to the domain without stopping its instances. Does nothing if the new spec would need a restart.
-    private func transferToDomain(_ spec: WorkloadSpec) {
-        guard own.order(of: spec.workload)?.spec?.launchVersion == spec.launchVersion else { return }
+    private func transferLocalWorkloadToDomain(_ spec: WorkloadSpec) {
+        guard own.currentDeploymentOrder(of: spec.workload)?.spec?.launchVersion == spec.launchVersion else {
+            return
+        }
         for entry in supervisor.instances(of: spec.workload) where entry.placement.scope == .host {
-            var placement: InstanceSupervisor.Placement = entry.placement
+            var placement: InstanceSupervisor.PlacementDecision = entry.placement
             placement.scope = .domain
-            try? files.forInstance(entry.slot.number).save(
-                entry.spec, isWanted: entry.isWanted, by: placement)
+            try? files.forInstance(entry.slot.number).saveSpecAndConfig(
+                entry.spec, shouldRun: entry.isWanted, placement: placement)
             performSupervisorActions(
                 supervisor.updateSpecWithoutRestart(
                     entry.slot, to: entry.spec, by: placement, at: MonotonicTime.current()))
         }
-        own.releaseWorkloadToDomain(spec.workload)
+        own.handOverLocalWorkloadToDomain(spec.workload)
     }
 }

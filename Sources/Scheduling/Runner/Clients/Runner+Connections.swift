@@ -1,4 +1,4 @@
-// The runner's client connections: from the `mesh` command, from the host agent, and from `StoreRelay`, which connects the runner
+// The runner's client connections: from the `mesh` command, from the host agent, and from `DomainStoreRelayProgram`, which connects the runner
 // to the hosts' shared state store.
 
 import Glibc
@@ -9,14 +9,15 @@ import SystemIO
 import Workloads
 
 extension Runner {
-    func serveClient(_ asking: ClientConnection, _ token: UInt64) {
+    func serveClient(_ asking: RunnerClientConnection, _ token: UInt64) {
         var client = asking
-        guard let requests = client.readRequests(), requests.allSatisfy({ handleRequest($0, &client, token) })
+        guard let requests = client.readCompleteRequests(),
+            requests.allSatisfy({ handleRequest($0, &client, token) })
         else {
             let wasWatcher: Bool = clients.disconnect(client, token)
-            // Record a change when a watching client or the `StoreRelay` disconnects. The host agent is a watching client, and
+            // Record a change when a watching client or the `DomainStoreRelayProgram` disconnects. The host agent is a watching client, and
             // the agent's exit raises no other event.
-            if wasWatcher || relay.token == token { quiescence.recordChange(at: MonotonicTime.current()) }
+            if wasWatcher || relay.token == token { quiescence.resetIdleTimer(at: MonotonicTime.current()) }
             if relay.token == token {
                 relay.detach()
                 placing?.store?.markDisconnected()
@@ -27,15 +28,17 @@ extension Runner {
     }
 
     /// Handles a request. Returns false if the connection should be closed.
-    private func handleRequest(_ request: RunnerRequest, _ client: inout ClientConnection, _ token: UInt64)
+    private func handleRequest(
+        _ request: RunnerRequest, _ client: inout RunnerClientConnection, _ token: UInt64
+    )
         -> Bool
     {
         switch request {
         case .relay:
-            relay.attach(token)
-            placing?.beginStoreSync()
+            relay.setPollerToken(token)
+            placing?.resetForFullStoreRead()
         case .told(let key, let value):
-            if key != DomainStoreState.beatKey { quiescence.recordEvent() }
+            if key != DomainStoreState.beatKey { quiescence.recordNonHeartbeatEvent() }
             if relay.token == token {
                 placing?.handleStoreEntry(key, value, at: MonotonicTime.current(), log)
             }
@@ -51,25 +54,25 @@ extension Runner {
             // port relay.
             return client.staged.count <= 4 * Limits.managedWorkloadsMaximum && client.send(.done)
         default:
-            history.setRequestAuthor(socket: client.socket)
+            history.attributeChangesToClient(socket: client.socket)
             // Notify the watching clients right after responding. The response may show a runner state that changes again within
             // this iteration of the event loop.
-            defer { clients.notifyWatchers(of: watchedState) }
+            defer { clients.notifyWatchers(of: stateSnapshotForWatchers) }
             guard request == .commit || request == .own(.commit) else {
-                return client.send(response(to: request))
+                return client.send(executeRequest(request))
             }
             defer { client.staged = [] }
-            return client.send(commitOrderBatch(client.staged, to: request == .commit ? placing : own))
+            return client.send(commitDeploymentOrders(client.staged, to: request == .commit ? placing : own))
         }
         return true
     }
 
-    func watchedState() -> RunnerStateSnapshot {
+    func stateSnapshotForWatchers() -> RunnerStateSnapshot {
         let now = MonotonicTime.current()
-        var instances: [ManagedWorkload] = instanceReports()
+        var instances: [ManagedWorkload] = instanceStatusReports()
         for index in instances.indices { instances[index].duration = .seconds(0) }
         return RunnerStateSnapshot(
-            instances: instances, own: RunnerStateSnapshot.ScopeSnapshot(own, at: now),
-            domain: placing.map { RunnerStateSnapshot.ScopeSnapshot($0, at: now) })
+            instances: instances, own: RunnerStateSnapshot.PlacementScopeSnapshot(own, at: now),
+            domain: placing.map { RunnerStateSnapshot.PlacementScopeSnapshot($0, at: now) })
     }
 }

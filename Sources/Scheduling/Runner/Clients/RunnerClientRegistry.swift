@@ -24,7 +24,7 @@ final class RunnerClientRegistry {
     var watcherCount: Int { watchers.count }
 
     func acceptConnection() {
-        guard let client = ClientConnection.accept(from: listener) else { return }
+        guard let client = RunnerClientConnection.accept(from: listener) else { return }
         guard count - watchers.count < Limits.runnerClientsMaximum else {
             close(client.socket)
             return
@@ -34,7 +34,7 @@ final class RunnerClientRegistry {
     }
 
     /// Closes a connection, and returns whether it was a watcher.
-    func disconnect(_ client: ClientConnection, _ token: UInt64) -> Bool {
+    func disconnect(_ client: RunnerClientConnection, _ token: UInt64) -> Bool {
         poller.removeToken(token)
         close(client.socket)
         count -= 1
@@ -48,13 +48,13 @@ final class RunnerClientRegistry {
 
     /// Responds to the watchers whose known revision is out of date.
     func notifyWatchers(of state: () -> RunnerStateSnapshot) {
-        for token in watchers.updateAndTakeDueWatchers(to: state) {
+        for token in watchers.updateStateAndTakeWatchersToNotify(to: state) {
             guard case .client(let client)? = poller.sources[token] else { continue }
             if !client.send(.revision(watchers.revision)) { shutdown(client.socket, Int32(SHUT_RDWR)) }
         }
     }
 
-    func replaceListener(with socket: Int32) {
+    func replaceListeningSocket(with socket: Int32) {
         poller.unwatch(listener, listenerToken)
         RuntimeDirectoryRecovery.replaceDescriptor(listener, by: socket)
         listenerToken = poller.watch(listener, as: .listener)

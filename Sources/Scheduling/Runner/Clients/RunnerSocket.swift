@@ -30,26 +30,26 @@ enum RunnerSocket {
 }
 
 /// A client's connection to the runner. Requests may arrive in fragments; responses are small compared with the socket buffer.
-struct ClientConnection {
+struct RunnerClientConnection {
     let socket: Int32
     /// The requests of a batch that isn't committed yet.
     var staged: [RunnerRequest] = []
     private var incoming: [UInt8] = []
 
     /// Accepts a connection. Returns nil if no client is waiting, or the client isn't permitted.
-    static func accept(from listener: Int32) -> ClientConnection? {
+    static func accept(from listener: Int32) -> RunnerClientConnection? {
         guard let (socket, _) = Socket.accept(from: listener) else { return nil }
         guard Socket.peerIsOwnUserOrRoot(socket) else {
             close(socket)
             return nil
         }
-        return ClientConnection(socket: socket)
+        return RunnerClientConnection(socket: socket)
     }
 
     private init(socket: Int32) { self.socket = socket }
 
     /// Returns the complete requests received so far, or nil if the client has disconnected or violated the protocol.
-    mutating func readRequests() -> [RunnerRequest]? {
+    mutating func readCompleteRequests() -> [RunnerRequest]? {
         while true {
             guard let piece = Socket.receive(from: socket) else { return nil }
             if piece.isEmpty { break }
@@ -69,9 +69,9 @@ struct ClientConnection {
     }
 
     /// Sends a response, and returns false if the client doesn't accept it. A stalled client blocks the runner for at most a second.
-    func send(_ answer: RunnerAnswer) -> Bool { send([answer], waiting: 1_000) }
+    func send(_ answer: RunnerResponse) -> Bool { send([answer], waiting: 1_000) }
 
-    func send(_ answers: [RunnerAnswer], waiting milliseconds: Int) -> Bool {
+    func send(_ answers: [RunnerResponse], waiting milliseconds: Int) -> Bool {
         answers.isEmpty
             || Socket.send(
                 answers.flatMap { LengthPrefix.frame($0.encoded()) }, to: socket, waiting: milliseconds)

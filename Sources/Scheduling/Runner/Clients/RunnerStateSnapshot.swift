@@ -11,14 +11,14 @@ import Workloads
 struct RunnerStateSnapshot: Equatable {
     /// The state of one scope (this host or the domain). The values share storage with the placer's, so comparing unchanged
     /// values is cheap.
-    struct ScopeSnapshot: Equatable {
+    struct PlacementScopeSnapshot: Equatable {
         let orders: [String: [UInt8]]
         let formerOrders: [String: [UInt8]]
-        let works: [WorkloadName: PlacedWorkloadList.PlacedWorkload]
+        let works: [WorkloadName: DeployedWorkloadList.PlacedWorkload]
         @Boxed private(set) var ownStatus: HostStatus
-        let others: [HostPlacer.HostChangeToken]
+        let others: [HostPlacer.HostStatusFingerprint]
         let storedStatuses: [String: HostStatus]?
-        let earlierHosts: HostsNeedingPlainTextOrders
+        let earlierHosts: HostsWithoutOrderEncryption
         let isHeard: Bool
         let awaitsKeys: Bool
 
@@ -27,15 +27,15 @@ struct RunnerStateSnapshot: Equatable {
             formerOrders = placing.formerOrders
             works = placing.works
             ownStatus = placing.placer.hostStatus
-            others = placing.placer.hostChangeTokens(at: now)
+            others = placing.placer.otherHostFingerprints(at: now)
             storedStatuses = placing.store?.statuses
             earlierHosts = placing.facts.earlier
-            isHeard = placing.isSynced(at: now)
-            awaitsKeys = placing.isAwaitingOrderKeys(at: now)
+            isHeard = placing.hasSyncedDomainState(at: now)
+            awaitsKeys = placing.isAwaitingDecryptableOrders(at: now)
         }
     }
 
     let instances: [ManagedWorkload]
-    let own: ScopeSnapshot
-    let domain: ScopeSnapshot?
+    let own: PlacementScopeSnapshot
+    let domain: PlacementScopeSnapshot?
 }

@@ -38,7 +38,7 @@ struct StateWatcherRegistry<State: Equatable> {
     ///
     /// - Parameter current: returns the current state. Called only while there are watchers.
     /// - Returns: the connections to answer with `revision`.
-    mutating func updateAndTakeDueWatchers(to current: () -> State) -> [UInt64] {
+    mutating func updateStateAndTakeWatchersToNotify(to current: () -> State) -> [UInt64] {
         guard !connections.isEmpty else { return [] }
         let next: State = current()
         if next != state { revision += 1 }

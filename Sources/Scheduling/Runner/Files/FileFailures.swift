@@ -4,7 +4,8 @@ import Glibc
 import SystemIO
 
 /// Performs a file write, and converts its error into a `RunnerFailure`.
-func mappingFileErrorToRunnerFailure(_ write: @autoclosure () throws(FileError) -> Void) throws(RunnerFailure)
+func performWriteOrThrowRunnerFailure(_ write: @autoclosure () throws(FileError) -> Void)
+    throws(RunnerFailure)
 {
     do { try write() } catch {
         // Report the target's path, because the temporary file is deleted after a failure. If opening the temporary file failed,

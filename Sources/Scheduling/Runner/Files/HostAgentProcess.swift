@@ -23,8 +23,9 @@ struct HostAgentProcess {
     /// Reaps the agent if it has exited, and starts it if it is needed.
     ///
     /// - Parameter domain: nil if this host isn't in a domain.
-    mutating func restartAgentIfNeeded(
-        _ own: PlacementContext, _ domain: PlacementContext?, _ launch: LauncherSpawner, at now: MonotonicTime
+    mutating func reapAndStartAgentIfNeeded(
+        local own: PlacementContext, domain: PlacementContext?, spawner launch: LauncherSpawner,
+        at now: MonotonicTime
     ) {
         if let running = process, ChildProcess.reapIfEnded(running) != nil {
             process = nil
@@ -32,10 +33,13 @@ struct HostAgentProcess {
         }
         if let due = startsAt, due <= now { startsAt = nil }
         guard process == nil, startsAt == nil else { return }
-        var isNeeded = HostAgentProcess.hasBackups(own) || HostAgentProcess.hasHTTPSSites(own)
+        var isNeeded =
+            HostAgentProcess.hasWorkloadsWithBackups(in: own) || HostAgentProcess.hasHTTPSSites(own)
         if let domain, now >= nextCheckAt {
             nextCheckAt = now + .milliseconds(500)
-            if !domain.placer.otherHostStatuses.isEmpty || HostAgentProcess.hasBackups(domain) {
+            if !domain.placer.otherHostStatuses.isEmpty
+                || HostAgentProcess.hasWorkloadsWithBackups(in: domain)
+            {
                 isNeeded = true
             }
             if HostAgentProcess.hasHTTPSSites(domain) { isNeeded = true }
@@ -44,13 +48,13 @@ struct HostAgentProcess {
     }
 
     /// Kills the agent, which also terminates its jobs.
-    mutating func stop() {
+    mutating func killAgent() {
         if let process { ChildProcess.killAndReap(process) }
         process = nil
         startsAt = nil
     }
 
-    private static func hasBackups(_ placing: PlacementContext) -> Bool {
+    private static func hasWorkloadsWithBackups(in placing: PlacementContext) -> Bool {
         placing.works.values.contains { $0.placement.data.backup != nil }
     }
 

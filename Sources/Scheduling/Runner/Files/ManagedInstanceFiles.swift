@@ -22,7 +22,7 @@ struct ManagedInstanceFiles {
         var number: UInt32
         var isWanted: Bool
         /// The instance's placement; nil if an earlier release ran the instance on this host only, without a deployment order.
-        var placement: InstanceSupervisor.Placement?
+        var placement: InstanceSupervisor.PlacementDecision?
     }
 
     let paths: MeshPaths
@@ -43,7 +43,9 @@ struct ManagedInstanceFiles {
 
     /// Saves an instance's spec and config without fsync, because the placer assigns the instance again after a power loss.
     /// Unchanged files aren't rewritten, so that a full disk doesn't prevent an existing instance from running again.
-    func save(_ spec: WorkloadSpec, isWanted: Bool, by placement: InstanceSupervisor.Placement)
+    func saveSpecAndConfig(
+        _ spec: WorkloadSpec, shouldRun isWanted: Bool, placement: InstanceSupervisor.PlacementDecision
+    )
         throws(RunnerFailure)
     {
         let name = spec.workload
@@ -54,18 +56,18 @@ struct ManagedInstanceFiles {
         let content = CBOR.array([
             .bytes(spec.encoded()), .bool(isWanted), epoch, .unsigned(placement.version),
         ])
-        try mappingFileErrorToRunnerFailure(
+        try performWriteOrThrowRunnerFailure(
             FileBytes.updateIfChanged(directory(name) + "/wish", with: content.encoded(), isDurable: false))
         try saveConfiguration(spec)
     }
 
     func saveConfiguration(_ spec: WorkloadSpec) throws(RunnerFailure) {
-        try mappingFileErrorToRunnerFailure(
+        try performWriteOrThrowRunnerFailure(
             FileBytes.updateIfChanged(
                 configurationPath(spec.workload), with: spec.configuration, isDurable: false))
     }
 
-    func remove(_ name: WorkloadName) {
+    func removeInstanceDirectory(of name: WorkloadName) {
         let directory = directory(name)
         for file in FileBytes.entryNames(inDirectory: directory) { unlink("\(directory)/\(file)") }
         rmdir(directory)
@@ -129,9 +131,9 @@ struct ManagedInstanceFiles {
         var known = StoredInstance(spec: spec, number: 0, isWanted: isWanted)
         guard let version = fields[3]?.asUnsigned else { return known }
         if let epoch = fields[2]?.asUnsigned {
-            known.placement = InstanceSupervisor.Placement(.domain, epoch: epoch, version: version)
+            known.placement = InstanceSupervisor.PlacementDecision(.domain, epoch: epoch, version: version)
         } else {
-            known.placement = InstanceSupervisor.Placement(.host, epoch: 1, version: version)
+            known.placement = InstanceSupervisor.PlacementDecision(.host, epoch: 1, version: version)
         }
         return known
     }

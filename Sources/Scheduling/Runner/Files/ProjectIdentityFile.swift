@@ -5,7 +5,7 @@ import Workloads
 extension ComposeProjectIdentity {
     /// Saves to a file which compose project owns the namespace. Once the project is taken down, the file is the only record of
     /// the owner on a host other than the one that applied the project.
-    func saveIfNew(_ paths: MeshPaths) {
+    func saveAsNamespaceOwnerIfChanged(_ paths: MeshPaths) {
         let file: String = paths.projectIdentityFile(namespace)
         let saved: ComposeProjectIdentity? = FileBytes.read(file).flatMap {
             try? ComposeProjectIdentity(CBOR(canonical: $0))

@@ -23,7 +23,8 @@ enum RuntimeDirectoryMigration {
         for _ in 0..<50 where isDirectory(session.nodeDirectory) {
             stopNode(session)
             if let rights = FileBytes.read(session.issuerRightsFile, limit: 1 << 20, followsLink: false) {
-                try mappingFileErrorToRunnerFailure(FileBytes.replace(lasting.issuerRightsFile, with: rights))
+                try performWriteOrThrowRunnerFailure(
+                    FileBytes.replace(lasting.issuerRightsFile, with: rights))
             }
             let former = session.nodeDirectory + ".former"
             rename(session.nodeDirectory, former)

@@ -35,7 +35,7 @@ final class RuntimeDirectoryRecovery {
 
     /// Returns whether the deadline for launchers to recreate their directories has passed. Clears a passed deadline, so true is
     /// returned only once.
-    func takeLauncherRestartIfDue(at now: MonotonicTime) -> Bool {
+    func consumeLauncherRestartDeadline(at now: MonotonicTime) -> Bool {
         guard let due = restartAt, due <= now else { return false }
         restartAt = nil
         return true
@@ -44,8 +44,8 @@ final class RuntimeDirectoryRecovery {
     /// Recreates the lock and the socket if a check is due and they are missing.
     ///
     /// - Returns: false if another runner has taken over.
-    func recreateLockAndSocketIfDue(
-        _ clients: RunnerClientRegistry, _ leases: LeaseEnforcer, at now: MonotonicTime
+    func recreateMissingLockAndSocket(
+        clients: RunnerClientRegistry, leases: LeaseEnforcer, at now: MonotonicTime
     ) -> Bool {
         guard let due = checkAt, due <= now else { return true }
         let paths: MeshPaths = launch.files.paths
@@ -64,8 +64,8 @@ final class RuntimeDirectoryRecovery {
                 RuntimeDirectoryRecovery.replaceDescriptor(launch.lock, by: lock)
             }
             let socket: Int32 = try RunnerSocket.listen(at: paths.runnerSocket)
-            clients.replaceListener(with: socket)
-            leases.restoreLeaseFiles()
+            clients.replaceListeningSocket(with: socket)
+            leases.recreateLeaseFiles()
             log("files in \(paths.runnerDirectory) were removed and have been recreated")
             (checkAt, restartAt) = (now, now + RuntimeDirectoryRecovery.launchTimeout)
         } catch {

@@ -34,7 +34,7 @@ final class HistoryPageStore {
         for number in FileBytes.entryNames(inDirectory: paths.ownHistoryDirectory).compactMap({ Int($0) }) {
             pages[number] =
                 HistoryPageStore.readPageFile("\(paths.ownHistoryDirectory)/\(number)")
-                .flatMap(HistoryPage.init(canonical:))?.entries
+                .flatMap(HistoryJournalPage.init(canonical:))?.entries
         }
         journal = HistoryJournal(pages, seed: writer)
     }
@@ -48,18 +48,18 @@ final class HistoryPageStore {
     /// Returns when pages next have to be saved or shared, or nil if none are pending.
     ///
     /// - Parameter isShared: whether there is a shared store to write to.
-    func nextDeadline(hasSharedStore isShared: Bool) -> MonotonicTime? {
+    func nextWriteDeadline(hasSharedStore isShared: Bool) -> MonotonicTime? {
         .earlier(unsaved.isEmpty ? nil : savesAt, unshared.isEmpty || !isShared ? nil : sharesAt)
     }
 
-    func saveChangedPages(at now: MonotonicTime) {
+    func saveChangedPagesToDisk(at now: MonotonicTime) {
         unsaved.formUnion(journal.changed)
         unshared.formUnion(journal.changed)
         journal.changed = []
         guard savesAt <= now else { return }
         for number in unsaved {
-            let page = HistoryPage(journal.pages[number] ?? [])
-            guard writePage(page.encoded(), number: number, in: paths.ownHistoryDirectory) else {
+            let page = HistoryJournalPage(journal.pages[number] ?? [])
+            guard writePageFile(page.encoded(), number: number, in: paths.ownHistoryDirectory) else {
                 savesAt = now + .seconds(5)
                 return
             }
@@ -67,7 +67,7 @@ final class HistoryPageStore {
         }
     }
 
-    private func writePage(_ bytes: [UInt8], number: Int, in directory: String) -> Bool {
+    private func writePageFile(_ bytes: [UInt8], number: Int, in directory: String) -> Bool {
         do throws(RunnerFailure) {
             if !Directory.isPrivate(directory) {
                 try makePrivateDirectory(paths.historyDirectory)
@@ -81,46 +81,47 @@ final class HistoryPageStore {
 
     /// Prepares for a full read of the shared store. Each of this host's history pages counts as missing from the store until
     /// that read finds it.
-    func beginStoreSync(at now: MonotonicTime) {
+    func prepareForFullSharedStoreRead(at now: MonotonicTime) {
         unshared = Set(journal.pages.keys)
         sealedFor = [:]
         absorbsUntil = now + .seconds(60)
     }
 
-    func receivePage(
-        _ key: String, _ value: [UInt8], as own: String, _ reader: SealDecryptionKey?, at now: MonotonicTime
+    func handlePageFromSharedStore(
+        key: String, value: [UInt8], localHostName own: String,
+        decryptionKey reader: SealedDataDecryptionKey?, at now: MonotonicTime
     ) {
-        guard let (host, number) = HistoryPage.hostAndPageNumber(fromKey: key),
-            var page = HistoryPage(canonical: value)
+        guard let (host, number) = HistoryJournalPage.hostAndPageNumber(fromKey: key),
+            var page = HistoryJournalPage(canonical: value)
         else {
             return
         }
-        guard host == own else { return saveRemotePage(value, as: number, of: host) }
-        if page.entries == HistoryPage(journal.pages[number] ?? []).withoutOutputs {
+        guard host == own else { return saveOtherHostsPage(value, number: number, host: host) }
+        if page.entries == HistoryJournalPage(journal.pages[number] ?? []).withoutOutputs {
             sealedFor[number] = page.readers
             unshared.remove(number)
         } else if page.writer != writer {
             // The shared store has history entries that the local disk lacks, because this host was reinstalled or restored from
             // a copy.
-            page.decryptOutputs(by: reader)
+            page.decryptEntryOutputs(with: reader)
             if now < absorbsUntil { journal.importEntries(page.entries, fromPage: number) }
             unshared.insert(number)
         }
     }
 
-    private func saveRemotePage(_ bytes: [UInt8], as number: Int, of host: String) {
+    private func saveOtherHostsPage(_ bytes: [UInt8], number: Int, host: String) {
         let directory = "\(paths.otherHistoriesDirectory)/\(host)"
         guard HistoryPageStore.readPageFile("\(directory)/\(number)") != bytes,
             access(directory, F_OK) == 0
                 || FileBytes.entryNames(inDirectory: paths.otherHistoriesDirectory).count
                     < Limits.historyHostsMaximum
         else { return }
-        _ = writePage(bytes, number: number, in: directory)
+        _ = writePageFile(bytes, number: number, in: directory)
     }
 
     /// Marks the pages that contain program output for sharing again, if they were encrypted for a different set of managers.
-    func scheduleReencryption(for readers: [X25519PublicKey]) {
-        let hash = HistoryPage.hash(of: readers)
+    func markPagesForReencryption(readerKeys readers: [X25519PublicKey]) {
+        let hash = HistoryJournalPage.hash(ofReaderKeys: readers)
         for (number, entries) in journal.pages
         where sealedFor[number] != hash && entries.contains(where: { !$0.output.isEmpty }) {
             unshared.insert(number)
@@ -128,14 +129,16 @@ final class HistoryPageStore {
     }
 
     /// Writes unshared pages to the shared store, a few at a time so that they don't delay deployment orders and heartbeats.
-    func publishPages(by placing: PlacementContext, for readers: [X25519PublicKey], at now: MonotonicTime) {
+    func writePagesToSharedStore(
+        using placing: PlacementContext, encryptingFor readers: [X25519PublicKey], at now: MonotonicTime
+    ) {
         guard !unshared.isEmpty, sharesAt <= now else { return }
         sharesAt = now + .milliseconds(250)
         for number in unshared.sorted().prefix(4) {
-            let page = HistoryPage(journal.pages[number] ?? [])
+            let page = HistoryJournalPage(journal.pages[number] ?? [])
                 .encryptedForPublishing(by: writer, for: readers, seed: MultiRecipientEncryptor.randomSeed())
             placing.store?.enqueueWrite(
-                HistoryPage.storeKey(host: placing.host, page: number), page.encoded())
+                HistoryJournalPage.storeKey(host: placing.host, page: number), page.encoded())
             sealedFor[number] = page.readers
             unshared.remove(number)
         }

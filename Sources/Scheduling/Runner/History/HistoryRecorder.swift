@@ -20,8 +20,8 @@ final class HistoryRecorder {
     private var unhealthy: Set<pid_t> = []
     /// The number of recorded exits of each program of a multi-program launcher.
     private var programEnds: [pid_t: [String: UInt64]] = [:]
-    private var setbacks: Set<OrderProblemReport> = []
-    private var refusals: [WorkloadName: HostStatus.Refusal] = [:]
+    private var setbacks: Set<DeploymentProblemReport> = []
+    private var refusals: [WorkloadName: HostStatus.WorkloadRefusal] = [:]
     /// Hosts that this host has recorded as lost.
     private var lost: Set<String> = []
 
@@ -41,7 +41,7 @@ final class HistoryRecorder {
     }
 
     /// Sets the client socket whose peer is recorded as the author of the following changes.
-    func setRequestAuthor(socket: Int32) { client = socket }
+    func attributeChangesToClient(socket: Int32) { client = socket }
 
     func add(_ entry: HistoryEntry) { files.add(entry) }
 
@@ -113,7 +113,7 @@ final class HistoryRecorder {
     }
 
     /// Records that an instance started by the previous runner is no longer running.
-    func recordVanishedInstance(_ slot: Slot) {
+    func recordExitWhileRunnerWasDown(of slot: Slot) {
         let name = "\(slot.workload)"
         let kinds = [HistoryEntry.Kind.start.rawValue, HistoryEntry.Kind.end.rawValue]
         let last = files.journal.last {
@@ -131,7 +131,9 @@ final class HistoryRecorder {
     }
 
     /// Records a move to this host, if another host has an assignment for the instance.
-    func recordMoveToThisHost(of slot: Slot, _ placing: PlacementContext, at now: MonotonicTime) {
+    func recordIfMovedFromAnotherHost(
+        _ slot: Slot, placement placing: PlacementContext, at now: MonotonicTime
+    ) {
         let placer = placing.placer
         let holders = placer.otherHostStatuses.filter { $0.assignments[slot] != nil }
         guard !slot.workload.isMeshOwn, placer.specs[slot.workload]?.placement.count != .eachHost,
@@ -160,7 +162,9 @@ final class HistoryRecorder {
     }
 
     /// Passes a deployment order from `mesh` to `placing`, and records the change or its rejection in the history.
-    func acceptAndRecordOrder(_ bytes: [UInt8], _ placing: PlacementContext, own: PlacementContext)
+    func acceptAndRecordDeployment(
+        _ bytes: [UInt8], in placing: PlacementContext, localContext own: PlacementContext
+    )
         throws(RunnerFailure)
         -> PlacementOrder
     {
@@ -169,9 +173,9 @@ final class HistoryRecorder {
         if placing.scope == .host, case .host? = given?.subject { key = PlacementOrder.storeKey(ofHost: "") }
         // A domain-wide deployment order may replace one that is local to this host.
         let former = (placing.orders[key] ?? (placing.scope == .domain ? own.orders[key] : nil))?.order
-        let author = OrderAuthor(at: client)
+        let author = DeploymentRequester(at: client)
         do {
-            let order = try placing.acceptOrder(bytes, at: MonotonicTime.current())
+            let order = try placing.acceptSubmittedDeploymentOrder(bytes, at: MonotonicTime.current())
             if let entry = HistoryEntry(
                 order, after: former, by: author.user, with: author.command, at: WallTime.current()),
                 !entry.name.hasPrefix("mesh/")
@@ -180,19 +184,19 @@ final class HistoryRecorder {
             }
             return order
         } catch {
-            recordRefusal(of: bytes, error)
+            recordRejectedDeployment(bytes, failure: error)
             throw error
         }
     }
 
-    func recordRefusal(of order: [UInt8], _ failure: RunnerFailure) {
+    func recordRejectedDeployment(_ order: [UInt8], failure: RunnerFailure) {
         guard let name = PlacementOrder(accepted: order)?.spec?.workload else { return }
-        let user: String = OrderAuthor(at: client).user
+        let user: String = DeploymentRequester(at: client).user
         record(.refusal, Slot(name), "a deployment by \(user) was rejected: \(failure.what)")
     }
 
     func recordAlertSettingsChange(_ receivers: [AlertReceiver]) {
-        let author = OrderAuthor(at: client)
+        let author = DeploymentRequester(at: client)
         let list = receivers.isEmpty ? "none" : receivers.map(\.label).joined(separator: ", ")
         record(.change, "alerts changed by \(author.user): \(list)", details: ["by": author.user])
     }
@@ -216,8 +220,8 @@ final class HistoryRecorder {
     }
 
     /// Records the exits of individual programs, which a multi-program launcher restarts itself.
-    func recordProgramExits(
-        _ supervisor: InstanceSupervisor, _ instances: LauncherFileLocator,
+    func recordExitsInMultiProgramInstances(
+        supervisor: InstanceSupervisor, launcherFiles instances: RunningInstanceLocator,
         onExit: (InstanceSupervisor.SupervisedInstance, String) -> Void
     ) {
         var all: [pid_t: [String: UInt64]] = [:]
@@ -273,7 +277,7 @@ final class HistoryRecorder {
 
     // MARK: Placement events
 
-    func recordOrderProblems(_ own: PlacementContext, _ placing: PlacementContext?) {
+    func recordDeploymentProblems(local own: PlacementContext, domain placing: PlacementContext?) {
         let all = Set(own.facts.setbacks + (placing?.facts.setbacks ?? []))
         for setback in all.subtracting(setbacks) {
             let (text, output): (String, String) =
@@ -295,8 +299,8 @@ final class HistoryRecorder {
 
     /// Records why this host refuses workloads. A refusal for an unmet requirement is recorded only if no other host accepts the
     /// workload.
-    func recordWorkloadRefusals(_ own: PlacementContext, _ placing: PlacementContext?) {
-        var all: [WorkloadName: HostStatus.Refusal] = [:]
+    func recordWorkloadRefusals(local own: PlacementContext, domain placing: PlacementContext?) {
+        var all: [WorkloadName: HostStatus.WorkloadRefusal] = [:]
         for placing in [own, placing].compactMap({ $0 }) {
             for (name, refusal) in placing.placer.hostStatus.refusals
             where !name.isMeshOwn && refusal.kind != .failing {
@@ -322,7 +326,7 @@ final class HistoryRecorder {
     /// Records lost and recovered hosts. To avoid duplicates, a loss is recorded only by the first host by name among the live
     /// hosts that keep a history.
     func recordLostAndRecoveredHosts(
-        _ lost: Set<String>, _ view: AlertLedger.DomainHealthSnapshot, _ placing: PlacementContext
+        _ lost: Set<String>, _ view: AlertIncidentLog.DomainHealthSnapshot, _ placing: PlacementContext
     ) {
         for host in self.lost.sorted() where view.silent[host] == nil {
             self.lost.remove(host)

@@ -33,7 +33,7 @@ final class ImagePrefetcher {
         of changed: Set<WorkloadName>, _ supervisor: InstanceSupervisor, _ placing: PlacementContext
     ) {
         for name in changed.union(placing.facts.unprepared) {
-            let spec = placing.order(of: name)?.spec
+            let spec = placing.currentDeploymentOrder(of: name)?.spec
             if spec == nil, let process = fetches[name]?.process { kill(-process, SIGKILL) }
             let isReplacing = supervisor.instances(of: name).contains { entry in
                 entry.isRunning && entry.placement.scope == .domain
@@ -54,7 +54,7 @@ final class ImagePrefetcher {
         fetches = fetches.filter { $0.value.process != nil || placing.facts.unprepared.contains($0.key) }
     }
 
-    func fetchImages(_ placing: PlacementContext, at now: MonotonicTime) {
+    func startDueImagePulls(placement placing: PlacementContext, at now: MonotonicTime) {
         for name in placing.facts.unprepared {
             var fetch = fetches[name] ?? ImageFetch()
             if fetch.failures >= Limits.failuresBeforeMove {
@@ -63,7 +63,9 @@ final class ImagePrefetcher {
             }
             // If the instance is moving, its new host pulls the image.
             let isLeaving = placing.placer.hostStatus.assignments[Slot(name)]?.standing == .leaving
-            guard fetch.process == nil, fetch.due <= now, let spec = placing.order(of: name)?.spec else {
+            guard fetch.process == nil, fetch.due <= now,
+                let spec = placing.currentDeploymentOrder(of: name)?.spec
+            else {
                 continue
             }
             let words = ["image", "pull"] + missingImages(of: spec)
@@ -99,14 +101,14 @@ extension WorkloadSpec {
     /// Returns the stored image with the digest that the spec names or, if it names none, with this name. Returns nil if this
     /// host lacks the image.
     func storedImage(_ name: ContainerImageName, _ paths: MeshPaths) -> StoredImage? {
-        func read(_ path: String) -> StoredImage? {
+        func readImageMetadata(_ path: String) -> StoredImage? {
             FileBytes.read(path, limit: Limits.runnerFrameBytesMaximum, followsLink: false).flatMap {
                 try? StoredImage(canonical: $0)
             }
         }
-        let named: StoredImage? = read(paths.imageMetadataFile(name))
+        let named: StoredImage? = readImageMetadata(paths.imageMetadataFile(name))
         guard let digest = images[name], named?.digest != digest else { return named }
-        return read(paths.imageMetadataFile(name, pinned: digest))
+        return readImageMetadata(paths.imageMetadataFile(name, pinned: digest))
     }
 
     /// The reason why this host's CPU architecture can't run one of the spec's images, or nil if it can run all.
@@ -123,7 +125,7 @@ extension WorkloadSpec {
 
     /// Returns whether the workload writes to storage that stays on this host: a named volume, a host directory, or a volume that
     /// its image declares.
-    func writesVolumes(_ paths: MeshPaths) -> Bool {
+    func writesToHostStorage(paths: MeshPaths) -> Bool {
         (decodedConfiguration?.images ?? []).contains { settings in
             let writes = settings.volumes.contains { volume in
                 if case .memory = volume.source { false } else { !volume.isReadOnly }

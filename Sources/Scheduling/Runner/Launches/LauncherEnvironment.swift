@@ -11,7 +11,7 @@ enum LauncherEnvironment {
         "HOME", "USER", "LOGNAME", "SHELL", "XDG_STATE_HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME",
     ]
 
-    static func inheritedVariables() -> [String] {
+    static func variablesInheritedFromRunner() -> [String] {
         // `MESH_ENVIRONMENT` has a comma-separated list of further variables to inherit.
         let more: [Substring] =
             getenv("MESH_ENVIRONMENT").map { String(cString: $0).split(separator: ",") } ?? []

@@ -171,7 +171,7 @@ struct LauncherSpawner {
     }
 
     /// Returns a `LauncherSpawner` for the instance with this number.
-    func forInstance(_ number: UInt32) -> LauncherSpawner {
+    func spawnerForInstance(number: UInt32) -> LauncherSpawner {
         LauncherSpawner(
             files: files.forInstance(number), program: program, environment: environment, lock: lock,
             platform: platform)

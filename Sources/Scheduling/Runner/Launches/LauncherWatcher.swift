@@ -16,7 +16,7 @@ final class LauncherWatcher {
     private let files: ManagedInstanceFiles
     private let poller: EventPoller
     private var exitNotices: [pid_t: (fifo: Int32, token: UInt64)] = [:]
-    private(set) var draining: [pid_t: DrainingLauncher] = [:]
+    private(set) var draining: [pid_t: DrainingLauncherState] = [:]
     /// For each workload whose launcher was killed, the time until which the orphaned sidecar may still be closing connections
     /// and holding the workload's name.
     private var orphanedUntil: [WorkloadName: MonotonicTime] = [:]
@@ -52,7 +52,7 @@ final class LauncherWatcher {
         orphanedUntil[name] = now + LauncherWatcher.orphanDuration
     }
 
-    func mayHaveOrphanedSidecar(of name: WorkloadName, at now: MonotonicTime) -> Bool {
+    func mayOrphanedSidecarStillRun(of name: WorkloadName, at now: MonotonicTime) -> Bool {
         orphanedUntil[name].map { now < $0 } ?? false
     }
 
@@ -70,7 +70,7 @@ final class LauncherWatcher {
                 $0.isWanted && $0.placement.version == launch.version
             }
             if !isCurrent || isShuttingDown { draining[process]?.startStopTimeout(at: now) }
-            guard let signal = draining[process]?.takeDueSignal(at: now) else { continue }
+            guard let signal = draining[process]?.takeSignalToSendIfDue(at: now) else { continue }
             kill(process, signal == .giveUp ? SIGTERM : SIGKILL)
         }
     }
@@ -91,7 +91,7 @@ final class LauncherWatcher {
             else {
                 continue
             }
-            var launch = DrainingLauncher(
+            var launch = DrainingLauncherState(
                 of: slot.workload, version: entry.placement.version, waitStatus: notice.waitStatus,
                 stopTimeout: entry.spec.stopTimeout)
             if case .ending(_, _, let killAt?) = entry.phase { launch.setDeadline(to: killAt) }
@@ -105,9 +105,11 @@ final class LauncherWatcher {
 
     /// Stops tracking a launcher that has exited, and returns whether it was draining.
     @discardableResult
-    func removeDrainingLauncher(_ process: pid_t) -> Bool { draining.removeValue(forKey: process) != nil }
+    func stopTrackingDrainingLauncher(_ process: pid_t) -> Bool {
+        draining.removeValue(forKey: process) != nil
+    }
 
-    func moveWatches(from slot: Slot, to other: Slot) {
+    func reassignLauncherWatches(from slot: Slot, to other: Slot) {
         for case (let token, .launch(slot, let process, let pidfd)) in poller.sources {
             poller.replaceSource(of: token, with: .launch(other, process: process, pidfd: pidfd))
         }

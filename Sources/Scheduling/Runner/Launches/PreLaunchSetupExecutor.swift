@@ -42,11 +42,11 @@ struct PreLaunchSetupExecutor {
         {
             try? createDirectory(PreLaunchSetup.Directory(path: directory, mode: 0o755), account)
         }
-        if !preparation.laterSteps.isEmpty { runPostStartSteps(account) }
+        if !preparation.laterSteps.isEmpty { forkPostStartCommands(account: account) }
     }
 
     /// Runs the post-start steps in a detached process. The steps wait for the program, which this process has yet to launch.
-    private func runPostStartSteps(_ account: (user: uid_t, group: gid_t)?) {
+    private func forkPostStartCommands(account: (user: uid_t, group: gid_t)?) {
         let launcher = getpid()
         ChildProcess.forkDetached {
             while kill(launcher, 0) == 0, !PreLaunchSetupExecutor.hasProgramStarted(underProcess: launcher) {

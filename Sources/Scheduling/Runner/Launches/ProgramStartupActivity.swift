@@ -32,12 +32,12 @@ struct ProgramStartupActivity {
                 // This child is a fork of the init process that hasn't called exec, so examine the child's own children instead.
                 samplePrograms(underInit: child)
             } else {
-                sampleProcessTree(child, isProgram: true)
+                sampleActivityOfProcessTree(child, isProgram: true)
             }
         }
     }
 
-    private mutating func sampleProcessTree(_ process: pid_t, isProgram: Bool) {
+    private mutating func sampleActivityOfProcessTree(_ process: pid_t, isProgram: Bool) {
         count += 1
         // In `/proc/PID/stat`, the name is followed by the state, five numbers, the flags, four fault counts, and four CPU times.
         guard count <= ProgramStartupActivity.processesMaximum,
@@ -53,7 +53,7 @@ struct ProgramStartupActivity {
             isEnding = true
         }
         for (child, _) in PreLaunchSetupExecutor.children(of: process) {
-            sampleProcessTree(child, isProgram: false)
+            sampleActivityOfProcessTree(child, isProgram: false)
         }
     }
 }

@@ -13,41 +13,45 @@ extension Runner {
     /// while the new one starts.
     ///
     /// - Returns: true only for a rollback, in which the old instance is still running and was moved back into `slot`.
-    func vacateSlotOrRollBack(
-        _ slot: Slot, for spec: WorkloadSpec, by placement: InstanceSupervisor.Placement,
+    func moveOldInstanceAsideOrRestoreIt(
+        _ slot: Slot, for spec: WorkloadSpec, by placement: InstanceSupervisor.PlacementDecision,
         _ placing: PlacementContext,
         at now: MonotonicTime
     ) throws(RunnerFailure) -> Bool {
         guard slot.number == 0, let entry = supervisor.kept[slot], entry.placement.scope == placement.scope,
-            let spare = supervisor.unusedExtraInstanceSlot(for: slot.workload)
+            let spare = supervisor.freeSlotForOverlappingInstance(for: slot.workload)
         else { return false }
-        guard let predecessor = supervisor.outgoingInstance(of: slot.workload) else {
+        guard let predecessor = supervisor.predecessorInstance(of: slot.workload) else {
             if entry.isRunning, entry.isReady, entry.overallHealth?.state != .unhealthy,
                 placing.placer.hasRoomForSecondInstance(slot.workload),
-                mayRunConcurrently(spec, with: entry.spec),
-                moveInstance(from: slot, to: spare)
+                mayVersionsRunSideBySide(new: spec, old: entry.spec),
+                renumberInstance(from: slot, to: spare)
             {
                 log("\(slot) keeps serving while the new version starts")
             }
             return false
         }
         guard predecessor.placement.version == placement.version else {
-            if !mayRunConcurrently(spec, with: predecessor.spec) {
-                stopInstance(predecessor, keepsRecord: false, at: now)
+            if !mayVersionsRunSideBySide(new: spec, old: predecessor.spec) {
+                stopInstance(predecessor, keepsListedAsStopped: false, at: now)
             }
             return false
         }
-        guard moveInstance(from: slot, to: spare), let failed = supervisor.kept[spare] else { return false }
-        stopInstance(failed, keepsRecord: false, at: now)
-        guard moveInstance(from: predecessor.slot, to: slot) else { return false }
-        try saveInstanceFiles(spec, number: slot.number, placement: placement)
+        guard renumberInstance(from: slot, to: spare), let failed = supervisor.kept[spare] else {
+            return false
+        }
+        stopInstance(failed, keepsListedAsStopped: false, at: now)
+        guard renumberInstance(from: predecessor.slot, to: slot) else { return false }
+        try saveSpecAndFilesForInstance(spec, number: slot.number, placement: placement)
         performSupervisorActions(supervisor.updateSpecWithoutRestart(slot, to: spec, by: placement, at: now))
         return true
     }
 
-    private func mayRunConcurrently(_ new: WorkloadSpec, with old: WorkloadSpec) -> Bool {
+    private func mayVersionsRunSideBySide(new: WorkloadSpec, old: WorkloadSpec) -> Bool {
         let paths = files.paths
-        guard [old, new].allSatisfy({ $0.mayRunTwice && !$0.writesVolumes(paths) }) else { return false }
+        guard [old, new].allSatisfy({ $0.mayRunTwice && !$0.writesToHostStorage(paths: paths) }) else {
+            return false
+        }
         // A program that runs without an image may need exclusive use of any host file. In that case, run both versions together
         // only if the availability budget allows no downtime.
         if old.imageNames.isEmpty || !old.programs.isEmpty {
@@ -63,7 +67,7 @@ extension Runner {
 
     /// Moves an instance and its files to another slot number, without affecting its running program. Returns false if a config
     /// reload is pending or the directory can't be renamed.
-    private func moveInstance(from slot: Slot, to other: Slot) -> Bool {
+    private func renumberInstance(from slot: Slot, to other: Slot) -> Bool {
         let name = slot.workload
         guard !reloads.slots.contains(slot),
             rename(
@@ -72,9 +76,9 @@ extension Runner {
         else { return false }
         let changes = files.paths.managedWritableLayersDirectory(of: name)
         rename("\(changes)/\(slot.number)", "\(changes)/\(other.number)")
-        supervisor.moveInstance(from: slot, to: other)
-        launchWatcher.moveWatches(from: slot, to: other)
-        checks.moveChecks(from: slot, to: other)
+        supervisor.reassignInstanceSlot(from: slot, to: other)
+        launchWatcher.reassignLauncherWatches(from: slot, to: other)
+        checks.reassignChecks(from: slot, to: other)
         return true
     }
 }

@@ -15,28 +15,31 @@ extension Runner {
         for known in files.loadInstances(printError: log) {
             let name = known.spec.workload
             let isWithoutOrder =
-                known.placement.map { $0.scope == .host && own.order(of: name) == nil } ?? true
+                known.placement.map { $0.scope == .host && own.currentDeploymentOrder(of: name) == nil }
+                ?? true
             if isWithoutOrder, restored.insert(name).inserted {
-                own.createLocalOrder(known.spec, isStopped: !known.isWanted, at: MonotonicTime.current())
+                own.createLocalDeploymentOrder(
+                    known.spec, isStopped: !known.isWanted, at: MonotonicTime.current())
             }
             if let placement = known.placement, placement.scope == .domain || !restored.contains(name) {
                 adoptStoredInstance(known, by: placement)
                 continue
             }
-            let placement = InstanceSupervisor.Placement(
+            let placement = InstanceSupervisor.PlacementDecision(
                 .host, epoch: 1, version: known.spec.versionHash(restartCount: 0))
-            try? files.forInstance(known.number).save(known.spec, isWanted: known.isWanted, by: placement)
+            try? files.forInstance(known.number).saveSpecAndConfig(
+                known.spec, shouldRun: known.isWanted, placement: placement)
             adoptStoredInstance(known, by: placement)
         }
         guard own.works[WorkloadName.domainStore]?.shouldRun == true else { return }
-        strandedChanges.findLeftoverChanges(supervisor)
+        strandedChanges.scanForLayersWithoutInstance(supervisor)
         do throws(RunnerFailure) { placing = try PlacementContext(domain: files.paths, log: log) } catch {
             log("\(error)")
         }
     }
 
     private func adoptStoredInstance(
-        _ known: ManagedInstanceFiles.StoredInstance, by placement: InstanceSupervisor.Placement
+        _ known: ManagedInstanceFiles.StoredInstance, by placement: InstanceSupervisor.PlacementDecision
     ) {
         let name = Slot(known.spec.workload, known.number)
         let files = files.forInstance(known.number)
@@ -45,19 +48,21 @@ extension Runner {
         let process = pidfd >= 0 ? record?.process : nil
         if let process { launchWatcher.watchLauncher(name, process: process, pidfd: pidfd) }
         if process != nil { volumeUses.recordUse(known.spec.volumes, at: WallTime.current()) }
-        if process == nil { history.recordVanishedInstance(name) }
+        if process == nil { history.recordExitWhileRunnerWasDown(of: name) }
         let end = process == nil ? files.storedExitStatus(of: name.workload) : nil
         // Don't restart instances that domain-wide scheduling had placed on this host, because another host may be running them by now.
         let isTheirs =
             placement.scope == .domain && known.isWanted && end == nil && !known.spec.schedule.isSet
         guard process != nil || !isTheirs && UInt64(known.number) < Limits.instancesMaximum else {
-            return files.remove(name.workload)
+            return files.removeInstanceDirectory(of: name.workload)
         }
         performSupervisorActions(
-            supervisor.adoptInstance(
-                known.spec, as: known.number, by: placement, isWanted: known.isWanted, process: process,
-                since: process == nil ? nil : record?.startTime, end: end, at: MonotonicTime.current()))
-        trackSchedule(of: known.spec, since: files.lastScheduleCheckTime(of: name.workload))
+            supervisor.adoptFromPreviousRunner(
+                known.spec, instanceNumber: known.number, placement: placement, isWanted: known.isWanted,
+                process: process,
+                startedAt: process == nil ? nil : record?.startTime, lastExit: end,
+                at: MonotonicTime.current()))
+        addScheduleToTimetable(of: known.spec, lastChecked: files.lastScheduleCheckTime(of: name.workload))
     }
 
     func performSupervisorActions(_ orders: [InstanceSupervisor.Action]) {
@@ -69,19 +74,20 @@ extension Runner {
             case .signal(let name, let process, false): stopGracefully(name, process)
             case .signal(_, let process, true): kill(process, SIGKILL)
             case .remove(let name):
-                files.forInstance(name.number).remove(name.workload)
-                launch.forInstance(name.number).discardImageChanges(of: name.workload)
+                files.forInstance(name.number).removeInstanceDirectory(of: name.workload)
+                launch.spawnerForInstance(number: name.number).discardImageChanges(of: name.workload)
                 if name == Slot(WorkloadName.domainStore) { leaveDomain() }
                 if supervisor.instances(of: name.workload).isEmpty {
-                    admission.finishWorkloadRemoval(of: name.workload, own, placing)
+                    admission.setAsideImageVolumesIfRemoved(of: name.workload, own, placing)
                     timetable.setSchedule(
                         Schedule(), of: name.workload, at: WallTime.current(), TimeZones.utcOffsetSeconds)
                 }
             case .check(let name, let process, let question):
-                startHealthCheck(RunningHealthChecks.Key(slot: name, question: question), process)
+                startHealthCheck(RunningHealthChecks.CheckKey(slot: name, question: question), process)
             case .abandonCheck(let name, let question):
-                checks.remove(RunningHealthChecks.Key(slot: name, question: question))
-            case .tell(_, let process, let isReady): instances.reportReadiness(process, isReady: isReady)
+                checks.remove(RunningHealthChecks.CheckKey(slot: name, question: question))
+            case .tell(_, let process, let isReady):
+                instances.sendReadinessToSidecar(ofLauncher: process, isReady: isReady)
             case .end(let name, let process, let program):
                 programStops.stopProgram(program, of: name, process, supervisor)
             }
@@ -97,9 +103,10 @@ extension Runner {
                 let own = try RunnerProgram.ownExecutablePath()
                 spec.inheritedEnvironment.append("PATH=\(own[..<(own.lastIndex(of: "/") ?? own.endIndex)])")
             }
-            if name.workload == WorkloadName.domainStore { try relay.prepareStoreStart() }
+            if name.workload == WorkloadName.domainStore { try relay.prepareStoreDataBeforeStart() }
             if entry.isExtraInstance {
-                try files.forInstance(name.number).save(spec, isWanted: true, by: entry.placement)
+                try files.forInstance(name.number).saveSpecAndConfig(
+                    spec, shouldRun: true, placement: entry.placement)
             }
             spec.environment +=
                 try leases.writeLeaseFileForLaunch(of: name, placing) + launchVariables(of: entry)
@@ -107,10 +114,12 @@ extension Runner {
             recordJobRunStart(of: entry)
             files.forInstance(name.number).recordExitStatus(nil, of: name.workload)
             let others = supervisor.instances(of: name.workload).filter { $0.slot != name }
-            let process = try launch.forInstance(name.number).startLauncher(
+            let process = try launch.spawnerForInstance(number: name.number).startLauncher(
                 spec, isDomainOrder: entry.placement.scope == .domain,
                 hasOtherInstances: others.contains { $0.phase.process != nil }
-                    || launchWatcher.mayHaveOrphanedSidecar(of: name.workload, at: MonotonicTime.current()))
+                    || launchWatcher.mayOrphanedSidecarStillRun(
+                        of: name.workload, at: MonotonicTime.current())
+            )
             let pidfd = mesh_pidfd_open(process)
             guard pidfd >= 0 else {
                 let failure = RunnerFailure("cannot watch the launcher process", code: errno)
@@ -125,7 +134,7 @@ extension Runner {
             log("\(name): \(error)")
             monitor.recordInstanceExit(
                 .notStarted(error.description), of: supervisor.kept[name], isShuttingDown: shutdown.isActive)
-            reopenJobRunIfInterrupted(.notStarted(error.description), of: name)
+            reopenJobRunIfInterrupted(exitResult: .notStarted(error.description), of: name)
             performSupervisorActions(
                 supervisor.recordExit(name, .notStarted(error.description), at: MonotonicTime.current()))
         }
@@ -134,7 +143,7 @@ extension Runner {
     func handleLauncherExit(_ name: Slot, _ process: pid_t) {
         checks.removeAll(of: name)
         leases.handleInstanceExit(of: name, at: MonotonicTime.current(), restart: restartInstance)
-        programStops.removeAll(of: process)
+        programStops.removePendingStops(ofLauncher: process)
         reloads.cancelReload(for: name)
         instances.removeCachedPath(of: process)
         volumeUses.recordUse(supervisor.kept[name]?.spec.volumes ?? [], at: WallTime.current())
@@ -155,7 +164,7 @@ extension Runner {
         if case .running? = supervisor.kept[name]?.phase { log("\(name) exited: \(end.text)") }
         monitor.recordInstanceExit(
             end, of: supervisor.kept[name], said: said, isShuttingDown: shutdown.isActive)
-        reopenJobRunIfInterrupted(end, of: name)
+        reopenJobRunIfInterrupted(exitResult: end, of: name)
         performSupervisorActions(supervisor.recordExit(name, end, at: MonotonicTime.current()))
         // The instance won't be restarted. Store its final exit status, so that a later runner process doesn't restart it either.
         if isChild, let kept = supervisor.kept[name], kept.isWanted, kept.phase == .idle(due: nil) {
@@ -191,7 +200,7 @@ extension Runner {
         let spec: WorkloadSpec = entry.spec
         var mounts: [Mount] = spec.mounts
         for index in mounts.indices
-        where mounts[index].files.flatMap({ placing?.hasOriginalProjectDirectory($0) }) != true {
+        where mounts[index].files.flatMap({ placing?.mountsOriginalProjectDirectory($0) }) != true {
             mounts[index].files?.path = ""
         }
         var variables: [String] = [mounts.environmentEntry].compactMap { $0 }
@@ -217,7 +226,7 @@ extension Runner {
 
     // MARK: Health
 
-    private func startHealthCheck(_ name: RunningHealthChecks.Key, _ process: pid_t) {
+    private func startHealthCheck(_ name: RunningHealthChecks.CheckKey, _ process: pid_t) {
         guard let wanted = supervisor.kept[name.slot]?.watches[name.question]?.check else { return }
         checks.remove(name)
         do throws(RunnerFailure) {
@@ -238,7 +247,7 @@ extension Runner {
         }
     }
 
-    func handleCheckEvent(_ name: RunningHealthChecks.Key) {
+    func handleHealthCheckEvent(_ name: RunningHealthChecks.CheckKey) {
         guard let (process, answer) = checks.pollCheckResult(name) else { return }
         let was = supervisor.kept[name.slot]?.watches[name.question]?.health
         let orders = supervisor.recordCheckResult(

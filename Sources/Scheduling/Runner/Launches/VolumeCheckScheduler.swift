@@ -80,21 +80,23 @@ final class VolumeCheckScheduler {
         startNextVolumeCheck(for: name)
     }
 
-    /// Remembers one instance of a removed workload, so that `finishWorkloadRemoval` can later set aside the workload's image volumes.
-    func beginWorkloadRemoval(of name: WorkloadName, instance: InstanceSupervisor.SupervisedInstance?) {
+    /// Remembers one instance of a removed workload, so that `setAsideImageVolumesIfRemoved` can later set aside the workload's image volumes.
+    func rememberRemovedWorkload(_ name: WorkloadName, instance: InstanceSupervisor.SupervisedInstance?) {
         removed[name] = instance
     }
 
     /// Sets aside (keeps under another name) the image volumes of a removed workload, once the workload's last local instance has
     /// been removed.
-    func finishWorkloadRemoval(of name: WorkloadName, _ own: PlacementContext, _ placing: PlacementContext?) {
+    func setAsideImageVolumesIfRemoved(
+        of name: WorkloadName, _ own: PlacementContext, _ placing: PlacementContext?
+    ) {
         guard let entry = removed.removeValue(forKey: name), own.works[name] == nil,
             placing?.works[name] == nil
         else { return }
         enqueueVolumeCheck(of: entry, .removal)
     }
 
-    func handleVolumeCheckExit(_ name: WorkloadName, _ placing: PlacementContext?) {
+    func handleCheckProcessExit(of name: WorkloadName, placement placing: PlacementContext?) {
         guard let (process, occasion, request) = admissions[name]?.running else { return }
         let hasPassed: Bool = ChildProcess.wait(for: process) == 0
         let now = MonotonicTime.current()

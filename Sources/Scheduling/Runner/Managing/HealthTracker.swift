@@ -13,7 +13,7 @@ import Primitives
 import Workloads
 
 package struct HealthTracker: Sendable {
-    package enum CheckResult: Hashable, Sendable {
+    package enum HealthCheckResult: Hashable, Sendable {
         case well
         case ill(String)
         case notAsked(String)
@@ -46,7 +46,7 @@ package struct HealthTracker: Sendable {
     }
 
     /// Records a check's result, and returns whether the program has just become unhealthy.
-    package mutating func finishCheck(_ answer: CheckResult, at now: MonotonicTime) -> Bool {
+    package mutating func finishCheck(_ answer: HealthCheckResult, at now: MonotonicTime) -> Bool {
         isChecking = false
         let was = health.state
         switch answer {

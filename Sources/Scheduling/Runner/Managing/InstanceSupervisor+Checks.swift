@@ -56,14 +56,14 @@ extension InstanceSupervisor.SupervisedInstance {
 
     /// Whether the instance is ready to receive connections, according to its readiness checks.
     package var isReady: Bool {
-        func isHealthy(_ watch: HealthTracker?) -> Bool { watch?.health.state == .healthy }
+        func reportsHealthy(_ watch: HealthTracker?) -> Bool { watch?.health.state == .healthy }
         switch spec.readiness {
         case nil: return true
-        case .healthy?, .check?: if !isHealthy(readiness ?? health) { return false }
+        case .healthy?, .check?: if !reportsHealthy(readiness ?? health) { return false }
         case .programs?: break
         }
         return watches.allSatisfy { question, watch in
-            if case .readinessOf = question { isHealthy(watch) } else { true }
+            if case .readinessOf = question { reportsHealthy(watch) } else { true }
         }
     }
 
@@ -75,10 +75,10 @@ extension InstanceSupervisor.SupervisedInstance {
             guard var other = watch?.health else { continue }
             if !other.reason.isEmpty { other.reason = "\(check.program): \(other.reason)" }
             let order: [ManagedWorkload.Health.State] = [.healthy, .starting, .unhealthy]
-            func severity(_ health: ManagedWorkload.Health?) -> Int {
+            func severityRank(_ health: ManagedWorkload.Health?) -> Int {
                 health.flatMap { order.firstIndex(of: $0.state) } ?? -1
             }
-            if severity(other) > severity(worst) { worst = other }
+            if severityRank(other) > severityRank(worst) { worst = other }
         }
         return worst
     }

@@ -18,8 +18,9 @@ extension InstanceSupervisor {
     /// - Parameters:
     ///   - reloading: the instance slots whose sidecars haven't confirmed a new config yet.
     ///   - recording: the workloads whose volumes are still being checked.
-    func instanceStates(
-        in scope: OrderScope, reloading: Set<Slot> = [], recordingVolumes recording: Set<WorkloadName> = [],
+    func makeInstanceStateReport(
+        in scope: DeploymentOrderScope, awaitingReload reloading: Set<Slot> = [],
+        awaitingVolumeCheck recording: Set<WorkloadName> = [],
         at now: MonotonicTime
     ) -> InstanceStateReport {
         var launches = InstanceStateReport()
@@ -31,8 +32,8 @@ extension InstanceSupervisor {
                 epoch: entry.placement.epoch, version: entry.placement.version, standing: .starting)
             switch entry.phase {
             case .running(let process, let since):
-                let next = fillInRunningState(
-                    of: entry, programStart: begun[process], since: since, &launch, at: now)
+                let next = reportRunningInstanceState(
+                    of: entry, programStart: begun[process], since: since, into: &launch, at: now)
                 launches.next = .earlier(launches.next, next)
                 if unsettled.contains(entry.slot) { launch.signs?.remove(.settled) }
             case .ending where !entry.isWanted: launch.standing = .ending
@@ -44,7 +45,7 @@ extension InstanceSupervisor {
             // A stopped instance isn't reported. The supervisor retains the instance only for display, and to keep the changes
             // that the instance made to its image's files.
             case .idle where !entry.isWanted: continue
-            case .idle(let due): fillInIdleState(of: entry, willRestart: due != nil, &launch)
+            case .idle(let due): fillInNonRunningState(of: entry, willRestart: due != nil, &launch)
             }
             launches.all[entry.slot] = launch
         }
@@ -52,13 +53,13 @@ extension InstanceSupervisor {
     }
 
     /// Fills in `launch` for a running instance, and returns when its state must next be evaluated.
-    private func fillInRunningState(
+    private func reportRunningInstanceState(
         of entry: SupervisedInstance, programStart begun: MonotonicTime?, since: MonotonicTime,
-        _ launch: inout HostPlacer.LocalInstance,
+        into launch: inout HostPlacer.LocalInstance,
         at now: MonotonicTime
     ) -> MonotonicTime? {
         let health = entry.overallHealth?.state
-        var signs: InstanceFlags = health == .unhealthy ? .unhealthy : []
+        var signs: InstanceStateFlags = health == .unhealthy ? .unhealthy : []
         if entry.spec.runsAtMostOnce, entry.placement.scope == .domain,
             entry.spec.placement.count != .eachHost
         {
@@ -84,7 +85,7 @@ extension InstanceSupervisor {
         return settled > now ? settled : launch.isOnTrial ? proved : nil
     }
 
-    private func fillInIdleState(
+    private func fillInNonRunningState(
         of entry: SupervisedInstance, willRestart startsAgain: Bool, _ launch: inout HostPlacer.LocalInstance
     ) {
         let text = entry.lastEnd?.text ?? ""
@@ -100,7 +101,7 @@ extension InstanceSupervisor {
             return
         }
         let isClean = entry.lastEnd?.isClean ?? true
-        var signs: InstanceFlags = isClean ? [.started, .settled] : .ended
+        var signs: InstanceStateFlags = isClean ? [.started, .settled] : .ended
         if case .exited(code: 0, _)? = entry.lastEnd { signs.insert(.succeeded) }
         if entry.spec.schedule.isSet {
             // A workload that waits for its scheduled time counts as ready.

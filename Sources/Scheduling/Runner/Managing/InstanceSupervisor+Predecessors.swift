@@ -10,21 +10,22 @@ import Primitives
 import Workloads
 
 extension InstanceSupervisor {
-    func outgoingInstance(of name: WorkloadName) -> SupervisedInstance? {
+    func predecessorInstance(of name: WorkloadName) -> SupervisedInstance? {
         instances(of: name).first { $0.isPredecessor && $0.isWanted }
     }
 
     /// Moves an instance to another slot, without starting or stopping anything.
-    mutating func moveInstance(from slot: Slot, to other: Slot) {
+    mutating func reassignInstanceSlot(from slot: Slot, to other: Slot) {
         guard var entry = kept.removeValue(forKey: slot) else { return }
         entry.slot = other
         kept[other] = entry
     }
 
     /// Stops each old instance whose replacement has passed its trial period, has run to completion, or no longer exists.
-    mutating func stopReplacedInstances(at now: MonotonicTime) -> [Action] {
+    mutating func stopSupersededPredecessors(at now: MonotonicTime) -> [Action] {
         kept.values.filter { $0.isPredecessor && !$0.isForgotten }.flatMap { entry -> [Action] in
-            let successor = instanceStates(in: entry.placement.scope, at: now).all[Slot(entry.slot.workload)]
+            let successor = makeInstanceStateReport(in: entry.placement.scope, at: now).all[
+                Slot(entry.slot.workload)]
             let isProved = successor.map {
                 $0.standing == .ready && !$0.isOnTrial || $0.standing == .completed
             }

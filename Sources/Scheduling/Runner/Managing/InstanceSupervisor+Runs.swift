@@ -24,7 +24,7 @@ extension InstanceSupervisor {
         }
     }
 
-    mutating func stopOverdueRuns(at now: MonotonicTime) -> [Action] {
+    mutating func stopJobRunsPastDeadline(at now: MonotonicTime) -> [Action] {
         var orders: [Action] = []
         for var entry in kept.values.filter({ $0.deadline.map { $0 <= now } == true }).sorted(by: {
             $0.slot < $1.slot
@@ -49,7 +49,7 @@ extension InstanceSupervisor {
     ///
     /// - Parameter age: the time since the run's first attempt.
     /// - Returns: the run's final result if this call copied that result from the record to the instance, and otherwise nil.
-    mutating func applyRunRecord(
+    mutating func applyJobRunRecord(
         _ record: JobRunRecord, in slot: Slot, age: MonotonicTime.Duration, at now: MonotonicTime
     ) -> LauncherExitResult? {
         guard var entry = kept[slot], entry.run.followsDomain, entry.isWanted,
@@ -87,7 +87,7 @@ extension InstanceSupervisor.SupervisedInstance {
         }
     }
 
-    mutating func recordAttemptStart(at now: MonotonicTime) {
+    mutating func setDeadlinesForNewAttempt(at now: MonotonicTime) {
         run.endsAt = run.endsAt ?? spec.job.deadline.map { now + $0 }
         run.wasEndedByShutdown = false
         run.tryEndsAt = spec.job.tryDeadline.map { now + $0 }
@@ -95,7 +95,7 @@ extension InstanceSupervisor.SupervisedInstance {
 
     /// Returns whether the job's deadline and retry limit allow another attempt after this exit. The retry limit doesn't apply if
     /// the launcher couldn't start the program.
-    func mayRetry(after end: LauncherExitResult, at now: MonotonicTime) -> Bool {
+    func jobLimitsAllowRetry(after end: LauncherExitResult, at now: MonotonicTime) -> Bool {
         guard run.endsAt.map({ now < $0 }) ?? true else { return false }
         return !end.isProgramResult || spec.job.retries.map { run.failures < $0 } ?? true
     }
@@ -107,8 +107,8 @@ extension InstanceSupervisor.SupervisedInstance {
         let startsAgain: Bool =
             switch spec.restart {
             case .never: false
-            case .always: !spec.schedule.isSet && mayRetry(after: end, at: now)
-            case .onFailure: !end.isClean && mayRetry(after: end, at: now)
+            case .always: !spec.schedule.isSet && jobLimitsAllowRetry(after: end, at: now)
+            case .onFailure: !end.isClean && jobLimitsAllowRetry(after: end, at: now)
             }
         guard startsAgain else {
             run.reset()

@@ -50,12 +50,12 @@ package struct InstanceSupervisor: Sendable {
     }
 
     /// The decision by which the placer (scheduler) assigned an instance to this host.
-    package struct Placement: Hashable, Sendable {
-        package var scope: OrderScope
+    package struct PlacementDecision: Hashable, Sendable {
+        package var scope: DeploymentOrderScope
         package var epoch: UInt64
         package var version: UInt64
 
-        package init(_ scope: OrderScope, epoch: UInt64, version: UInt64) {
+        package init(_ scope: DeploymentOrderScope, epoch: UInt64, version: UInt64) {
             self.scope = scope
             self.epoch = epoch
             self.version = version
@@ -65,7 +65,7 @@ package struct InstanceSupervisor: Sendable {
     package struct SupervisedInstance: Sendable {
         package internal(set) var slot: Slot
         @Boxed package internal(set) var spec: WorkloadSpec
-        package fileprivate(set) var placement: Placement
+        package fileprivate(set) var placement: PlacementDecision
         /// Whether the instance should run; false once it has been stopped.
         package fileprivate(set) var isWanted: Bool
         package internal(set) var phase: Phase
@@ -107,7 +107,7 @@ package struct InstanceSupervisor: Sendable {
 
     /// Runs an instance with this spec. A running program is restarted, unless it is a scheduled run and the new spec is scheduled too.
     package mutating func ensureRunning(
-        _ spec: WorkloadSpec, as number: UInt32 = 0, by placement: Placement, at now: MonotonicTime
+        _ spec: WorkloadSpec, as number: UInt32 = 0, by placement: PlacementDecision, at now: MonotonicTime
     ) -> [Action] {
         let slot = Slot(spec.workload, number)
         guard var entry = kept[slot] else {
@@ -130,7 +130,7 @@ package struct InstanceSupervisor: Sendable {
 
     /// Applies a spec change that needs no restart to an instance.
     package mutating func updateSpecWithoutRestart(
-        _ slot: Slot, to spec: WorkloadSpec, by placement: Placement, at now: MonotonicTime
+        _ slot: Slot, to spec: WorkloadSpec, by placement: PlacementDecision, at now: MonotonicTime
     ) -> [Action] {
         guard var entry = kept[slot] else { return [] }
         let hadReadiness = entry.spec.readiness != nil
@@ -153,9 +153,10 @@ package struct InstanceSupervisor: Sendable {
     ///   - process: the instance's launcher, if it is still running.
     ///   - since: when that launcher started.
     ///   - end: the result of the last run, if the instance isn't to be restarted after it.
-    package mutating func adoptInstance(
-        _ spec: WorkloadSpec, as number: UInt32 = 0, by placement: Placement, isWanted: Bool, process: Int32?,
-        since: MonotonicTime? = nil, end: LauncherExitResult? = nil, at now: MonotonicTime
+    package mutating func adoptFromPreviousRunner(
+        _ spec: WorkloadSpec, instanceNumber number: UInt32 = 0, placement: PlacementDecision, isWanted: Bool,
+        process: Int32?,
+        startedAt since: MonotonicTime? = nil, lastExit end: LauncherExitResult? = nil, at now: MonotonicTime
     ) -> [Action] {
         let slot = Slot(spec.workload, number)
         let phase: Phase =
@@ -167,7 +168,7 @@ package struct InstanceSupervisor: Sendable {
             watches: process == nil ? [:] : spec.makeHealthTrackers(at: now),
             starts: process == nil ? 0 : 1, changedAt: min(since ?? now, now))
         kept[slot]?.run.followsDomain = process == nil && end == nil
-        if process != nil { kept[slot]?.recordAttemptStart(at: min(since ?? now, now)) }
+        if process != nil { kept[slot]?.setDeadlinesForNewAttempt(at: min(since ?? now, now)) }
         return isWanted || process == nil ? [] : stop(slot, at: now)
     }
 
@@ -193,8 +194,8 @@ package struct InstanceSupervisor: Sendable {
     }
 
     /// Applies a new deployment order's stop timeout to the instances that the order stops, including stops already in progress.
-    package mutating func applyStopTimeout(
-        of order: PlacementOrder, in scope: OrderScope, at now: MonotonicTime
+    package mutating func applyDeploymentStopTimeout(
+        of order: PlacementOrder, in scope: DeploymentOrderScope, at now: MonotonicTime
     ) {
         guard case .run(let spec, let isStopped, _) = order.subject else { return }
         for entry in instances(of: spec.workload) where entry.placement.scope == scope {
@@ -255,7 +256,7 @@ package struct InstanceSupervisor: Sendable {
         entry.starts += 1
         entry.orderedStopTimeout = nil
         entry.run.followsDomain = false
-        entry.recordAttemptStart(at: now)
+        entry.setDeadlinesForNewAttempt(at: now)
         entry.runsAgain = false
         entry.changedAt = now
         kept[name] = entry
@@ -301,7 +302,8 @@ package struct InstanceSupervisor: Sendable {
 
     /// Records a check's result. A result for an earlier process is ignored.
     package mutating func recordCheckResult(
-        _ name: Slot, process: Int32, of question: CheckKind = .health, _ answer: HealthTracker.CheckResult,
+        _ name: Slot, process: Int32, of question: CheckKind = .health,
+        _ answer: HealthTracker.HealthCheckResult,
         at now: MonotonicTime
     ) -> [Action] {
         guard var entry = kept[name], case .running(process, let since) = entry.phase,
@@ -333,16 +335,16 @@ package struct InstanceSupervisor: Sendable {
 
     /// Returns the actions that are due. Each start action must be followed by `recordStart` or `recordExit` before the next call.
     package mutating func dueActions(at now: MonotonicTime) -> [Action] {
-        var orders: [Action] = stopOverdueRuns(at: now)
+        var orders: [Action] = stopJobRunsPastDeadline(at: now)
         for name in kept.keys.sorted() {
             switch kept[name]?.phase {
-            case .idle(let due?)? where due <= now && mayStart(name): orders.append(.start(name))
+            case .idle(let due?)? where due <= now && isStartAllowed(for: name): orders.append(.start(name))
             case .ending(let process, let since, let killAt?)? where killAt <= now:
                 kept[name]?.phase = .ending(process: process, since: since, killAt: nil)
                 orders.append(.signal(name, process: process, isLast: true))
             case .running(let process, _)?:
                 for (question, _) in kept[name]?.spec.configuredChecks ?? [] {
-                    orders += startOrTimeOutCheck(name, process, of: question, at: now)
+                    orders += startOrTimeOutDueCheck(of: name, process: process, kind: question, at: now)
                 }
             default: continue
             }
@@ -350,8 +352,8 @@ package struct InstanceSupervisor: Sendable {
         return orders
     }
 
-    private mutating func startOrTimeOutCheck(
-        _ name: Slot, _ process: Int32, of question: CheckKind, at now: MonotonicTime
+    private mutating func startOrTimeOutDueCheck(
+        of name: Slot, process: Int32, kind question: CheckKind, at now: MonotonicTime
     ) -> [Action] {
         guard let watch = kept[name]?.watches[question], watch.next <= now else { return [] }
         if watch.isChecking {
@@ -367,14 +369,14 @@ package struct InstanceSupervisor: Sendable {
     package var nextDeadline: MonotonicTime? {
         kept.values.reduce(kept.values.compactMap(\.deadline).min()) { next, entry in
             switch entry.phase {
-            case .idle(let due): mayStart(entry.slot) ? .earlier(next, due) : next
+            case .idle(let due): isStartAllowed(for: entry.slot) ? .earlier(next, due) : next
             case .ending(_, _, let killAt): .earlier(next, killAt)
             case .running: .earlier(next, entry.watches.values.map(\.next).min())
             }
         }
     }
 
-    private func mayStart(_ slot: Slot) -> Bool { !isClosing && !held.contains(slot) }
+    private func isStartAllowed(for slot: Slot) -> Bool { !isClosing && !held.contains(slot) }
 }
 
 extension InstanceSupervisor.SupervisedInstance {

@@ -77,7 +77,7 @@ extension InstanceSupervisor {
     private static let extrasMaximum: UInt32 = 16
 
     /// Returns a free slot for an extra instance, above all numbers that a placer assigns.
-    func unusedExtraInstanceSlot(for name: WorkloadName) -> Slot? {
+    func freeSlotForOverlappingInstance(for name: WorkloadName) -> Slot? {
         let first = UInt32(Limits.instancesMaximum)
         return (first..<first + InstanceSupervisor.extrasMaximum).map { Slot(name, $0) }.first {
             kept[$0] == nil
@@ -105,7 +105,7 @@ extension InstanceSupervisor {
                 orders.append(.signal(entry.slot, process: process, isLast: false))
             case (.ending, .replace): entry.runsAgain = true
             case (_, .allow):
-                guard let slot = unusedExtraInstanceSlot(for: name) else {
+                guard let slot = freeSlotForOverlappingInstance(for: name) else {
                     isLeftOut = true
                     continue
                 }

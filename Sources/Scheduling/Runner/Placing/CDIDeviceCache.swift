@@ -24,14 +24,16 @@ final class CDIDeviceCache {
             files = now
             answers = [:]
         }
-        if answers[name] == nil, !files.isEmpty { answers[name] = CDIDeviceCache.queryDevice(name) }
+        if answers[name] == nil, !files.isEmpty {
+            answers[name] = CDIDeviceCache.queryContainerEdits(forDevice: name)
+        }
         guard let edits = answers[name], edits.failure.isEmpty else { return "no CDI file describes \(name)" }
         return edits.nodes.first { access($0.source, F_OK) != 0 }.map {
             "\($0.source) of \(name) does not exist"
         }
     }
 
-    private static func queryDevice(_ name: String) -> CDIContainerEdits? {
+    private static func queryContainerEdits(forDevice name: String) -> CDIContainerEdits? {
         guard let own = try? RunnerProgram.ownExecutablePath(), let slash = own.lastIndex(of: "/") else {
             return nil
         }

@@ -11,15 +11,15 @@ import Workloads
 
 struct CachedTrustFiles {
     private let paths: MeshPaths
-    private var stamp: [FileChangeStamp] = []
-    private var trust: OrderVerifier?
+    private var stamp: [FileModificationStamp] = []
+    private var trust: DeploymentOrderVerifier?
 
     init(_ paths: MeshPaths) { self.paths = paths }
 
     /// Returns the current trust bundle and revocations, rereading the files if they have changed.
-    mutating func loadCurrent() throws(RunnerFailure) -> OrderVerifier {
+    mutating func loadCurrentVerifier() throws(RunnerFailure) -> DeploymentOrderVerifier {
         let paths = paths.withCurrentDomain
-        let found = ([paths.trustBundleFile] + paths.policyFiles).map(FileChangeStamp.init)
+        let found = ([paths.trustBundleFile] + paths.policyFiles).map(FileModificationStamp.init)
         if found == stamp, let trust { return trust }
         guard
             let file = FileBytes.read(
@@ -33,7 +33,7 @@ struct CachedTrustFiles {
                 try? SignedPolicy(canonical: $0)
             }
         }
-        let next = OrderVerifier(bundle: bundle, revoked: policies.revokedKeyIDs)
+        let next = DeploymentOrderVerifier(bundle: bundle, revoked: policies.revokedKeyIDs)
         stamp = found
         trust = next
         return next

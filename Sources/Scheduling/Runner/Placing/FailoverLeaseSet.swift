@@ -36,24 +36,25 @@ struct FailoverLeaseSet {
     var nextDeadline: MonotonicTime? { all.values.map { max($0.nextDeadline, savesAt) }.min() }
 
     /// Returns the time until which a workload may run on this host, or nil if one of its leases isn't held.
-    func leaseDeadline(of name: WorkloadName) -> MonotonicTime? {
+    func earliestLeaseDeadline(of name: WorkloadName) -> MonotonicTime? {
         let deadlines = (needed[name] ?? []).map { all[$0]?.deadline }
         return deadlines.contains(nil) ? nil : deadlines.compactMap { $0 }.min()
     }
 
     mutating func updateLeases(
-        _ works: [WorkloadName: PlacedWorkloadList.PlacedWorkload], host: String, at now: MonotonicTime
+        _ works: [WorkloadName: DeployedWorkloadList.PlacedWorkload], host: String, at now: MonotonicTime
     ) {
         all = all.filter { works[$0.key]?.placement.data.lease != nil }
         needed = [:]
         for (name, work) in works {
             guard let origin = work.placement.data.lease else { continue }
             if all[name]?.record.origin != origin {
-                let bytes = FileBytes.read(recordPath(name), limit: 1 << 16, followsLink: false) ?? []
-                let stored = (try? LeaseRecord(try CBOR(canonical: bytes))).flatMap {
+                let bytes =
+                    FileBytes.read(leaseRecordPath(for: name), limit: 1 << 16, followsLink: false) ?? []
+                let stored = (try? DurableLeaseState(try CBOR(canonical: bytes))).flatMap {
                     $0.origin == origin ? $0 : nil
                 }
-                all[name] = FailoverLease(stored ?? LeaseRecord(origin), host: host, run: run, at: now)
+                all[name] = FailoverLease(stored ?? DurableLeaseState(origin), host: host, run: run, at: now)
             }
             var rest = [work]
             while let member = rest.popLast() {
@@ -66,20 +67,21 @@ struct FailoverLeaseSet {
 
     /// Advances a lease. The step is discarded if its record can't be written.
     fileprivate mutating func advanceLease(
-        _ name: WorkloadName, _ facts: FailoverLease.HostConditions, _ message: LeaseMessage?,
+        _ name: WorkloadName, _ facts: FailoverLease.LeaseInputs, _ message: LeaseMessage?,
         at now: MonotonicTime
     ) throws(RunnerFailure) {
         guard var lease = all[name] else { return }
         var facts = facts
         facts.mayChangeVoters = now >= savesAt + Limits.savingDuration
-        let messages = message.map { lease.receive($0, facts, at: now) } ?? lease.runTimers(facts, at: now)
+        let messages =
+            message.map { lease.receive($0, facts, at: now) } ?? lease.runLeaseTimers(facts, at: now)
         if lease.record != all[name]?.record {
             guard now >= savesAt else { return }
             let former = savesAt
             savesAt = now + Limits.leaseRenewalInterval / 2
             try makePrivateDirectory(paths.leasesDirectory)
-            try mappingFileErrorToRunnerFailure(
-                FileBytes.replace(recordPath(name), with: lease.record.item.encoded()))
+            try performWriteOrThrowRunnerFailure(
+                FileBytes.replace(leaseRecordPath(for: name), with: lease.record.item.encoded()))
             savesAt = former
         }
         all[name] = lease
@@ -103,7 +105,7 @@ struct FailoverLeaseSet {
         }
     }
 
-    private func recordPath(_ name: WorkloadName) -> String {
+    private func leaseRecordPath(for name: WorkloadName) -> String {
         "\(paths.leasesDirectory)/\(name.namespace).\(name.name)"
     }
 }
@@ -118,7 +120,7 @@ extension PlacementContext {
             + leases.all.filter { $0.value.nextDeadline <= now || leases.isOutdated }.map { ($0.key, nil) }
         leases.inbox = []
         for (name, message) in steps {
-            guard var facts = leaseConditions(for: name, at: now) else { continue }
+            guard var facts = hostConditionsForLease(for: name, at: now) else { continue }
             facts.isRunning = running.contains { leases.needed[$0]?.contains(name) == true }
             do throws(RunnerFailure) { try leases.advanceLease(name, facts, message, at: now) } catch {
                 log("this host cannot vote on which host may run \(name): \(error)")
@@ -132,19 +134,19 @@ extension PlacementContext {
         (facts.details.leases, facts.leased, isOutdated) = (statuses, Set(leases.needed.keys), true)
     }
 
-    private func leaseConditions(for name: WorkloadName, at now: MonotonicTime)
-        -> FailoverLease.HostConditions?
+    private func hostConditionsForLease(for name: WorkloadName, at now: MonotonicTime)
+        -> FailoverLease.LeaseInputs?
     {
         guard let placement = works[name]?.placement, let record = leases.all[name]?.record else {
             return nil
         }
-        var facts = FailoverLease.HostConditions(
+        var facts = FailoverLease.LeaseInputs(
             term: LeaseTerm(epoch: placement.data.epoch, holder: placement.home))
         let others = placer.otherHostStatuses
         facts.witnesses = Set(
             others.filter { other in
                 seals.invitations[other.host]?.contains { $0.matches(name) } == false
-                    || !placement.conditions.allSatisfy(other.meets)
+                    || !placement.conditions.allSatisfy(other.meetsPlacementConstraint)
             }.map(\.host))
         for other in others where placer.isAlive(other.host, at: now) {
             facts.living.insert(other.host)

@@ -12,7 +12,7 @@ import SystemIO
 import Workloads
 
 final class GatewayReconciler {
-    private let instances: LauncherFileLocator
+    private let instances: RunningInstanceLocator
     /// Whether any deployment order has changed since the gateway's own deployment order was written.
     private var isOutdated = true
     /// Stopped or removed workloads whose local instances are still closing their connections.
@@ -23,11 +23,11 @@ final class GatewayReconciler {
     private var seen: (version: UInt64?, process: Int32?)?
     private var seenAt = MonotonicTime(nanoseconds: 0)
 
-    init(instances: LauncherFileLocator) {
+    init(instances: RunningInstanceLocator) {
         self.instances = instances
     }
 
-    func invalidate() { isOutdated = true }
+    func markGatewayOutdated() { isOutdated = true }
 
     /// Updates the gateway's deployment order. This method detects changes by reading `PlacementContext.changed`, so it must run
     /// before those changes are consumed.
@@ -38,7 +38,7 @@ final class GatewayReconciler {
         let placings = [placing, own].compactMap { $0 }
         let ending = supervisor.kept.values.filter { entry in
             !entry.spec.published.isEmpty && entry.phase.process != nil
-                && !placings.contains { $0.isMeantToRun(entry.slot.workload) }
+                && !placings.contains { $0.shouldRunNowOrAfterPause(entry.slot.workload) }
         }
         let names = Set(ending.map(\.slot.workload))
         if names != self.ending || placings.contains(where: { !$0.changed.isEmpty }) {
@@ -58,11 +58,12 @@ final class GatewayReconciler {
             ($0.issuedAt, $0.key) < ($1.issuedAt, $1.key)
         }
         let current =
-            own.works[.gateway]?.shouldRun == true ? own.order(of: .gateway)?.spec?.decodedConfiguration : nil
+            own.works[.gateway]?.shouldRun == true
+            ? own.currentDeploymentOrder(of: .gateway)?.spec?.decodedConfiguration : nil
         let sites: [PlacementSettings] = placings.flatMap { placing in
             placing.works.values.filter {
                 !($0.placement.sites.isEmpty && $0.placement.claims.isEmpty)
-                    && placing.isMeantToRun($0.workload)
+                    && placing.shouldRunNowOrAfterPause($0.workload)
             }
         }.map(\.placement)
         let wanted = GatewayConfigBuilder.gatewayConfiguration(
@@ -70,16 +71,17 @@ final class GatewayReconciler {
         guard wanted != current else { return }
         // Updating or removing the gateway's deployment order needs no successful disk write, so both work on a full disk.
         if let wanted {
-            return own.createLocalOrder(
+            return own.createLocalDeploymentOrder(
                 GatewayConfigBuilder.workloadSpec(forGateway: wanted), isStopped: false, at: now)
         }
         let removal = PlacementOrder(domain: nil, issuedAt: WallTime.current(), subject: .remove(.gateway))
-        _ = try? own.acceptOrder(removal.encodedUnsigned(), at: now)
+        _ = try? own.acceptSubmittedDeploymentOrder(removal.encodedUnsigned(), at: now)
     }
 
     /// Adds the state of the gateway's ports to this host's status, so that `mesh apply` on any host can see whether they are open.
-    func reportPortStatus(_ supervisor: InstanceSupervisor, _ domain: PlacementContext, at now: MonotonicTime)
-    {
+    func addGatewayPortsToHostStatus(
+        supervisor: InstanceSupervisor, domain: PlacementContext, at now: MonotonicTime
+    ) {
         let entry = supervisor.kept[Slot(.gateway)]
         let seen = (entry?.placement.version, entry?.phase.process)
         let isNew = self.seen.map { $0 != seen } ?? true
@@ -105,7 +107,7 @@ final class GatewayReconciler {
     }
 }
 
-extension LauncherFileLocator {
+extension RunningInstanceLocator {
     /// Returns whether `process` is the launcher of a gateway (a sidecar without a program), and that sidecar accepts requests.
     func isGatewayAcceptingRequests(_ process: pid_t) -> Bool {
         guard let socket = instanceFilePath(MeshPaths.adminSocketName, of: process) else { return false }

@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 enum HeartbeatUsageCoding {
-    static func encode(_ usages: [Slot: InstanceScaler.Usage]) -> CBOR {
+    static func encode(_ usages: [Slot: WorkloadAutoscaler.Usage]) -> CBOR {
         .array(
             usages.sorted { $0.key < $1.key }.prefix(Int(Limits.instancesMaximum)).map { slot, usage in
                 .array([slot.item, .unsigned(usage.processors), .unsigned(usage.memory)])
@@ -13,15 +13,15 @@ enum HeartbeatUsageCoding {
     }
 
     /// Decodes the usages, and skips unreadable entries.
-    static func decode(_ item: CBOR?) -> [Slot: InstanceScaler.Usage] {
+    static func decode(_ item: CBOR?) -> [Slot: WorkloadAutoscaler.Usage] {
         guard let items = item?.asArray else { return [:] }
-        var usages: [Slot: InstanceScaler.Usage] = [:]
+        var usages: [Slot: WorkloadAutoscaler.Usage] = [:]
         for item in items.prefix(Int(Limits.instancesMaximum)) {
             guard let row = try? CBORFields(array: item), let slot = try? Slot(row.item(0)),
                 let processors = row[1]?.asUnsigned, let memory = row[2]?.asUnsigned,
                 max(processors, memory) <= 1 << 50
             else { continue }
-            usages[slot] = InstanceScaler.Usage(processors: processors, memory: memory)
+            usages[slot] = WorkloadAutoscaler.Usage(processors: processors, memory: memory)
         }
         return usages
     }

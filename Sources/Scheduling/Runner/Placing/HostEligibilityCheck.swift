@@ -26,7 +26,7 @@ struct HostEligibilityCheck {
             return "the host wasn't invited to run \(spec.workload) (mesh invite --may-run)"
         }
         guard !spec.isOutline else { return "the host has no key for the workload's secrets yet" }
-        if let obstacle = unpinnedVolumeProblem(for: spec) ?? mountProblem(for: spec)
+        if let obstacle = unpinnedVolumeProblem(for: spec) ?? mountIneligibilityReason(for: spec)
             ?? previousMachineVolumeProblem(for: spec)
             ?? missingProjectFilesProblem(for: spec) ?? spec.platformMismatchReason
         {
@@ -39,7 +39,7 @@ struct HostEligibilityCheck {
                 return "\(path) does not exist"
             }
         }
-        if let address = PublishedAddresses.firstMissingAddress(for: spec) {
+        if let address = PublishedAddressCheck.firstAddressMissingOnThisHost(for: spec) {
             return "the host has no address \(address)"
         }
         // mesh's own programs are installed next to the runner.
@@ -71,7 +71,7 @@ struct HostEligibilityCheck {
     }
 
     /// Returns why a spec's mounts prevent it from running on this host, or nil if they don't.
-    private func mountProblem(for spec: WorkloadSpec) -> String? {
+    private func mountIneligibilityReason(for spec: WorkloadSpec) -> String? {
         for mount in spec.mounts {
             guard let origin = mount.origin else { continue }
             if mount.pinsWorkloadToHost, origin.host != host {
@@ -103,7 +103,8 @@ struct HostEligibilityCheck {
     private func previousMachineVolumeProblem(for spec: WorkloadSpec) -> String? {
         guard spec.placement.home == host, spec.placement.data.homeMachine == 0,
             let volume = spec.volumes.first(where: { !placing.facts.volumes.contains($0) }),
-            let order = placing.order(of: spec.workload), predatesJoiningDomain(order.issuedAt)
+            let order = placing.currentDeploymentOrder(of: spec.workload),
+            predatesJoiningDomain(order.issuedAt)
         else { return nil }
         return
             "\(volume) was on a previous machine with this name (run mesh volume restore here,"
@@ -112,7 +113,7 @@ struct HostEligibilityCheck {
 
     private func predatesJoiningDomain(_ time: WallTime) -> Bool {
         if let removal = placing.orders[PlacementOrder.storeKey(ofHost: host)]?.order,
-            placing.concernsPreviousMachine(removal),
+            placing.refersToRemovedHostOfSameName(removal),
             time <= removal.issuedAt
         {
             return true
@@ -130,7 +131,7 @@ struct HostEligibilityCheck {
     private func missingProjectFilesProblem(for spec: WorkloadSpec) -> String? {
         spec.projectDirectories.first {
             access(paths.unpackedProjectDirectory($0.digest), F_OK) != 0
-                && !placing.hasOriginalProjectDirectory($0)
+                && !placing.mountsOriginalProjectDirectory($0)
         }
         .map { "the files of ./\($0.relativePath) have not reached the host yet" }
     }

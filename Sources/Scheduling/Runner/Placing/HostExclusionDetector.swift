@@ -27,13 +27,15 @@ final class HostExclusionDetector {
     }
 
     /// Updates `current`, and returns the reason if the host has just been found to be removed, replaced or cloned.
-    func detectNewExclusion(_ placing: PlacementContext?, force isUrgent: Bool, at now: MonotonicTime)
+    func detectNewExclusion(
+        in placing: PlacementContext?, bypassingRateLimit isUrgent: Bool, at now: MonotonicTime
+    )
         -> HostExclusionReason?
     {
         guard isUrgent || nextCheckAt <= now else { return nil }
         nextCheckAt = now + Limits.dismissalCheckInterval
         let former = current
-        current = saveReceivedExclusion(placing) ?? readStoredExclusion()
+        current = saveDetectedReplacementOrClone(in: placing) ?? readStoredExclusion()
         return former == nil ? current : nil
     }
 
@@ -42,7 +44,7 @@ final class HostExclusionDetector {
         // Skip the check if this host has never known another host. That avoids parsing the policy.
         guard access(paths.withCurrentDomain.knownHostsFile, F_OK) == 0,
             let issuer = PlacementContext.issuerCertificate(paths),
-            let trust = try? trust.loadCurrent()
+            let trust = try? trust.loadCurrentVerifier()
         else { return nil }
         let cloned = FileBytes.read(paths.cloneFile, limit: 16, followsLink: false)
         return HostExclusionReason(of: issuer, trust, cloned: cloned, paths)
@@ -50,7 +52,7 @@ final class HostExclusionDetector {
 
     /// If the domain's shared store shows that this host was replaced or cloned, saves that fact to disk and returns it. The
     /// node, not this function, saves a host's removal.
-    private func saveReceivedExclusion(_ placing: PlacementContext?) -> HostExclusionReason? {
+    private func saveDetectedReplacementOrClone(in placing: PlacementContext?) -> HostExclusionReason? {
         if let replacement = placing?.duplicates.replacement {
             save(replacement.encoded, to: paths.replacedFile)
             return .replaced

@@ -8,7 +8,7 @@ import Workloads
 final class HostResourceProbe {
     private var pressure = ResourcePressureMonitor()
     private var measuresAt = MonotonicTime(nanoseconds: 0)
-    private var volumesStamp: [FileChangeStamp] = []
+    private var volumesStamp: [FileModificationStamp] = []
 
     var isPressureRising: Bool { pressure.isLastReadingBad }
 
@@ -19,14 +19,14 @@ final class HostResourceProbe {
     func measureIfDue(_ placing: PlacementContext, at now: MonotonicTime) {
         guard placing.store != nil, measuresAt <= now else { return }
         measuresAt = now + Limits.heartbeatInterval / 2
-        if case let stamp = VolumeUsageTimes.watchedPaths(placing.paths).map(FileChangeStamp.init),
+        if case let stamp = VolumeLastUseTracker.watchedPaths(placing.paths).map(FileModificationStamp.init),
             stamp != volumesStamp
         {
             volumesStamp = stamp
             placing.store?.nextCheckAt = now
             placing.isOutdated = true
         }
-        pressure.record(ResourcePressureMonitor.Reading(of: placing.paths), at: now)
+        pressure.updatePressure(with: ResourcePressureMonitor.Reading(of: placing.paths), at: now)
         if placing.facts.details.pressure != pressure.pressure {
             placing.facts.details.pressure = pressure.pressure
             placing.isOutdated = true

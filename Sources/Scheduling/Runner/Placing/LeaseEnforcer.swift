@@ -47,7 +47,9 @@ final class LeaseEnforcer {
         guard let leases = placing?.leases, !leases.needed.isEmpty else { return [] }
         return supervisor.kept.keys.filter { slot in
             leases.needed[slot.workload] != nil
-                && leases.leaseDeadline(of: slot.workload).map { $0 > now + Limits.leaseRenewalInterval }
+                && leases.earliestLeaseDeadline(of: slot.workload).map {
+                    $0 > now + Limits.leaseRenewalInterval
+                }
                     != true
         }
     }
@@ -61,15 +63,15 @@ final class LeaseEnforcer {
             unlink(path)
             return []
         }
-        let deadline = leases.leaseDeadline(of: slot.workload) ?? MonotonicTime(nanoseconds: 0)
-        try mappingFileErrorToRunnerFailure(
+        let deadline = leases.earliestLeaseDeadline(of: slot.workload) ?? MonotonicTime(nanoseconds: 0)
+        try performWriteOrThrowRunnerFailure(
             FileBytes.replace(path, with: LeaseDeadlineFile.encodeDeadline(deadline), isDurable: false))
         leaseDeadlines[slot] = deadline
         return ["\(LeaseDeadlineFile.variableName)=\(path)"]
     }
 
     /// Recreates the lease files after the runtime directory was cleaned, because no lease could be extended without them.
-    func restoreLeaseFiles() {
+    func recreateLeaseFiles() {
         for (slot, deadline) in leaseDeadlines {
             try? FileBytes.replace(
                 paths.leaseFile(of: slot), with: LeaseDeadlineFile.encodeDeadline(deadline), isDurable: false)
@@ -95,12 +97,14 @@ final class LeaseEnforcer {
         guard let needed = placing.leases.needed[name] else {
             // The lease is no longer needed. Either `takeover` was switched off, or the workload was removed. A removed workload
             // gets its usual time to stop.
-            if placing.leases.isOutdated, placing.order(of: name) != nil, leaseDeadline(of: slot) != nil {
+            if placing.leases.isOutdated, placing.currentDeploymentOrder(of: name) != nil,
+                leaseDeadline(of: slot) != nil
+            {
                 writeLeaseDeadline(slot, deadline: LeaseDeadlineFile.never)
             }
             return
         }
-        let deadline = placing.leases.leaseDeadline(of: name)
+        let deadline = placing.leases.earliestLeaseDeadline(of: name)
         guard let written = leaseDeadline(of: slot) else {
             return restart(slot, "it was started without a lease", now)
         }

@@ -10,13 +10,13 @@ import Workloads
 
 extension PlacementContext {
     func collectLocalHostState(
-        _ supervisor: InstanceSupervisor, _ uses: VolumeUsageTimes, at now: MonotonicTime
+        _ supervisor: InstanceSupervisor, _ uses: VolumeLastUseTracker, at now: MonotonicTime
     )
         -> HostPlacer.LocalHostState
     {
         if let due = store?.nextCheckAt, due <= now {
             rescanLocalHostState(at: now)
-            frozenReaders.markSnapshotDirectories(supervisor, self)
+            frozenReaders.markFrozenFileDirectories(supervisor: supervisor, context: self)
             for name in Set(supervisor.kept.keys.map(\.workload)) {
                 refreshVolumeWriteStatus(of: name, supervisor)
             }
@@ -33,15 +33,15 @@ extension PlacementContext {
         facts.details.volumeTimes = uses.lastUseTimes(
             of: facts.volumes, inUse: Set(running.flatMap(\.spec.volumes)))
         // A new host reports its instances immediately, but makes no placement decisions until it has the other hosts' statuses.
-        facts.isNewcomer = !isSynced(at: now)
+        facts.isNewcomer = !hasSyncedDomainState(at: now)
         return facts
     }
 
     /// Rescans volumes, keys, images and programs, which may have been installed or removed.
     private func rescanLocalHostState(at now: MonotonicTime) {
         store?.nextCheckAt = now + Limits.obstacleDuration
-        facts.details.operates = PlacementContext.deployableNamePatterns(paths.withCurrentDomain)
-        VolumeUsageTimes.collectVolumeFacts(paths, into: &facts)
+        facts.details.operates = PlacementContext.operatorKeyNamePatterns(paths.withCurrentDomain)
+        VolumeLastUseTracker.addVolumesToHostState(paths, into: &facts)
         refreshVolumeLineages()
         (facts.details.imagesOf, facts.details.needsRegistry) = ([], [])
         let specs: [WorkloadSpec] = orders.values.compactMap(\.order.spec)
@@ -69,7 +69,7 @@ extension PlacementContext {
     }
 
     func refreshVolumeWriteStatus(of name: WorkloadName, _ supervisor: InstanceSupervisor) {
-        if supervisor.instances(of: name).contains(where: { $0.spec.writesVolumes(paths) }) {
+        if supervisor.instances(of: name).contains(where: { $0.spec.writesToHostStorage(paths: paths) }) {
             facts.volumeWriters.insert(name)
         } else {
             facts.volumeWriters.remove(name)
@@ -77,7 +77,7 @@ extension PlacementContext {
     }
 
     /// Returns the patterns of the workload names that an operator key on this host may deploy.
-    private static func deployableNamePatterns(_ paths: MeshPaths) -> [String] {
+    private static func operatorKeyNamePatterns(_ paths: MeshPaths) -> [String] {
         if access(paths.rootKeyFile, F_OK) == 0 {
             return [IdentityPattern(namespace: .any, name: .any).description]
         }
@@ -93,7 +93,7 @@ extension PlacementContext {
     /// Copies this host's lineage records (the history of each volume's data) into the host status. Also tells `leases` which
     /// volumes are blocked on this host, so that this host gives up the failover leases for those volumes.
     func refreshVolumeLineages() {
-        let lineages: [String: VolumeLineageRecord] = VolumeUsageTimes.readLineageRecords(paths)
+        let lineages: [String: VolumeIdentityRecord] = VolumeLastUseTracker.readLineageRecords(paths)
         guard lineages != facts.details.lineages else { return }
         facts.details.lineages = lineages
         isOutdated = true
@@ -119,9 +119,9 @@ extension PlacementContext {
     }
 
     /// Returns whether the order refers to a removed host that had the same name as this host.
-    func concernsPreviousMachine(_ order: PlacementOrder) -> Bool {
+    func refersToRemovedHostOfSameName(_ order: PlacementOrder) -> Bool {
         PlacementContext.issuerCertificate(paths).map {
-            order.concernsPreviousMachine(currentIssuerKeyID: $0.signingKey.keyID)
+            order.isForEarlierHostWithSameName(currentIssuerKeyID: $0.signingKey.keyID)
         }
             ?? false
     }
@@ -130,12 +130,12 @@ extension PlacementContext {
 
     /// Returns whether this host mounts the user's original project directory. If that directory is removed, this host falls back
     /// to the files captured by `mesh apply`, like the other hosts.
-    func hasOriginalProjectDirectory(_ files: ArchivedProjectDirectory) -> Bool {
+    func mountsOriginalProjectDirectory(_ files: ArchivedProjectDirectory) -> Bool {
         files.host == host && !FileBytes.entryNames(inDirectory: files.path).isEmpty
     }
 
-    func refreshProjectMountStatus(of spec: WorkloadSpec) {
-        if spec.projectDirectories.contains(where: hasOriginalProjectDirectory) {
+    func refreshOriginalDirectoryUse(of spec: WorkloadSpec) {
+        if spec.projectDirectories.contains(where: mountsOriginalProjectDirectory) {
             facts.withLiveFiles.insert(spec.workload)
         } else {
             facts.withLiveFiles.remove(spec.workload)

@@ -14,50 +14,52 @@ import Workloads
 
 extension PlacementContext {
     /// Recomputes a workload's rollback order after its current or previous deployment order has changed.
-    func refreshRollbackOrder(forKey key: String) {
+    func recomputeFallbackOrder(forKey key: String) {
         guard let order = orders[key]?.order, let name = order.spec?.workload else { return }
         fallbacks[name] = nil
-        guard hasRollbackOrder(for: order), let bytes = formerOrders[key],
-            let fallback = try? decodeAndVerify(bytes),
+        guard hasPresignedFallback(for: order), let bytes = formerOrders[key],
+            let fallback = try? decodeAndVerifyDeploymentOrder(bytes),
             fallback.key == key
         else { return }
         fallbacks[name] = fallback
     }
 
-    func hasRollbackOrder(for order: PlacementOrder) -> Bool {
+    func hasPresignedFallback(for order: PlacementOrder) -> Bool {
         formerOrders[order.key].flatMap { PlacementOrder(accepted: $0) }?.issuedAt == order.fallbackTime
     }
 
     func rollBackFailedVersions(
-        _ supervisor: InstanceSupervisor, at now: MonotonicTime, _ log: (String) -> Void
+        supervisor: InstanceSupervisor, at now: MonotonicTime, log: (String) -> Void
     ) {
         for (name, fallback) in fallbacks {
             guard let failed = orders[fallback.key], let bytes = formerOrders[fallback.key],
-                !placer.isNewestVersionProvenStable(name),
+                !placer.hasStableInstanceOfNewestVersion(of: name),
                 WallTime.current() < fallback.issuedAt + Limits.trialDuration
             else {
                 fallbacks[name] = nil
                 continue
             }
             guard let version = works[name]?.version,
-                let cause = supervisor.failureCause(of: name, in: scope, version: version)
+                let cause = supervisor.instanceFailureCause(of: name, in: scope, version: version)
             else {
                 continue
             }
             log("rolling back \(name) to its previous version")
             files.saveOrScheduleRetry(bytes, as: fallback.key, at: now)
             store?.enqueueWrite(fallback.key, bytes)
-            activateOrder(fallback, bytes)
-            storePreviousOrder(failed.bytes, forKey: fallback.key, at: now)
-            facts.setbacks.append(OrderProblemReport(name, version: version, cause))
+            activateDeploymentOrder(fallback, bytes)
+            savePreviousDeploymentOrder(failed.bytes, forKey: fallback.key, at: now)
+            facts.setbacks.append(DeploymentProblemReport(name, version: version, cause))
         }
     }
 }
 
 extension InstanceSupervisor {
     /// Returns the cause if an instance of this version has failed or is unhealthy, otherwise nil.
-    fileprivate func failureCause(of name: WorkloadName, in scope: OrderScope, version: UInt64)
-        -> OrderProblemReport.Cause?
+    fileprivate func instanceFailureCause(
+        of name: WorkloadName, in scope: DeploymentOrderScope, version: UInt64
+    )
+        -> DeploymentProblemReport.Cause?
     {
         for entry in instances(of: name)
         where entry.placement.scope == scope && entry.placement.version == version {

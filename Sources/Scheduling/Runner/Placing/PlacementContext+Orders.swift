@@ -8,17 +8,21 @@ import SystemIO
 import Workloads
 
 extension PlacementContext {
-    func order(of name: WorkloadName) -> PlacementOrder? { orders[PlacementOrder.storeKey(of: name)]?.order }
+    func currentDeploymentOrder(of name: WorkloadName) -> PlacementOrder? {
+        orders[PlacementOrder.storeKey(of: name)]?.order
+    }
 
     /// Returns the deployment order whose store key sorts next after `key`. Both the current and the previous orders of workloads
     /// are included.
-    func nextStoredOrder(afterKey key: String) -> (key: String, value: [UInt8])? {
-        allKeys.filter { $0 > key }.min().flatMap { next in encodedOrder(forKey: next).map { (next, $0) } }
+    func nextDeploymentOrderEntry(afterKey key: String) -> (key: String, value: [UInt8])? {
+        allKeys.filter { $0 > key }.min().flatMap { next in
+            encodedDeploymentOrder(forStoreKey: next).map { (next, $0) }
+        }
     }
 
     var allKeys: [String] { orders.keys + formerOrders.keys.map { PlacementOrder.formerPrefix + $0 } }
 
-    func encodedOrder(forKey key: String) -> [UInt8]? {
+    func encodedDeploymentOrder(forStoreKey key: String) -> [UInt8]? {
         guard key.hasPrefix(PlacementOrder.formerPrefix) else { return orders[key]?.bytes }
         return formerOrders[String(key.dropFirst(PlacementOrder.formerPrefix.count))]
     }
@@ -26,8 +30,10 @@ extension PlacementContext {
     // MARK: Orders from the mesh command
 
     /// Validates a deployment order, and returns it in the form in which it would be stored.
-    func validateOrder(_ bytes: [UInt8]) throws(RunnerFailure) -> (order: PlacementOrder, bytes: [UInt8]) {
-        var order = try decodeUnredactedOrder(bytes)
+    func validateAndNormalizeOrder(_ bytes: [UInt8]) throws(RunnerFailure) -> (
+        order: PlacementOrder, bytes: [UInt8]
+    ) {
+        var order = try decodeOrderRequiringFullSpec(bytes)
         // If a local order holds the settings of this host, store the order without the host's name, so that it still applies
         // after the host is renamed.
         if scope == .host, case .host(_, let duty, let labels) = order.subject {
@@ -43,7 +49,7 @@ extension PlacementContext {
         }
         // If the spec is unchanged, reuse the timestamp of the stored deployment order. Stopping a workload then changes only one
         // byte of the order's file.
-        if let known, scope == .host, !isChange, !hasRollbackOrder(for: known.order) {
+        if let known, scope == .host, !isChange, !hasPresignedFallback(for: known.order) {
             order.issuedAt = known.order.issuedAt
         }
         return (order, scope == .host ? order.encodedUnsigned() : bytes)
@@ -51,7 +57,7 @@ extension PlacementContext {
 
     /// Saves to disk the batch's deployment orders that start a workload. If a write fails, the files already written are
     /// restored to the orders that are currently in effect.
-    func saveOrderBatch(_ batch: [(order: PlacementOrder, bytes: [UInt8])], at now: MonotonicTime)
+    func saveRunOrdersOrRollBack(_ batch: [(order: PlacementOrder, bytes: [UInt8])], at now: MonotonicTime)
         throws(RunnerFailure)
     {
         var saved: [String] = []
@@ -62,7 +68,7 @@ extension PlacementContext {
                     if let current = orders[key]?.bytes {
                         files.saveOrScheduleRetry(current, as: key, at: now)
                     } else {
-                        files.remove(key)
+                        files.removeOrder(forKey: key)
                     }
                 }
                 throw error
@@ -72,42 +78,44 @@ extension PlacementContext {
     }
 
     @discardableResult
-    func acceptOrder(_ given: [UInt8], at now: MonotonicTime) throws(RunnerFailure) -> PlacementOrder {
-        let (order, bytes): (PlacementOrder, [UInt8]) = try validateOrder(given)
+    func acceptSubmittedDeploymentOrder(_ given: [UInt8], at now: MonotonicTime) throws(RunnerFailure)
+        -> PlacementOrder
+    {
+        let (order, bytes): (PlacementOrder, [UInt8]) = try validateAndNormalizeOrder(given)
         let known = orders[order.key]
         let isChange: Bool = known.map { order.hasDifferentSpec(from: $0.order) } ?? false
         switch order.subject {
         case .remove(let name) where scope == .host:
-            removeOrders(name)
-            updatePlacerInputs(from: order, isSubmittedHere: true)
+            removeDeploymentOrders(of: name)
+            passDeploymentOrderToPlacer(order, isSubmittedHere: true)
             return order
         case .run(_, false, _), .host: try files.save(bytes, as: order.key)
         case .run, .remove: files.saveOrScheduleRetry(bytes, as: order.key, at: now)
         }
-        if let known, isChange { storePreviousOrder(known.bytes, forKey: order.key, at: now) }
+        if let known, isChange { savePreviousDeploymentOrder(known.bytes, forKey: order.key, at: now) }
         store?.enqueueWrite(order.key, bytes)
-        activateOrder(order, bytes, isSubmittedHere: true)
+        activateDeploymentOrder(order, bytes, isSubmittedHere: true)
         return order
     }
 
     /// Stores a deployment order that the `mesh` command submits as a workload's previous order. Examples are a fallback order,
     /// or an order that was signed again with another key.
-    func acceptPreviousOrder(_ bytes: [UInt8], at now: MonotonicTime) throws(RunnerFailure) {
-        storePreviousOrder(bytes, forKey: try decodeUnredactedOrder(bytes).key, at: now)
+    func acceptSubmittedPreviousOrder(_ bytes: [UInt8], at now: MonotonicTime) throws(RunnerFailure) {
+        savePreviousDeploymentOrder(bytes, forKey: try decodeOrderRequiringFullSpec(bytes).key, at: now)
     }
 
     /// Decodes and verifies an order. Throws for a redacted order (outline), which would replace the full spec if it were signed again.
-    func decodeUnredactedOrder(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
-        let order = try decodeAndVerify(bytes)
+    func decodeOrderRequiringFullSpec(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
+        let order = try decodeAndVerifyDeploymentOrder(bytes)
         guard let spec = order.spec, spec.isOutline else { return order }
         throw RunnerFailure(
             "this host has no key for the secrets of \(spec.workload) yet",
             fix: "try again while a host that may run the workload is up, or apply its file here")
     }
 
-    func storePreviousOrder(_ bytes: [UInt8], forKey key: String, at now: MonotonicTime) {
+    func savePreviousDeploymentOrder(_ bytes: [UInt8], forKey key: String, at now: MonotonicTime) {
         formerOrders[key] = bytes
-        refreshRollbackOrder(forKey: key)
+        recomputeFallbackOrder(forKey: key)
         // In a domain the file isn't synced, because the shared store also has the order.
         files.saveOrScheduleRetry(
             bytes, as: PlacementOrder.formerPrefix + key, isSynced: store == nil, at: now)
@@ -115,41 +123,43 @@ extension PlacementContext {
     }
 
     /// Stops managing a workload as local to this host, because the domain now manages it. The workload isn't stopped.
-    func releaseWorkloadToDomain(_ name: WorkloadName) {
-        removeOrders(name)
-        placer.forgetWorkloadWithoutStopping(name)
-        updates.setUpdateSchedule(of: name, from: nil)
+    func handOverLocalWorkloadToDomain(_ name: WorkloadName) {
+        removeDeploymentOrders(of: name)
+        placer.forgetWorkloadLeavingInstances(name)
+        updates.setImageUpdateSchedule(of: name, fromDeployment: nil)
         isOutdated = true
     }
 
-    private func removeOrders(_ name: WorkloadName) {
+    private func removeDeploymentOrders(of name: WorkloadName) {
         let key = PlacementOrder.storeKey(of: name)
         orders[key] = nil
         formerOrders[key] = nil
         works[name] = nil
         fallbacks[name] = nil
         facts.setbacks.removeAll { $0.workload == name }
-        files.remove(key)
-        files.remove(PlacementOrder.formerPrefix + key)
+        files.removeOrder(forKey: key)
+        files.removeOrder(forKey: PlacementOrder.formerPrefix + key)
     }
 
     // MARK: Orders from the disk and from other hosts
 
-    func loadOrders(_ log: (String) -> Void) {
+    func loadDeploymentOrdersFromDisk(log: (String) -> Void) {
         for (key, bytes) in files.load() {
             if scope == .domain, let other = PlacementOrder(accepted: bytes)?.domain,
-                let own = try? trust.loadCurrent().bundle.id, other != own
+                let own = try? trust.loadCurrentVerifier().bundle.id, other != own
             {
                 // Delete an order of a domain that this host has left.
-                files.remove(key)
+                files.removeOrder(forKey: key)
             } else if key.hasPrefix(PlacementOrder.formerPrefix) {
                 formerOrders[String(key.dropFirst(PlacementOrder.formerPrefix.count))] = bytes
             } else if isSignedByRevokedKey(bytes), let order = PlacementOrder(accepted: bytes) {
-                activateOrder(order, bytes)
+                activateDeploymentOrder(order, bytes)
             } else {
-                do throws(RunnerFailure) { activateOrder(try decodeAndVerify(bytes), bytes) } catch {
+                do throws(RunnerFailure) {
+                    activateDeploymentOrder(try decodeAndVerifyDeploymentOrder(bytes), bytes)
+                } catch {
                     log(
-                        "\(paths.orderFile(key, scope)) ignored: \(error); "
+                        "\(paths.deploymentOrderFile(key, scope)) ignored: \(error); "
                             + "the deployment settings in this file were not restored")
                 }
             }
@@ -158,34 +168,43 @@ extension PlacementContext {
 
     /// Creates, stores and applies an order for this host only. This is for specs that don't come from `mesh`, such as the
     /// gateway's or an adopted instance's.
-    func createLocalOrder(_ spec: WorkloadSpec, isStopped: Bool, at now: MonotonicTime) {
+    func createLocalDeploymentOrder(_ spec: WorkloadSpec, isStopped: Bool, at now: MonotonicTime) {
         let order = PlacementOrder(
             domain: nil, issuedAt: WallTime.current(), subject: .run(spec, isStopped: isStopped, turn: 0))
         files.saveOrScheduleRetry(order.encodedUnsigned(), as: order.key, at: now)
-        activateOrder(order, order.encodedUnsigned())
+        activateDeploymentOrder(order, order.encodedUnsigned())
     }
 
-    func receive(order bytes: [UInt8], under key: String, at now: MonotonicTime) throws(RunnerFailure) {
-        if key.hasPrefix(PlacementOrder.formerPrefix), bytes == self.encodedOrder(forKey: key) { return }
-        let trust = try trust.loadCurrent()
+    func receiveOrderFromSharedStore(_ bytes: [UInt8], under key: String, at now: MonotonicTime)
+        throws(RunnerFailure)
+    {
+        if key.hasPrefix(PlacementOrder.formerPrefix), bytes == self.encodedDeploymentOrder(forStoreKey: key)
+        {
+            return
+        }
+        let trust = try trust.loadCurrentVerifier()
         do throws(PlacementOrderError) {
-            if let step = try disputes.resolve(bytes, forKey: key, current: orders, trust: trust) {
-                applyConflictResolution(step, at: now)
+            if let step = try disputes.resolveStoredOrder(
+                bytes, forKey: key, currentOrders: orders, verifier: trust)
+            {
+                applyOrderConflictResolution(step, at: now)
             }
         } catch { throw RunnerFailure(error) }
     }
 
     /// Validates the stored orders again, to apply changes of the trust bundle and of the revocations.
-    func revalidateOrders(at now: MonotonicTime) {
-        guard store != nil, nextRevalidationAt <= now, let trust = try? trust.loadCurrent() else { return }
-        nextRevalidationAt = now + Limits.heartbeatInterval / 2
-        for step in disputes.reevaluateOrders(orders, trust, at: now) {
-            applyConflictResolution(step, at: now)
+    func reverifyDeploymentOrdersIfDue(at now: MonotonicTime) {
+        guard store != nil, nextRevalidationAt <= now, let trust = try? trust.loadCurrentVerifier() else {
+            return
         }
-        let orphans = disputes.keysOfUnreplacedRevokedOrders(at: now).sorted().compactMap {
-            key -> OrderProblemReport? in
+        nextRevalidationAt = now + Limits.heartbeatInterval / 2
+        for step in disputes.reverifyDeploymentOrders(current: orders, verifier: trust, at: now) {
+            applyOrderConflictResolution(step, at: now)
+        }
+        let orphans = disputes.keysStuckWithRevokedSignature(at: now).sorted().compactMap {
+            key -> DeploymentProblemReport? in
             guard let order = orders[key]?.order, let name = order.spec?.workload else { return nil }
-            return OrderProblemReport(name, version: order.version, .orphaned)
+            return DeploymentProblemReport(name, version: order.version, .orphaned)
         }
         guard orphans != facts.setbacks.filter({ $0.cause == .orphaned }) else { return }
         facts.setbacks = facts.setbacks.filter { $0.cause != .orphaned } + orphans
@@ -194,48 +213,53 @@ extension PlacementContext {
 
     /// Carries out a step of conflict resolution: writes a deployment order back to the shared store, or puts an order into
     /// effect. The order's file isn't synced to disk, because other hosts have the order too.
-    private func applyConflictResolution(_ step: OrderConflictResolver.Resolution, at now: MonotonicTime) {
+    private func applyOrderConflictResolution(
+        _ step: DeploymentOrderConflictResolver.ResolutionAction, at now: MonotonicTime
+    ) {
         switch step {
         case .write(let key, let bytes): store?.enqueueWrite(key, bytes)
         case .follow(let key, let order, let bytes):
             files.saveOrScheduleRetry(bytes, as: key, isSynced: false, at: now)
-            seals.sealing.markForReencryptionCheck(key)
-            guard key != order.key else { return activateOrder(order, bytes) }
+            seals.sealing.markStoreKeyForEncryptionCheck(key)
+            guard key != order.key else { return activateDeploymentOrder(order, bytes) }
             formerOrders[order.key] = bytes
-            refreshRollbackOrder(forKey: order.key)
+            recomputeFallbackOrder(forKey: order.key)
         }
     }
 
     private func isSignedByRevokedKey(_ bytes: [UInt8]) -> Bool {
-        scope == .domain && (try? trust.loadCurrent())?.isSigningKeyRevoked(ofOrder: bytes) == true
+        scope == .domain && (try? trust.loadCurrentVerifier())?.isSigningKeyRevoked(ofOrder: bytes) == true
     }
 
-    func activateOrder(_ order: PlacementOrder, _ bytes: [UInt8], isSubmittedHere isNew: Bool = false) {
+    func activateDeploymentOrder(
+        _ order: PlacementOrder, _ bytes: [UInt8], isSubmittedHere isNew: Bool = false
+    ) {
         let known = orders.updateValue((order, bytes), forKey: order.key)?.order
-        updatePlacerInputs(from: order, isSubmittedHere: isNew)
-        refreshRollbackOrder(forKey: order.key)
+        passDeploymentOrderToPlacer(order, isSubmittedHere: isNew)
+        recomputeFallbackOrder(forKey: order.key)
         guard let known, let name = known.spec?.workload, isNew || order.hasDifferentSpec(from: known) else {
             return
         }
         facts.setbacks.removeAll { $0.workload == name }
         if !isNew, order.issuedAt < known.issuedAt {
-            facts.setbacks.append(OrderProblemReport(name, version: known.version, .undone))
-        } else if known.origin?.host == host, order.overwritesUnseenChange(known),
+            facts.setbacks.append(DeploymentProblemReport(name, version: known.version, .undone))
+        } else if known.origin?.host == host, order.overwritesConcurrentSpecChange(known),
             let other = order.origin?.host
         {
-            facts.setbacks.append(OrderProblemReport(name, version: known.version, .overridden(by: other)))
+            facts.setbacks.append(
+                DeploymentProblemReport(name, version: known.version, .overridden(by: other)))
         }
     }
 
-    func decodeAndVerify(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
+    func decodeAndVerifyDeploymentOrder(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
         guard scope == .domain else {
             if let order = try? PlacementOrder(unsigned: bytes) { return order }
             throw RunnerFailure(
                 "the deployment data is corrupt or from a newer release",
                 fix: "install the same version of mesh and mesh-runner")
         }
-        let trust = try trust.loadCurrent()
-        do throws(PlacementOrderError) { return try trust.decodeVerified(bytes) } catch {
+        let trust = try trust.loadCurrentVerifier()
+        do throws(PlacementOrderError) { return try trust.decodeAndVerifyOrder(bytes) } catch {
             throw RunnerFailure(error)
         }
     }
@@ -245,23 +269,23 @@ extension PlacementContext {
     /// Updates the placer's inputs from a deployment order.
     ///
     /// - Parameter isNew: whether the order was submitted here, in which case this host places its instances.
-    private func updatePlacerInputs(from order: PlacementOrder, isSubmittedHere isNew: Bool) {
+    private func passDeploymentOrderToPlacer(_ order: PlacementOrder, isSubmittedHere isNew: Bool) {
         isOutdated = true
         switch order.subject {
         case .run(let spec, let isStopped, let turn):
-            if !spec.isOutline { setCurrentJobRun(spec.jobRunID(forTurn: turn), of: spec.workload) }
-            refreshProjectMountStatus(of: spec)
+            if !spec.isOutline { setCurrentJobRunInLedger(spec.jobRunID(forTurn: turn), of: spec.workload) }
+            refreshOriginalDirectoryUse(of: spec)
             facts.restartsInPlace.remove(spec.workload)
             if order.restartsInPlace { facts.restartsInPlace.insert(spec.workload) }
             if scope == .domain, spec.composeOrigin?.project.namespace == spec.workload.namespace {
-                spec.composeOrigin?.project.saveIfNew(paths)
+                spec.composeOrigin?.project.saveAsNamespaceOwnerIfChanged(paths)
             }
             let work = placedWorkload(for: spec, version: order.version, isStopped: isStopped)
             works[spec.workload] = work
-            updates.setUpdateSchedule(of: spec.workload, from: work.shouldRun ? order : nil)
+            updates.setImageUpdateSchedule(of: spec.workload, fromDeployment: work.shouldRun ? order : nil)
             var placed = SchedulingSpec(work)
             placed.ignoresDuty = scope == .host && IdentityPattern.meshOwn.matches(spec.workload)
-            placer.update(placed, isNew: isNew)
+            placer.updateSpec(placed, wasAppliedHere: isNew)
             facts.obstacles[spec.workload] = scope == .domain ? ineligibilityReason(for: spec) : nil
             // Check now which of the spec's images this host has. Otherwise a placement forecast would treat the images as
             // missing until the next periodic check.
@@ -270,52 +294,52 @@ extension PlacementContext {
             if !spec.volumes.isEmpty { store?.nextCheckAt = MonotonicTime.current() }
             changed.insert(spec.workload)
             if !IdentityPattern.meshOwn.matches(spec.workload),
-                let portRelay = self.order(of: spec.workload.portRelay)
+                let portRelay = self.currentDeploymentOrder(of: spec.workload.portRelay)
             {
-                updatePlacerInputs(from: portRelay, isSubmittedHere: false)
+                passDeploymentOrderToPlacer(portRelay, isSubmittedHere: false)
             }
         case .remove(let name):
             var placed = SchedulingSpec(workload: name, version: 0)
             placed.isRemoved = true
-            placer.update(placed)
+            placer.updateSpec(placed)
             works[name] = nil
-            setCurrentJobRun(nil, of: name)
+            setCurrentJobRunInLedger(nil, of: name)
             facts.obstacles[name] = nil
             fallbacks[name] = nil
-            updates.setUpdateSchedule(of: name, from: nil)
+            updates.setImageUpdateSchedule(of: name, fromDeployment: nil)
             changed.insert(name)
-        case .host(host, _, _) where concernsPreviousMachine(order):
+        case .host(host, _, _) where refersToRemovedHostOfSameName(order):
             store?.nextCheckAt = MonotonicTime.current()
             facts.duty = .open
             facts.labels = [:]
-            placer.advanceOwnStartTime(after: order.lostHostCutoffMilliseconds)
+            placer.advanceReportedStartTime(past: order.lostHostCutoffMilliseconds)
         case .host(let name, let duty, let labels) where name == host || scope == .host:
             facts.duty = HostStatus.SchedulingStatus(rawValue: duty) ?? .cordoned
             facts.labels = labels
             guard scope == .host else { return }
             for (order, _) in orders.values where order.spec != nil {
-                updatePlacerInputs(from: order, isSubmittedHere: false)
+                passDeploymentOrderToPlacer(order, isSubmittedHere: false)
             }
         case .host(let name, PlacementOrder.removedDuty, _):
-            placer.removeHost(name, ifStartedBy: order.lostHostCutoffMilliseconds)
+            placer.removeHost(name, unlessRestartedAfter: order.lostHostCutoffMilliseconds)
         case .host(let name, _, _):
             // Pass the readmitted host's last status to the placer again. That status may have arrived before the order that
             // readmits the host, and the host doesn't resend an unchanged status.
             guard placer.readmitHost(name), let status = store?.statuses[name] else { return }
-            placer.update(status, at: MonotonicTime.current())
+            placer.recordHostStatus(status, at: MonotonicTime.current())
         }
     }
 
     private func placedWorkload(for spec: WorkloadSpec, version: UInt64, isStopped: Bool)
-        -> PlacedWorkloadList.PlacedWorkload
+        -> DeployedWorkloadList.PlacedWorkload
     {
-        var work = PlacedWorkloadList.PlacedWorkload(spec.workload)
+        var work = DeployedWorkloadList.PlacedWorkload(spec.workload)
         work.version = version
         work.source = spec.source
         work.volumes = spec.volumes
         work.placement = spec.placement
         work.needs = spec.needs
-        if isStopped || isReplacedByGateway(spec) { work.placement.count = .number(0) }
+        if isStopped || isPortRelayReplacedByGateway(spec) { work.placement.count = .number(0) }
         // Stop a scheduled workload before replacing it, so that its next run starts on the same host as the last.
         if spec.schedule.isSet { work.placement.endsFirst = true }
         if scope == .host {
@@ -328,13 +352,13 @@ extension PlacementContext {
     }
 
     /// Returns whether the workload is meant to run, now or after a pause.
-    func isMeantToRun(_ name: WorkloadName) -> Bool {
-        works[name]?.shouldRun == true || order(of: name)?.isPause == true
+    func shouldRunNowOrAfterPause(_ name: WorkloadName) -> Bool {
+        works[name]?.shouldRun == true || currentDeploymentOrder(of: name)?.isPause == true
     }
 
     /// Returns whether the spec is for a port relay, a workload that opens published ports on hosts of earlier releases. This
     /// host doesn't need the relay, because the gateway opens those ports here.
-    func isReplacedByGateway(_ spec: WorkloadSpec) -> Bool {
+    func isPortRelayReplacedByGateway(_ spec: WorkloadSpec) -> Bool {
         IdentityPattern.meshOwn.matches(spec.workload)
             && orders.values.contains { order, _ in
                 order.spec.map { !$0.published.isEmpty && $0.workload.portRelay == spec.workload } ?? false
@@ -344,7 +368,7 @@ extension PlacementContext {
     /// The orders whose published ports should be open.
     var ordersWithOpenPorts: [PlacementOrder] {
         orders.values.map(\.order).filter { order in
-            order.spec.map { !$0.published.isEmpty && isMeantToRun($0.workload) } ?? false
+            order.spec.map { !$0.published.isEmpty && shouldRunNowOrAfterPause($0.workload) } ?? false
         }
     }
 }

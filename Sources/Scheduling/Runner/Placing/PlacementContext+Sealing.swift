@@ -9,15 +9,15 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-struct OrderEncryptionState {
-    var sealing = OrderEncryptionLayer(seed: MultiRecipientEncryptor.randomSeed())
+struct DeploymentOrderEncryptionState {
+    var sealing = DeploymentOrderEncryptor(seed: MultiRecipientEncryptor.randomSeed())
     /// The time of the next check of the keys, the trust settings, and the hosts that run earlier releases.
     var nextCheckAt = MonotonicTime(nanoseconds: 0)
     /// For each host, the name patterns of the workloads that its invitation lets it run, as far as this host knows. Used to find
     /// the hosts that can only be witnesses (voters without data) for a lease.
     fileprivate(set) var invitations: [String: [IdentityPattern]] = [:]
     /// This host's keys by certificate path.
-    fileprivate var keys: [String: OrderDecryptionKey] = [:]
+    fileprivate var keys: [String: DeploymentDecryptionKey] = [:]
     /// The certificates of the recipients for which this host's status was encrypted.
     fileprivate var readers: Set<Certificate> = []
 }
@@ -25,69 +25,75 @@ struct OrderEncryptionState {
 extension PlacementContext {
     /// Dequeues the pending writes to the domain's store, and encrypts those that are deployment orders. An order stays queued
     /// until the store has been read and the order's recipients are known.
-    func takeEncryptedStoreWrites() -> [(key: String, value: [UInt8])] {
+    func dequeueWritesEncryptingOrders() -> [(key: String, value: [UInt8])] {
         let isReached = store?.isConnected == true
         let updates =
-            store?.takePendingWrites { isReached || OrderEncryptionLayer.workload(forStoreKey: $0) == nil }
+            store?.takePendingWrites {
+                isReached || DeploymentOrderEncryptor.workload(forStoreKey: $0) == nil
+            }
             ?? []
         // Reload the keys, so that a host that was just removed can't read further orders.
-        if updates.contains(where: { OrderEncryptionLayer.workload(forStoreKey: $0.key) != nil }) {
+        if updates.contains(where: { DeploymentOrderEncryptor.workload(forStoreKey: $0.key) != nil }) {
             reloadDecryptionKeys()
         }
         return updates.map { key, value in
             (
                 key,
-                OrderEncryptionLayer.workload(forStoreKey: key) == nil
-                    ? value : seals.sealing.encryptOrderForStore(value, under: key)
+                DeploymentOrderEncryptor.workload(forStoreKey: key) == nil
+                    ? value : seals.sealing.encryptDeploymentOrderIfPossible(value, under: key)
             )
         }
     }
 
     /// Decrypts an order from the shared store. Returns nil if the value should be ignored.
-    func decrypt(order value: [UInt8], under key: String) -> [UInt8]? {
-        let name = OrderEncryptionLayer.workload(forStoreKey: key)
-        guard let bytes = name == nil ? value : seals.sealing.decryptStoredOrder(value, under: key) else {
+    func decryptDeploymentOrder(_ value: [UInt8], storeKey key: String) -> [UInt8]? {
+        let name = DeploymentOrderEncryptor.workload(forStoreKey: key)
+        guard let bytes = name == nil ? value : seals.sealing.decryptAndTrackStoreValue(value, under: key)
+        else {
             return nil
         }
-        guard bytes != self.encodedOrder(forKey: key), let new = PlacementOrder(accepted: bytes),
+        guard bytes != self.encodedDeploymentOrder(forStoreKey: key),
+            let new = PlacementOrder(accepted: bytes),
             new.spec?.isOutline == true
         else { return bytes }
         guard let name, name == new.spec?.workload else { return nil }
-        guard mayReadOrders(of: name) else { return bytes }
+        guard mayReadDeploymentOrders(of: name) else { return bytes }
         // If this host already has the complete deployment order, use it instead of the redacted one, because any host can strip
         // an order's encrypted part.
-        let whole = [key, new.key, PlacementOrder.formerPrefix + new.key].compactMap(self.encodedOrder).first
-        {
+        let whole = [key, new.key, PlacementOrder.formerPrefix + new.key].compactMap(
+            self.encodedDeploymentOrder
+        ).first {
             let known = PlacementOrder(accepted: $0)
             return known?.issuedAt == new.issuedAt && known?.spec?.isOutline == false
         }
         return whole ?? bytes
     }
 
-    private func mayReadOrders(of name: WorkloadName) -> Bool {
-        names.contains { $0.matches(name) } || seals.sealing.mayReadOrders(of: name)
+    private func mayReadDeploymentOrders(of name: WorkloadName) -> Bool {
+        names.contains { $0.matches(name) } || seals.sealing.hasKeyForDeploymentOrders(of: name)
     }
 
     /// Returns whether this host has just joined, and is waiting for other hosts to encrypt orders for it.
-    func isAwaitingOrderKeys(at now: MonotonicTime) -> Bool {
+    func isAwaitingDecryptableOrders(at now: MonotonicTime) -> Bool {
         guard let syncedAt = store?.syncedAt, now < syncedAt + Limits.keyWaitDuration else { return false }
         return orders.values.contains {
-            $0.order.spec.map { $0.isOutline && mayReadOrders(of: $0.workload) } == true
+            $0.order.spec.map { $0.isOutline && mayReadDeploymentOrders(of: $0.workload) } == true
         }
     }
 
     var sealedStatus: [UInt8] {
-        seals.sealing.encodeWithPrivateTextsSealed(placer.hostStatus) { volume in
+        seals.sealing.encodeEncryptingPrivateTexts(placer.hostStatus) { volume in
             works.values.filter { $0.volumes.contains(volume) }.map(\.workload).min()
         }
     }
 
     /// Returns `status` with a refusal for each workload whose deployment order that host can't read. A host of an earlier
     /// release doesn't report such orders itself.
-    func addingRefusalsForUnreadableOrders(_ status: HostStatus) -> HostStatus {
+    func addingRefusalsForUndecryptableOrders(to status: HostStatus) -> HostStatus {
         var status = status
-        for work in works.values where facts.earlier.isUnableToReadOrders(status.host, of: work.workload) {
-            status.refusals[work.workload] = HostStatus.Refusal(
+        for work in works.values
+        where facts.earlier.isLockedOutByEncryption(host: status.host, workload: work.workload) {
+            status.refusals[work.workload] = HostStatus.WorkloadRefusal(
                 version: work.version,
                 reason: "the host's mesh version cannot read sealed orders (run mesh upgrade --local there)")
         }
@@ -96,31 +102,34 @@ extension PlacementContext {
 
     // MARK: Refreshing keys
 
-    func refreshOrderEncryption(at now: MonotonicTime) {
+    func refreshEncryptionKeysAndRecipients(at now: MonotonicTime) {
         guard store != nil else { return }
         if seals.nextCheckAt <= now {
             seals.nextCheckAt = now + Limits.heartbeatInterval / 2
             reloadDecryptionKeys()
-            refreshEarlierReleaseHosts(at: now)
-            for (key, value) in seals.sealing.takeUnpublishedReaderRecords() {
+            refreshHostsNeedingPlainText(at: now)
+            for (key, value) in seals.sealing.takeUnpublishedOwnKeyRecords() {
                 store?.enqueueWrite(key, value)
             }
             if case let readers = seals.sealing.readerKeys, readers != seals.readers {
                 seals.readers = readers
                 // The recipients have changed, but resend the host status only if it has encrypted parts. Otherwise, every host
                 // would resend its status each time a host joins.
-                if sealedStatus != placer.hostStatus.encoded() { placer.incrementStatusNumber() }
+                if sealedStatus != placer.hostStatus.encoded() { placer.incrementStatusSequenceNumber() }
                 isOutdated = true
             }
         }
-        let keys = seals.sealing.storeKeysDueForRewrite(
-            localOrder: encodedOrder, hostGoesFirst: { $0 < host && placer.isAlive($0, at: now) }, at: now)
-        for key in keys { if let bytes = encodedOrder(forKey: key) { store?.enqueueWrite(key, bytes) } }
+        let keys = seals.sealing.takeStoreKeysDueForReencryption(
+            localOrder: encodedDeploymentOrder, hostGoesFirst: { $0 < host && placer.isAlive($0, at: now) },
+            at: now)
+        for key in keys {
+            if let bytes = encodedDeploymentOrder(forStoreKey: key) { store?.enqueueWrite(key, bytes) }
+        }
     }
 
     /// Loads this host's decryption keys. A key is reloaded only if its certificate has changed.
     func reloadDecryptionKeys() {
-        guard let trust = try? trust.loadCurrent() else { return }
+        guard let trust = try? trust.loadCurrentVerifier() else { return }
         let paths = paths.withCurrentDomain
         var files = [(certificate: paths.issuerCertificateFile, key: paths.issuerKeyFile)]
         for directory in Set([paths.policyKeyDirectory, paths.policyDirectory]).sorted() {
@@ -134,7 +143,7 @@ extension PlacementContext {
             guard let certificate = bytes.flatMap({ try? Certificate(canonical: $0) }),
                 let seed = FileBytes.read(file.key, limit: 32, followsLink: false), seed.count == 32
             else { continue }
-            seals.keys[file.certificate] = OrderDecryptionKey(SigningKeyPair(seed: seed), certificate)
+            seals.keys[file.certificate] = DeploymentDecryptionKey(SigningKeyPair(seed: seed), certificate)
             guard certificate.kind == .issuer, certificate.contents.names != names else { continue }
             names = certificate.contents.names
             isOutdated = true
@@ -144,11 +153,11 @@ extension PlacementContext {
             files.compactMap { seals.keys[$0.certificate] }, trust, at: WallTime.current())
     }
 
-    private func refreshEarlierReleaseHosts(at now: MonotonicTime) {
+    private func refreshHostsNeedingPlainText(at now: MonotonicTime) {
         let others = placer.otherHostStatuses.filter(\.isOfEarlierRelease).map {
             (hostStatus: $0, isAlive: reports.beating.contains($0.host) && placer.isAlive($0.host, at: now))
         }
-        var earlier = HostsNeedingPlainTextOrders()
+        var earlier = HostsWithoutOrderEncryption()
         if !others.isEmpty || !leases.all.isEmpty {
             let file = FileBytes.read(
                 paths.withCurrentDomain.knownHostsFile, limit: Limits.hostsFileBytesMaximum,
@@ -156,7 +165,7 @@ extension PlacementContext {
             let known = file.flatMap { try? KnownHosts(canonical: $0) }
             seals.invitations = (known?.hosts ?? [:]).mapValues(\.names).filter { !$0.value.isEmpty }
             if !others.isEmpty {
-                earlier = HostsNeedingPlainTextOrders(others, known: known?.hosts ?? [:], own: host)
+                earlier = HostsWithoutOrderEncryption(others, known: known?.hosts ?? [:], own: host)
             }
         }
         guard earlier != facts.earlier else { return }

@@ -20,14 +20,14 @@ struct DomainStoreState {
     fileprivate static let statusPrefix = "sheet:"
     static let beatKey = "beat"
     /// The key of a routing message, which names this host and the recipients of the message that follows; see
-    /// `PublishedMessageRoutes`. A `StoreRelay` also sends this key, to announce that it supports routing.
+    /// `PublishedMessageRoutes`. A `DomainStoreRelayProgram` also sends this key, to announce that it supports routing.
     static let routeKey = "route"
 
     /// The CBOR tag of a message that tells a host the latest start time that the sender knows for that host's runner.
     fileprivate static let laterRunTag: CBOR = .unsigned(81)
 
     /// Returns whether values under this key are published as messages instead of being stored.
-    static func isMessageKey(_ key: String) -> Bool { key == beatKey || key == routeKey }
+    static func isTransientMessageKey(_ key: String) -> Bool { key == beatKey || key == routeKey }
 
     /// The time from which this host counts as in sync with the shared store; nil until the whole store has been read. The time
     /// is shortly after that read, so that the store's replicas have a moment to connect.
@@ -84,13 +84,13 @@ struct DomainStoreState {
 
     mutating func markDisconnected() { syncedAt = nil }
 
-    func nextDecisionTime(after now: MonotonicTime) -> MonotonicTime {
+    func nextSyncOrCheckTime(after now: MonotonicTime) -> MonotonicTime {
         syncedAt.flatMap { $0 > now ? min($0, nextCheckAt) : nil } ?? nextCheckAt
     }
 }
 
 extension PlacementContext {
-    func beginStoreSync() {
+    func resetForFullStoreRead() {
         let keys = Set(allKeys)
         store?.syncedAt = nil
         store?.shown = nil
@@ -100,7 +100,7 @@ extension PlacementContext {
         store?.sentReport = nil
         store?.missing = keys
         reports.hasEntered = true
-        seals.sealing.clearStoreCache()
+        seals.sealing.clearCachedSharedStoreState()
         reloadDecryptionKeys()
         isOutdated = true
     }
@@ -114,7 +114,7 @@ extension PlacementContext {
             store?.hasRoutes = true
             return
         }
-        guard !reports.enqueueIfHistoryOrAlertEntry(key, value) else { return }
+        guard !reports.enqueueStoreEntryIfHistoryOrAlert(key, value) else { return }
         if key == DomainStoreState.statusPrefix + host,
             (try? HostStatus(canonical: value))?.begun == placer.hostStatus.begun
         {
@@ -125,16 +125,16 @@ extension PlacementContext {
         if key.isEmpty {
             store?.syncedAt = now + Limits.meetingDuration
             for key in store?.missing.sorted() ?? [] {
-                if let bytes = encodedOrder(forKey: key) { store?.enqueueWrite(key, bytes) }
+                if let bytes = encodedDeploymentOrder(forStoreKey: key) { store?.enqueueWrite(key, bytes) }
             }
             store?.missing = []
-            duplicates.publishRestorationRecord(to: &store)
+            duplicates.announceRestoreFromBackup(in: &store)
             seals.nextCheckAt = now
-        } else if key.hasPrefix(OrderReaderRegistry.keyPrefix) {
-            seals.sealing.receiveReaderRecord(value, under: key, at: WallTime.current())
+        } else if key.hasPrefix(DeploymentReaderRegistry.keyPrefix) {
+            seals.sealing.receiveReaderKeyRecord(value, under: key, at: WallTime.current())
             seals.nextCheckAt = now
         } else if key == HostRestoredFromBackupRecord.storeKey(of: host) {
-            duplicates.receiveRestorationRecord(value, store: &store)
+            duplicates.checkWhetherReplacedByRestoredHost(record: value, store: &store)
         } else if key.hasPrefix(DomainStoreState.statusPrefix) {
             guard let status = seals.sealing.decodeSealedStatus(value),
                 key == DomainStoreState.statusPrefix + status.host
@@ -147,7 +147,7 @@ extension PlacementContext {
             if status.isOfEarlierRelease != (facts.earlier.names[status.host] != nil) {
                 seals.nextCheckAt = now
             }
-            placer.update(status, at: now)
+            placer.recordHostStatus(status, at: now)
             runs.ledger.mergeRecords(from: status)
             if status.host == host {
                 // Publish this host's status again. The status in the store was written by an earlier runner, or by another
@@ -157,8 +157,8 @@ extension PlacementContext {
                 store?.statuses[status.host] = status
             }
         } else if key.hasPrefix(PlacementOrder.keyPrefix) || key.hasPrefix(PlacementOrder.formerPrefix) {
-            guard let bytes = decrypt(order: value, under: key) else { return }
-            do throws(RunnerFailure) { try receive(order: bytes, under: key, at: now) } catch {
+            guard let bytes = decryptDeploymentOrder(value, storeKey: key) else { return }
+            do throws(RunnerFailure) { try receiveOrderFromSharedStore(bytes, under: key, at: now) } catch {
                 log("\(key) ignored: \(error); this deployment change is not applied on this host")
             }
         }
@@ -167,42 +167,42 @@ extension PlacementContext {
     private func handleHeartbeatChannelMessage(_ value: [UInt8], at now: MonotonicTime) {
         guard let fields = try? CBORFields(array: CBOR(canonical: value)) else { return }
         if let key = fields[0]?.asText, let record = fields[1]?.asBytes,
-            reports.enqueueIfHistoryOrAlertEntry(key, record)
+            reports.enqueueStoreEntryIfHistoryOrAlert(key, record)
         {
             return
         }
-        if fields[0] == DomainStoreState.laterRunTag { return handleLaterStartTimeReport(fields) }
+        if fields[0] == DomainStoreState.laterRunTag { return handleLaterRunnerStartTimeReport(fields) }
         guard let host = fields[0]?.asText, let beat = fields[1]?.asUnsigned else {
             return leases.enqueueReceivedMessages(fields)
         }
-        if let run = fields[4]?.asUnsigned, let later = placer.knownStartTime(of: host, ifLaterThan: run) {
+        if let run = fields[4]?.asUnsigned, let later = placer.recordedStartTime(of: host, ifLaterThan: run) {
             store?.enqueueMessage(
                 CBOR.array([DomainStoreState.laterRunTag, .text(host), .unsigned(later)]).encoded())
         }
-        if let mark = fields[5].flatMap({ try? RunnerRunIdentity($0) }), host == self.host,
-            duplicates.observeRunShouldBroadcast(mark)
+        if let mark = fields[5].flatMap({ try? RunnerProcessIdentity($0) }), host == self.host,
+            duplicates.handleHeartbeatWithOwnHostName(mark)
         {
             placer.scheduleHeartbeatBroadcast(at: now)
         }
         if duplicates.isClone { isOutdated = true }
         if placer.handleHeartbeat(
             host, beat: beat, of: fields[4]?.asUnsigned, HeartbeatUsageCoding.decode(fields[2]),
-            requests: fields[6].flatMap(HeartbeatRequests.init), at: now)
+            requests: fields[6].flatMap(HeartbeatProbeRequests.init), at: now)
         {
             isOutdated = true
             seals.nextCheckAt = now
         }
-        if reports.recordReport(fields[3], of: host) { isOutdated = true }
+        if reports.recordHeartbeatAlertReport(fields[3], from: host) { isOutdated = true }
         if host != self.host { store?.otherHostHeardAt = now }
     }
 
     /// Handles another host's report that it knows a later start time for this host's runner. This host advances its own start
     /// time past the reported time. A report that equals the current start time is ignored, because such a report answers a late
     /// heartbeat of the previous runner.
-    private func handleLaterStartTimeReport(_ fields: CBORFields) {
+    private func handleLaterRunnerStartTimeReport(_ fields: CBORFields) {
         guard fields[1]?.asText == host, let later = fields[2]?.asCounter, later > placer.hostStatus.begun
         else { return }
-        placer.advanceOwnStartTime(after: later)
+        placer.advanceReportedStartTime(past: later)
         isOutdated = true
     }
 
@@ -210,9 +210,9 @@ extension PlacementContext {
     var nextHeartbeatTime: MonotonicTime? { store?.isConnected == true ? placer.nextHeartbeatTime : nil }
 
     /// Sends this host's heartbeat, if it is due.
-    func sendHeartbeat(at now: MonotonicTime) {
+    func sendHeartbeatIfDue(at now: MonotonicTime) {
         guard store?.isConnected == true else { return }
-        placer.detectSuspension(at: now)
+        placer.resetLivenessTimersAfterSuspend(at: now)
         if store?.sentReport != reports.own {
             store?.sentReport = reports.own
             placer.scheduleHeartbeatBroadcast(at: now)
@@ -234,7 +234,7 @@ extension PlacementContext {
     /// Whether this host's status has changed since it was last written to the shared store.
     var hasUnpublishedStatus: Bool { store != nil && store?.shown != placer.hostStatus }
 
-    func publishStatus(at now: MonotonicTime) {
+    func publishHostStatusIfDue(at now: MonotonicTime) {
         guard hasUnpublishedStatus, let nextPublishAt = store?.nextPublishAt else { return }
         let hasOrder: Bool = store?.updates.contains { $0.key.hasPrefix(PlacementOrder.keyPrefix) } == true
         guard nextPublishAt <= now || hasOrder else { return }

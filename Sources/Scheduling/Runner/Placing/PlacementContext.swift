@@ -17,7 +17,7 @@ import SystemIO
 import Workloads
 
 final class PlacementContext {
-    let scope: OrderScope
+    let scope: DeploymentOrderScope
     let host: String
     let paths: MeshPaths
     /// The patterns of the workload names for which this host's issuer may issue certificates.
@@ -26,37 +26,39 @@ final class PlacementContext {
     var facts = HostPlacer.LocalHostState()
 
     /// The current deployment orders, by their key in the store.
-    var orders: OrderConflictResolver.CurrentOrders = [:]
+    var orders: DeploymentOrderConflictResolver.CurrentOrders = [:]
     /// For each workload, the deployment order that applied before its spec last changed. `mesh rollback` uses these.
     var formerOrders: [String: [UInt8]] = [:]
     /// For each workload, the part of its deployment order that the placer (the scheduler) uses.
-    var works: [WorkloadName: PlacedWorkloadList.PlacedWorkload] = [:] { didSet { leases.isOutdated = true } }
+    var works: [WorkloadName: DeployedWorkloadList.PlacedWorkload] = [:] {
+        didSet { leases.isOutdated = true }
+    }
     /// For each workload whose new version hasn't yet proved stable, the deployment order to roll back to.
     var fallbacks: [WorkloadName: PlacementOrder] = [:]
-    var files: OrderFileStore
+    var files: DeploymentOrderFileStore
     lazy var leases = FailoverLeaseSet(paths)
     var runs: DomainJobRunStore
     let updates: ImageUpdateScheduler
     let probe = HostResourceProbe()
-    let frozenReaders = VolumeSnapshotReaderTracker()
-    let duplicates: DuplicateHostDetector
+    let frozenReaders = FrozenVolumeFilesTracker()
+    let duplicates: DuplicateHostIdentityDetector
     private let devices = CDIDeviceCache()
     var trust: CachedTrustFiles
-    var disputes = OrderConflictResolver()
-    lazy var seals = OrderEncryptionState()
+    var disputes = DeploymentOrderConflictResolver()
+    lazy var seals = DeploymentOrderEncryptionState()
     var nextRevalidationAt = MonotonicTime(nanoseconds: 0)
     /// Workloads whose orders have changed since the last reconcile pass.
     var changed: Set<WorkloadName> = []
     /// The domain's store, or nil in the host scope.
     var store: DomainStoreState?
-    var reports = HostReportBuffer()
+    var reports = AlertAndHistoryBuffer()
     /// The workloads that have a local deployment order on this host. This host doesn't also run them for the domain.
     var ownNames: Set<WorkloadName> = [] { didSet { if ownNames != oldValue { isOutdated = true } } }
 
     /// Whether the host is shutting down, and so reports itself as drained regardless of its configured scheduling status.
     var isShuttingDown = false { didSet { isOutdated = true } }
     /// After a reboot, this host reserves the workloads that it ran before, until this time. See
-    /// `LeftoverContainerChanges.reserveWorkloadsAfterReboot`.
+    /// `LeftoverWritableLayerTracker.reserveWorkloadsWithLocalLayers`.
     var claimDeadline: MonotonicTime?
 
     /// Whether any input of the placer has changed since the last placement decision.
@@ -77,13 +79,14 @@ final class PlacementContext {
         let machine = HostUsage.machineName
         self.init(
             .host,
-            PlacementContext.issuerHostAndNames(paths)?.host ?? WorkloadName.dnsLabel(fromHostName: machine),
+            PlacementContext.issuerHostAndWorkloadPatterns(paths)?.host
+                ?? WorkloadName.dnsLabel(fromHostName: machine),
             [],
             paths, log)
     }
 
     convenience init(domain paths: MeshPaths, log: (String) -> Void) throws(RunnerFailure) {
-        guard let issuer = PlacementContext.issuerHostAndNames(paths) else {
+        guard let issuer = PlacementContext.issuerHostAndWorkloadPatterns(paths) else {
             throw RunnerFailure(
                 "cannot read the host name from \(paths.withCurrentDomain.issuerCertificateFile)",
                 fix: "run mesh hosts")
@@ -92,7 +95,7 @@ final class PlacementContext {
     }
 
     private init(
-        _ scope: OrderScope, _ host: String, _ names: [IdentityPattern], _ paths: MeshPaths,
+        _ scope: DeploymentOrderScope, _ host: String, _ names: [IdentityPattern], _ paths: MeshPaths,
         _ log: (String) -> Void
     ) {
         self.scope = scope
@@ -101,11 +104,11 @@ final class PlacementContext {
         self.paths = paths
         let begun = UInt64(max(0, WallTime.current().milliseconds))
         placer = HostPlacer(host: host, begun: begun)
-        files = OrderFileStore(paths, scope)
+        files = DeploymentOrderFileStore(paths, scope)
         runs = DomainJobRunStore(paths, scope)
         trust = CachedTrustFiles(paths)
         updates = ImageUpdateScheduler(paths, scope)
-        duplicates = DuplicateHostDetector(
+        duplicates = DuplicateHostIdentityDetector(
             host: host, paths: paths, clones: scope == .domain ? ClonedHostDetector(paths, start: begun) : nil
         )
         if scope == .domain {
@@ -117,10 +120,12 @@ final class PlacementContext {
             facts.capacity.memory = .max
             facts.capacity.processors = .max
         }
-        loadOrders(log)
+        loadDeploymentOrdersFromDisk(log: log)
     }
 
-    private static func issuerHostAndNames(_ paths: MeshPaths) -> (host: String, names: [IdentityPattern])? {
+    private static func issuerHostAndWorkloadPatterns(_ paths: MeshPaths) -> (
+        host: String, names: [IdentityPattern]
+    )? {
         guard let issuer = issuerCertificate(paths), case .host(let host)? = issuer.subject else {
             return nil
         }
@@ -136,7 +141,7 @@ final class PlacementContext {
     }
 
     /// Whether the placer has received enough of the domain's state to decide.
-    func isSynced(at now: MonotonicTime) -> Bool {
+    func hasSyncedDomainState(at now: MonotonicTime) -> Bool {
         guard let store else { return true }
         return store.syncedAt.map { $0 <= now } ?? false
     }
@@ -153,19 +158,19 @@ final class PlacementContext {
 
     /// Runs the placer, and returns the instances to start and stop. The placer is skipped if nothing has changed, so heartbeats
     /// alone cost almost nothing.
-    func decidePlacement(
-        _ launches: InstanceSupervisor.InstanceStateReport, _ supervisor: InstanceSupervisor,
-        _ uses: VolumeUsageTimes,
+    func runPlacer(
+        instances launches: InstanceSupervisor.InstanceStateReport, supervisor: InstanceSupervisor,
+        volumeUsage uses: VolumeLastUseTracker,
         at now: MonotonicTime
     ) -> [HostPlacer.RunnerInstruction] {
-        files.retryUnsavedOrders(at: now)
+        files.retrySavingOrdersIfDue(at: now)
         wakesAt = files.next
         guard store == nil || store?.syncedAt != nil else { return [] }
-        placer.detectSuspension(at: now)
-        sendHeartbeat(at: now)
+        placer.resetLivenessTimersAfterSuspend(at: now)
+        sendHeartbeatIfDue(at: now)
         probe.measureIfDue(self, at: now)
-        revalidateOrders(at: now)
-        refreshOrderEncryption(at: now)
+        reverifyDeploymentOrdersIfDue(at: now)
+        refreshEncryptionKeysAndRecipients(at: now)
         var orders: [HostPlacer.RunnerInstruction] = []
         let due = MonotonicTime?.earlier(placer.nextDeadline, decidesAt)
         let isChanged: Bool = isOutdated || launches.all != decidedOn
@@ -175,13 +180,14 @@ final class PlacementContext {
             decidedOn = launches.all
             facts.details.generation = HostStatus.Details.currentGeneration
             orders = placer.decidePlacement(
-                launches.all, store == nil ? facts : collectLocalHostState(supervisor, uses, at: now), at: now
+                localInstances: launches.all,
+                localState: store == nil ? facts : collectLocalHostState(supervisor, uses, at: now), at: now
             )
-            decidesAt = store?.nextDecisionTime(after: now)
+            decidesAt = store?.nextSyncOrCheckTime(after: now)
             // Decide again soon, in case the runner can't carry out these actions.
             if !orders.isEmpty { decidesAt = .earlier(decidesAt, now + Limits.heartbeatInterval) }
         }
-        publishStatus(at: now)
+        publishHostStatusIfDue(at: now)
         for time in [decidesAt, launches.next, hasUnpublishedStatus ? store?.nextPublishAt : nil] {
             wakesAt = .earlier(wakesAt, time)
         }
@@ -196,7 +202,7 @@ final class PlacementContext {
     }
 
     /// Records which start dependencies of this scope's workloads are satisfied by workloads of the `other` scope (local or domain).
-    func updateMetDependencies(by other: PlacementContext) {
+    func recordDependenciesMet(inOtherScope other: PlacementContext) {
         let met = Set(placer.specs.values.flatMap(\.needs).filter { other.placer.isDependencyMet($0) })
         if met != facts.metNeeds {
             facts.metNeeds = met
@@ -206,9 +212,9 @@ final class PlacementContext {
 
     // MARK: Responses to the mesh command
 
-    func placedWorkloads(at now: MonotonicTime) -> PlacedWorkloadList {
-        var list = PlacedWorkloadList()
-        (list.host, list.isHeard) = (host, isSynced(at: now))
+    func placedWorkloads(at now: MonotonicTime) -> DeployedWorkloadList {
+        var list = DeployedWorkloadList()
+        (list.host, list.isHeard) = (host, hasSyncedDomainState(at: now))
         list.works = works.values.sorted { $0.workload < $1.workload }
         let known = Set(placer.otherHostStatuses.map(\.host))
         list.formerHosts = (store?.statuses.values.filter { !known.contains($0.host) } ?? [])
@@ -217,10 +223,10 @@ final class PlacementContext {
     }
 
     func hostStatuses(at now: MonotonicTime) -> [HostStatusWithLiveness] {
-        guard isSynced(at: now), !isAwaitingOrderKeys(at: now) else { return [] }
+        guard hasSyncedDomainState(at: now), !isAwaitingDecryptableOrders(at: now) else { return [] }
         return placer.allHosts.map {
             HostStatusWithLiveness(
-                hostStatus: addingRefusalsForUnreadableOrders($0).encoded(),
+                hostStatus: addingRefusalsForUndecryptableOrders(to: $0).encoded(),
                 isAlive: placer.isAlive($0.host, at: now),
                 silence: placer.silenceDuration(of: $0.host, at: now).map { $0.milliseconds / 1_000 })
         }

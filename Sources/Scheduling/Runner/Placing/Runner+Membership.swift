@@ -27,7 +27,7 @@ extension Runner {
             workload: WorkloadName.domainStore, configuration: Array(configuration.utf8), source: "mesh",
             directory: "/")
         spec.keepsLog = true
-        try runSystemWorkload(spec, restarts: true)
+        try deploySystemWorkloadLocally(spec, restartsIfRunning: true)
         placing = domain
     }
 
@@ -37,32 +37,32 @@ extension Runner {
         gateway = GatewayReconciler(instances: instances)
         for entry in supervisor.kept.values
         where entry.placement.scope == .domain && entry.phase.process == nil {
-            stopInstance(entry, keepsRecord: false, at: MonotonicTime.current())
+            stopInstance(entry, keepsListedAsStopped: false, at: MonotonicTime.current())
         }
     }
 
     /// Checks whether this host was removed, replaced or cloned, and stops its workloads if so.
     ///
     /// - Parameter isUrgent: bypasses the rate limit, because an instance may be about to start.
-    func checkHostExclusion(force isUrgent: Bool) {
+    func stopWorkloadsIfHostExcluded(bypassingRateLimit isUrgent: Bool) {
         let now = MonotonicTime.current()
-        if let reason = dismissal.detectNewExclusion(placing, force: isUrgent, at: now) {
+        if let reason = dismissal.detectNewExclusion(in: placing, bypassingRateLimit: isUrgent, at: now) {
             handleHostExclusion(reason, at: now)
         }
     }
 
     func requireHostNotExcluded() throws(RunnerFailure) {
-        checkHostExclusion(force: true)
+        stopWorkloadsIfHostExcluded(bypassingRateLimit: true)
         if let reason = dismissal.current { throw RunnerFailure(reason.problemDescription, fix: reason.fix) }
     }
 
     private func handleHostExclusion(_ reason: HostExclusionReason, at now: MonotonicTime) {
         log("\(reason.problemDescription); \(reason.fix)")
-        hostAgent.stop()
+        hostAgent.killAgent()
         monitor.alerts.clearAlertConditions()
         leaveDomain()
         for entry in supervisor.kept.values where entry.placement.scope == .domain {
-            stopInstance(entry, keepsRecord: false, at: now)
+            stopInstance(entry, keepsListedAsStopped: false, at: now)
         }
         for (order, _) in own.orders.values {
             guard case .run(let spec, _, let turn) = order.subject else { continue }
@@ -70,7 +70,7 @@ extension Runner {
             let next = PlacementOrder(
                 domain: nil, issuedAt: WallTime.current(),
                 subject: isOfMesh ? .remove(spec.workload) : .run(spec, isStopped: true, turn: turn))
-            _ = try? own.acceptOrder(next.encodedUnsigned(), at: now)
+            _ = try? own.acceptSubmittedDeploymentOrder(next.encodedUnsigned(), at: now)
         }
     }
 }

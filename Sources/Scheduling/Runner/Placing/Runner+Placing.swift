@@ -11,15 +11,15 @@ import Workloads
 extension Runner {
     /// Runs the placers and the supervisor until neither has anything left to do, for at most four rounds.
     func reconcileInstances() {
-        checkHostExclusion(force: placing?.isOutdated == true)
+        stopWorkloadsIfHostExcluded(bypassingRateLimit: placing?.isOutdated == true)
         supervisor.lasting.formIntersection(supervisor.begun.keys)
         // The loop is bounded, because an action that can't be executed would be repeated endlessly.
         for _ in 0..<4 {
             let now = MonotonicTime.current()
             for entry in supervisor.kept.values {
                 guard case .running(let process, let since) = entry.phase else { continue }
-                detectProgramStart(process)
-                guard confirmProgramStart(process, since: since, at: now) else { continue }
+                recordProgramStartIfBegun(launcherPID: process)
+                guard confirmProgramStayedUp(launcherPID: process, since: since, at: now) else { continue }
                 admission.enqueueVolumeCheck(of: entry, .use)
                 supervisor.makeHealthCheckDue(of: entry.slot, at: now)
             }
@@ -29,12 +29,12 @@ extension Runner {
             var hasActed = runPlacer(own, at: now)
             if let placing {
                 placing.ownNames = Set(own.works.keys)
-                gateway.reportPortStatus(supervisor, placing, at: now)
+                gateway.addGatewayPortsToHostStatus(supervisor: supervisor, domain: placing, at: now)
                 publishInstanceStatuses(placing, at: now)
                 hasActed = runPlacer(placing, at: now) || hasActed
-                own.updateMetDependencies(by: placing)
-                relay.sendPendingWrites(placing, at: now)
-                if relay.scheduleResetIfClockWasAhead(placing, at: now) {
+                own.recordDependenciesMet(inOtherScope: placing)
+                relay.sendPendingStoreUpdates(from: placing, at: now)
+                if relay.scheduleStoreWipeIfClockWasAhead(placing, at: now) {
                     performSupervisorActions(supervisor.restart(Slot(WorkloadName.domainStore), at: now))
                 }
             }
@@ -42,7 +42,7 @@ extension Runner {
             // Consult the run ledger before starting anything, because a job that has just moved here may already have run.
             if hasActed { syncJobRunsWithLedger(at: moment) }
             supervisor.held = own.placer.held.union(placing?.placer.held ?? [])
-            supervisor.held.formUnion(startupHold.blockedSlots(supervisor, placing, at: now))
+            supervisor.held.formUnion(startupHold.updateDelayedInstances(supervisor, placing, at: now))
             let blocked: [Slot] =
                 admission.startChecksAndListBlockedSlots(supervisor, at: moment)
                 + leases.slotsWithoutLease(supervisor, placing, at: now)
@@ -54,47 +54,51 @@ extension Runner {
     }
 
     private func runPlacer(_ placing: PlacementContext, at now: MonotonicTime) -> Bool {
-        placing.rollBackFailedVersions(supervisor, at: now, log)
+        placing.rollBackFailedVersions(supervisor: supervisor, at: now, log: log)
         let changed = placing.changed
         placing.changed = []
-        if !changed.isEmpty { gateway.invalidate() }
+        if !changed.isEmpty { gateway.markGatewayOutdated() }
         for name in changed {
             updateInstancesWithoutRestart(name, placing, at: now)
-            if let order = placing.order(of: name) {
-                supervisor.applyStopTimeout(of: order, in: placing.scope, at: now)
+            if let order = placing.currentDeploymentOrder(of: name) {
+                supervisor.applyDeploymentStopTimeout(of: order, in: placing.scope, at: now)
             }
         }
         for name in changed where placing.placer.specs[name]?.isRemoved == true {
             let instance = supervisor.instances(of: name).first { $0.placement.scope == placing.scope }
-            admission.beginWorkloadRemoval(of: name, instance: instance)
+            admission.rememberRemovedWorkload(name, instance: instance)
         }
         if placing.scope == .domain {
             if !shutdown.isActive {
-                strandedChanges.reserveWorkloadsAfterReboot(supervisor, placing, at: now)
+                strandedChanges.reserveWorkloadsWithLocalLayers(supervisor, placing, at: now)
             }
             prefetcher.updateMissingImages(of: changed, supervisor, placing)
             for name in changed { placing.refreshVolumeWriteStatus(of: name, supervisor) }
         }
-        performSupervisorActions(supervisor.stopReplacedInstances(at: now))
-        let launches = supervisor.instanceStates(
-            in: placing.scope, reloading: reloads.slots, recordingVolumes: admission.workloadsBeingRecorded,
+        performSupervisorActions(supervisor.stopSupersededPredecessors(at: now))
+        let launches = supervisor.makeInstanceStateReport(
+            in: placing.scope, awaitingReload: reloads.slots,
+            awaitingVolumeCheck: admission.workloadsBeingRecorded,
             at: now)
-        let orders = placing.decidePlacement(launches, supervisor, volumeUses, at: now)
+        let orders = placing.runPlacer(
+            instances: launches, supervisor: supervisor, volumeUsage: volumeUses, at: now)
         for order in orders {
             switch order {
             case .start(let slot, let epoch, let version):
                 assignInstance(
-                    slot, InstanceSupervisor.Placement(placing.scope, epoch: epoch, version: version),
+                    slot, InstanceSupervisor.PlacementDecision(placing.scope, epoch: epoch, version: version),
                     placing,
                     at: now)
             case .end(let slot, let why): stopInstance(slot, because: why, placing, at: now)
             }
         }
-        if placing.isSynced(at: now) { removeUnneededStoppedInstances(placing, at: now) }
+        if placing.hasSyncedDomainState(at: now) { removeUnneededStoppedInstances(placing, at: now) }
         if placing.scope == .domain {
-            prefetcher.fetchImages(placing, at: now)
-            restartVolumeSnapshotReaders(placing, at: now)
-            if placing.isSynced(at: now) { strandedChanges.discardUnclaimedChanges(supervisor, own, placing) }
+            prefetcher.startDueImagePulls(placement: placing, at: now)
+            restartReadersOfArrivedVolumes(in: placing, at: now)
+            if placing.hasSyncedDomainState(at: now) {
+                strandedChanges.discardLayersNoLongerNeeded(supervisor, own, placing)
+            }
         }
         if !changed.isEmpty { carriedVolumes.removeUnusedGeneratedVolumes(supervisor, own, self.placing) }
         if !shutdown.isActive { placing.updates.startDueUpdates(placing, launch, poller, at: now) }
@@ -102,7 +106,7 @@ extension Runner {
     }
 
     /// Records when a launcher's program starts, as opposed to preparation such as pulling an image.
-    private func detectProgramStart(_ process: pid_t) {
+    private func recordProgramStartIfBegun(launcherPID process: pid_t) {
         guard supervisor.begun[process] == nil,
             PreLaunchSetupExecutor.hasProgramStarted(underProcess: process)
                 || instances.isGatewayAcceptingRequests(process),
@@ -115,7 +119,9 @@ extension Runner {
     /// because on a busy host a launcher outlives its program by seconds.
     ///
     /// - Returns: true from the one call that confirms the start, and false otherwise.
-    private func confirmProgramStart(_ process: pid_t, since: MonotonicTime, at now: MonotonicTime) -> Bool {
+    private func confirmProgramStayedUp(
+        launcherPID process: pid_t, since: MonotonicTime, at now: MonotonicTime
+    ) -> Bool {
         guard let begun = supervisor.begun[process], begun + Limits.startedDuration <= now,
             !supervisor.lasting.contains(process)
         else { return false }
@@ -137,8 +143,8 @@ extension Runner {
 
     /// Restarts the instances that read a frozen snapshot of a volume, once the volume itself has moved to this host. A running
     /// program would otherwise keep its old mount.
-    private func restartVolumeSnapshotReaders(_ placing: PlacementContext, at now: MonotonicTime) {
-        placing.frozenReaders.removeReadersOfArrivedVolumes(placing) { slot, volume in
+    private func restartReadersOfArrivedVolumes(in placing: PlacementContext, at now: MonotonicTime) {
+        placing.frozenReaders.untrackInstancesWithLocalVolume(in: placing) { slot, volume in
             guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
             log("restarting \(slot): volume \(volume) has moved to this host")
             performSupervisorActions(supervisor.restart(slot, at: now))
@@ -148,33 +154,35 @@ extension Runner {
     // MARK: Starting instances
 
     private func assignInstance(
-        _ slot: Slot, _ placement: InstanceSupervisor.Placement, _ placing: PlacementContext,
+        _ slot: Slot, _ placement: InstanceSupervisor.PlacementDecision, _ placing: PlacementContext,
         at now: MonotonicTime
     ) {
         let entry = supervisor.kept[slot]
         guard placing.works[slot.workload]?.version == placement.version,
-            case .run(let spec, _, let turn)? = placing.order(of: slot.workload)?.subject, !spec.isOutline,
+            case .run(let spec, _, let turn)? = placing.currentDeploymentOrder(of: slot.workload)?.subject,
+            !spec.isOutline,
             entry?.placement != placement || entry?.isWanted == false,
             // If the other scope (local or domain) has an instance in this slot, that instance must exit first.
             entry == nil || entry?.placement.scope == placement.scope
                 || entry?.isWanted == false && entry?.phase.process == nil
         else { return }
         do throws(RunnerFailure) {
-            guard try !vacateSlotOrRollBack(slot, for: spec, by: placement, placing, at: now) else { return }
-            try saveInstanceFiles(spec, number: slot.number, placement: placement)
+            guard try !moveOldInstanceAsideOrRestoreIt(slot, for: spec, by: placement, placing, at: now)
+            else { return }
+            try saveSpecAndFilesForInstance(spec, number: slot.number, placement: placement)
         } catch {
             log("not starting \(slot): cannot save its config: \(error)")
             return placing.markIneligible(slot.workload, because: error.description)
         }
         if placing.scope == .host { placing.facts.obstacles[slot.workload] = nil }
         log("\(slot) assigned to this host")
-        if entry?.isWanted != true { history.recordMoveToThisHost(of: slot, placing, at: now) }
+        if entry?.isWanted != true { history.recordIfMovedFromAnotherHost(slot, placement: placing, at: now) }
         let isRestart = entry?.spec.launchVersion == spec.launchVersion
         history.setStopReason(of: supervisor.kept[slot], isRestart ? "it was restarted" : "it was changed")
         performSupervisorActions(supervisor.ensureRunning(spec, as: slot.number, by: placement, at: now))
-        trackSchedule(of: spec)
+        addScheduleToTimetable(of: spec)
         // A changed restart counter means that `mesh restart` was run. For a scheduled workload, that starts a run immediately.
-        if spec.schedule.isSet, entry?.matchesRestartCounter(turn) == false {
+        if spec.schedule.isSet, entry?.wasStartedWithRestartCount(turn) == false {
             performSupervisorActions(supervisor.restart(slot, at: now))
         }
     }
@@ -183,14 +191,16 @@ extension Runner {
     private func updateInstancesWithoutRestart(
         _ name: WorkloadName, _ placing: PlacementContext, at now: MonotonicTime
     ) {
-        guard case .run(let spec, _, let turn)? = placing.order(of: name)?.subject, !spec.isOutline,
+        guard case .run(let spec, _, let turn)? = placing.currentDeploymentOrder(of: name)?.subject,
+            !spec.isOutline,
             let version = placing.works[name]?.version
         else { return }
         for entry in supervisor.instances(of: name)
         where entry.placement.scope == placing.scope && entry.isWanted && entry.spec != spec {
             guard
                 entry.placement.version == version
-                    || entry.spec.launchVersion == spec.launchVersion && entry.matchesRestartCounter(turn)
+                    || entry.spec.launchVersion == spec.launchVersion
+                        && entry.wasStartedWithRestartCount(turn)
             else { continue }
             var placement = entry.placement
             placement.version = version
@@ -198,7 +208,7 @@ extension Runner {
             // repeats the reload.
             let follows = reloads.tryLiveReload(of: entry, to: spec)
             do throws(RunnerFailure) {
-                try saveInstanceFiles(spec, number: entry.slot.number, placement: placement)
+                try saveSpecAndFilesForInstance(spec, number: entry.slot.number, placement: placement)
             } catch {
                 log("cannot save the change to \(entry.slot): \(error)")
             }
@@ -208,16 +218,18 @@ extension Runner {
                 admission.enqueueVolumeCheck(of: supervisor.kept[entry.slot], .use)
             }
             if !follows { performSupervisorActions(supervisor.restart(entry.slot, at: now)) }
-            trackSchedule(of: spec)
+            addScheduleToTimetable(of: spec)
         }
     }
 
-    func saveInstanceFiles(_ spec: WorkloadSpec, number: UInt32, placement: InstanceSupervisor.Placement)
+    func saveSpecAndFilesForInstance(
+        _ spec: WorkloadSpec, number: UInt32, placement: InstanceSupervisor.PlacementDecision
+    )
         throws(RunnerFailure)
     {
-        try carriedVolumes.writeFiles(of: spec, own, placing)
-        try files.forInstance(number).save(spec, isWanted: true, by: placement)
-        CompiledConfigFile.save(spec, files.forInstance(number))
+        try carriedVolumes.writeEmbeddedFilesToVolumes(of: spec, own, placing)
+        try files.forInstance(number).saveSpecAndConfig(spec, shouldRun: true, placement: placement)
+        CompiledConfigCache.writeCompiledConfig(of: spec, files: files.forInstance(number))
     }
 
     // MARK: Stopping instances
@@ -232,19 +244,21 @@ extension Runner {
         let isStop = placing.works[slot.workload]?.shouldRun == false
         let isRemoved = placing.works[slot.workload] == nil
         history.setStopReason(of: entry, isStop ? "it was stopped" : isRemoved ? "it was removed" : why)
-        stopInstance(entry, keepsRecord: isStop, at: now)
+        stopInstance(entry, keepsListedAsStopped: isStop, at: now)
         // When the workload's last regular instance stops, also stop its extra instances: old versions that are being replaced,
         // and overlapping scheduled runs.
         let entries = supervisor.instances(of: slot.workload).filter(\.isWanted)
         guard entries.allSatisfy(\.isExtraInstance) else { return }
-        for entry in entries { stopInstance(entry, keepsRecord: false, at: now) }
+        for entry in entries { stopInstance(entry, keepsListedAsStopped: false, at: now) }
     }
 
     func stopInstance(
-        _ entry: InstanceSupervisor.SupervisedInstance, keepsRecord isStop: Bool, at now: MonotonicTime
+        _ entry: InstanceSupervisor.SupervisedInstance, keepsListedAsStopped isStop: Bool,
+        at now: MonotonicTime
     ) {
         // Save the stop request first, so that the next runner completes the stop if this runner exits before the program does.
-        try? files.forInstance(entry.slot.number).save(entry.spec, isWanted: false, by: entry.placement)
+        try? files.forInstance(entry.slot.number).saveSpecAndConfig(
+            entry.spec, shouldRun: false, placement: entry.placement)
         performSupervisorActions(
             isStop
                 ? supervisor.stop(entry.slot, at: now) : supervisor.stopAndRemoveInstance(entry.slot, at: now)
@@ -260,7 +274,7 @@ extension Runner {
             guard
                 isRemoved
                     || placing.works[name]?.shouldRun == true
-                        && !placing.placer.isAssignedHereOrOpen(entry.slot)
+                        && !placing.placer.isAssignedHereOrUnassigned(entry.slot)
             else {
                 continue
             }
@@ -295,7 +309,7 @@ extension Runner {
 extension InstanceSupervisor.SupervisedInstance {
     /// Returns whether the instance runs with the deployment order's restart counter `turn`. If so, no restart has been requested
     /// since the instance started.
-    fileprivate func matchesRestartCounter(_ turn: UInt64) -> Bool {
+    fileprivate func wasStartedWithRestartCount(_ turn: UInt64) -> Bool {
         spec.versionHash(restartCount: turn) == placement.version
     }
 }

@@ -13,7 +13,7 @@ struct DomainJobRunStore {
     fileprivate(set) var waitsSince: MonotonicTime?
     private let file: String
 
-    init(_ paths: MeshPaths, _ scope: OrderScope) {
+    init(_ paths: MeshPaths, _ scope: DeploymentOrderScope) {
         // The file isn't called `runs`, because `mesh run` uses the directory STATE/runs.
         file = paths.state + "/job-runs"
         let bytes: [UInt8]? =
@@ -33,9 +33,9 @@ struct DomainJobRunStore {
 extension PlacementContext {
     /// Tells the ledger which job run the workload's deployment order now requests. `run` is nil if the workload was removed or
     /// isn't a job.
-    func setCurrentJobRun(_ run: UInt64?, of name: WorkloadName) {
+    func setCurrentJobRunInLedger(_ run: UInt64?, of name: WorkloadName) {
         guard scope == .domain else { return }
-        runs.ledger.setCurrentRun(run, of: name)
+        runs.ledger.setRunIDAndDropOtherRuns(run, of: name)
         if run != nil { for status in placer.otherHostStatuses { runs.ledger.mergeRecords(from: status) } }
     }
 
@@ -51,7 +51,7 @@ extension PlacementContext {
 
     /// Returns whether the instance has the currently deployed version of its workload. An instance of another version doesn't
     /// count as a run of the job.
-    fileprivate func hasDeployedVersion(_ entry: InstanceSupervisor.SupervisedInstance) -> Bool {
+    fileprivate func hasCurrentDeployedVersion(_ entry: InstanceSupervisor.SupervisedInstance) -> Bool {
         entry.placement.scope == .domain && works[entry.slot.workload]?.version == entry.placement.version
     }
 }
@@ -63,13 +63,13 @@ extension Runner {
         guard let placing else { return }
         let wall = WallTime.current()
         for entry in supervisor.kept.values
-        where entry.spec.restart != .always && placing.hasDeployedVersion(entry) {
+        where entry.spec.restart != .always && placing.hasCurrentDeployedVersion(entry) {
             if let state = entry.runState, !entry.run.wasEndedByShutdown {
                 placing.runs.ledger.recordState(
                     state, failures: entry.run.failures, of: entry.slot, on: placing.host, at: wall)
             }
             guard !entry.spec.schedule.isSet, let record = placing.runs.ledger[entry.slot],
-                let end = supervisor.applyRunRecord(
+                let end = supervisor.applyJobRunRecord(
                     record, in: entry.slot, age: record.time.duration(until: wall), at: now)
             else { continue }
             log("not starting \(entry.slot): it already ran on \(record.host)")
@@ -80,7 +80,7 @@ extension Runner {
 
     /// For a job that must run at most once, saves and publishes that the run has begun. Call this before the program starts.
     func recordJobRunStart(of entry: InstanceSupervisor.SupervisedInstance) {
-        guard let placing, placing.hasDeployedVersion(entry), entry.spec.runsAtMostOnce,
+        guard let placing, placing.hasCurrentDeployedVersion(entry), entry.spec.runsAtMostOnce,
             !entry.isExtraInstance
         else {
             return
@@ -91,7 +91,7 @@ extension Runner {
 
     /// Marks a job's run as open (not yet begun) again, if a deployment order interrupted the run or its program never started.
     /// Call this before the supervisor records the exit.
-    func reopenJobRunIfInterrupted(_ end: LauncherExitResult, of slot: Slot) {
+    func reopenJobRunIfInterrupted(exitResult end: LauncherExitResult, of slot: Slot) {
         guard let placing, let entry = supervisor.kept[slot], entry.placement.scope == .domain,
             entry.spec.restart != .always
         else { return }
@@ -113,7 +113,7 @@ extension Runner {
     /// Skips the scheduled runs that another host has handled.
     ///
     /// - Returns: the workloads whose scheduled runs must wait until the other hosts' statuses have arrived.
-    func syncSchedulesAndListWaiting(at wall: WallTime) -> Set<WorkloadName> {
+    func syncSchedulesReturningWaitingJobs(at wall: WallTime) -> Set<WorkloadName> {
         guard let placing else { return [] }
         let entries: [InstanceSupervisor.SupervisedInstance] = supervisor.kept.values.filter {
             $0.spec.schedule.isSet && $0.placement.scope == .domain && !$0.isExtraInstance
@@ -126,10 +126,10 @@ extension Runner {
             }
         }
         let now = MonotonicTime.current()
-        placing.placer.detectSuspension(at: now)
+        placing.placer.resetLivenessTimersAfterSuspend(at: now)
         let isBehind: Bool =
             !entries.isEmpty
-            && !(placing.isSynced(at: now) && placing.placer.hasHadTimeToSyncStatuses(at: now))
+            && !(placing.hasSyncedDomainState(at: now) && placing.placer.hasHadTimeToSyncStatuses(at: now))
         placing.runs.waitsSince = isBehind ? placing.runs.waitsSince ?? now : nil
         // Limit the wait, so that a host that stays isolated still runs its schedules.
         guard let since = placing.runs.waitsSince, now - since < Limits.scheduleWaitMaximum else { return [] }

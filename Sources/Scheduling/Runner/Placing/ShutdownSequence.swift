@@ -33,7 +33,7 @@ final class ShutdownSequence {
     private var handoverDeadline: MonotonicTime?
     /// The current shutdown step. Nil before the shutdown, and while workloads are being handed over to other hosts.
     private var step: ShutdownStep?
-    private var announcement: ShutdownAnnouncement?
+    private var announcement: ShutdownAnnouncementWait?
 
     init(launch: LauncherSpawner, log: @escaping (String) -> Void) {
         self.launch = launch
@@ -68,11 +68,13 @@ final class ShutdownSequence {
         }.map(\.slot.workload)
     }
 
-    /// Returns when `advance` must next be called. A timer is needed because a host that isn't connected to its store gets no
+    /// Returns when `advanceShutdownStep` must next be called. A timer is needed because a host that isn't connected to its store gets no
     /// heartbeats to wake it.
     func nextDeadline(at now: MonotonicTime) -> MonotonicTime? { isActive ? now + .milliseconds(250) : nil }
 
-    func advance(_ supervisor: InstanceSupervisor, _ placing: PlacementContext?, at now: MonotonicTime)
+    func advanceShutdownStep(
+        _ supervisor: InstanceSupervisor, _ placing: PlacementContext?, at now: MonotonicTime
+    )
         -> Action?
     {
         guard let handoverDeadline else { return nil }
@@ -91,11 +93,12 @@ final class ShutdownSequence {
             placing?.isShuttingDown = true
             step = nil
         case nil:
-            guard isAnnouncementComplete(supervisor, placing, at: now), isHandoverFinished(placing, at: now)
+            guard isShutdownAnnouncementComplete(supervisor, placing, at: now),
+                isWorkloadHandoverOver(placing, at: now)
             else {
                 return nil
             }
-            guard hasVolumesWithCopies(placing) else { return finish() }
+            guard isHomeOfReplicatedVolumes(placing) else { return finish() }
             step = .endingPrograms
             return .stopAllButStore
         case .endingPrograms?:
@@ -124,7 +127,7 @@ final class ShutdownSequence {
         return .stopAll
     }
 
-    private func hasVolumesWithCopies(_ placing: PlacementContext?) -> Bool {
+    private func isHomeOfReplicatedVolumes(_ placing: PlacementContext?) -> Bool {
         guard let placing else { return false }
         return placing.works.values.contains {
             $0.homeHost == placing.host && ($0.placement.data.copies > 1 || $0.placement.data.takesOver)
@@ -132,7 +135,7 @@ final class ShutdownSequence {
     }
 
     /// Returns whether this host can stop waiting for the other hosts to learn that it is shutting down.
-    private func isAnnouncementComplete(
+    private func isShutdownAnnouncementComplete(
         _ supervisor: InstanceSupervisor, _ placing: PlacementContext?, at now: MonotonicTime
     )
         -> Bool
@@ -142,10 +145,10 @@ final class ShutdownSequence {
         }
         guard let placing, hasMovableWork else { return true }
         let placer: HostPlacer = placing.placer
-        let isSynced: Bool = placing.isSynced(at: now)
-        var current: ShutdownAnnouncement = announcement ?? ShutdownAnnouncement(at: now)
+        let isSynced: Bool = placing.hasSyncedDomainState(at: now)
+        var current: ShutdownAnnouncementWait = announcement ?? ShutdownAnnouncementWait(at: now)
         defer { announcement = current }
-        return current.updateAndCheckComplete(
+        return current.pollWhetherShutdownMayContinue(
             isStatusWritten: isSynced && placer.hostStatus.duty == .drained && !placing.hasUnpublishedStatus,
             areOtherHostsDown: isSynced && placer.hasHadTimeToSyncStatuses(at: now)
                 && !placer.otherHostStatuses.contains { placer.isAlive($0.host, at: now) },
@@ -154,8 +157,9 @@ final class ShutdownSequence {
 
     /// Returns whether the handover is over: no remaining instance can move to another host, the deadline has passed, or this
     /// host isn't in sync with a domain.
-    private func isHandoverFinished(_ placing: PlacementContext?, at now: MonotonicTime) -> Bool {
-        guard let placing, placing.isSynced(at: now), let until = handoverDeadline, now < until else {
+    private func isWorkloadHandoverOver(_ placing: PlacementContext?, at now: MonotonicTime) -> Bool {
+        guard let placing, placing.hasSyncedDomainState(at: now), let until = handoverDeadline, now < until
+        else {
             return true
         }
         let placer = placing.placer

@@ -7,7 +7,7 @@ import SystemIO
 import Workloads
 
 final class UsageSampler {
-    private var watch = UsageAverager()
+    private var watch = ResourceUsageAverager()
     /// When to sample next, or nil if no instance is autoscaled.
     private(set) var next: MonotonicTime?
 
@@ -17,7 +17,7 @@ final class UsageSampler {
     ) {
         let entries = supervisor.kept.values.filter { $0.spec.placement.range != nil }
         guard !entries.isEmpty else {
-            if next != nil { (watch, next) = (UsageAverager(), nil) }
+            if next != nil { (watch, next) = (ResourceUsageAverager(), nil) }
             return
         }
         guard next.map({ $0 <= now }) ?? true else { return }
@@ -30,7 +30,8 @@ final class UsageSampler {
                 continue
             }
             seen.insert(entry.slot)
-            watch.addSample(entry.slot, process, ProcessUsage(below: process), at: now)
+            watch.addSample(
+                for: entry.slot, launcherPID: process, usage: ProcessUsage(below: process), at: now)
         }
         watch.retainSamples(only: seen)
         own.placer.usages = watch.usages

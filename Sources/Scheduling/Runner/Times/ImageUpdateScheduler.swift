@@ -19,7 +19,7 @@ final class ImageUpdateScheduler {
     private var pending: Set<WorkloadName> = []
     private var running: (process: pid_t, names: [WorkloadName])?
 
-    init(_ paths: MeshPaths, _ scope: OrderScope) {
+    init(_ paths: MeshPaths, _ scope: DeploymentOrderScope) {
         self.paths = paths
         updateTimeFile = "\(paths.state)/updates-\(scope.rawValue)"
     }
@@ -29,8 +29,8 @@ final class ImageUpdateScheduler {
     /// Sets a workload's update schedule from its deployment order.
     ///
     /// - Parameter order: nil if the workload is stopped or removed.
-    func setUpdateSchedule(of name: WorkloadName, from order: PlacementOrder?) {
-        let schedule = order?.spec.map { $0.withProgramTimeZone($0.placement.update) } ?? Schedule()
+    func setImageUpdateSchedule(of name: WorkloadName, fromDeployment order: PlacementOrder?) {
+        let schedule = order?.spec.map { $0.applyingProgramTimeZone(to: $0.placement.update) } ?? Schedule()
         let last =
             schedule.isSet
             ? order.map { max($0.issuedAt, TimestampFile.read(from: updateTimeFile) ?? $0.issuedAt) } : nil
@@ -46,23 +46,23 @@ final class ImageUpdateScheduler {
     func startDueUpdates(
         _ placing: PlacementContext, _ launch: LauncherSpawner, _ poller: EventPoller, at now: MonotonicTime
     ) {
-        guard placing.isSynced(at: now) else { return }
+        guard placing.hasSyncedDomainState(at: now) else { return }
         let names = timetable.takeDueWorkloads(at: WallTime.current(), TimeZones.utcOffsetSeconds)
         if !names.isEmpty { TimestampFile.write(WallTime.current(), to: updateTimeFile) }
         for name in names {
-            let origin = placing.order(of: name)?.origin?.host
+            let origin = placing.currentDeploymentOrder(of: name)?.origin?.host
             if placing.scope == .host
-                || placing.placer.hostCheckingImageUpdates(of: name, preferring: origin) == placing.host
+                || placing.placer.hostResponsibleForImageUpdates(of: name, preferring: origin) == placing.host
             {
                 pending.insert(name)
             } else {
-                publishResult(nil, updating: name, placing)
+                publishUpdateResult(failure: nil, of: name, in: placing)
             }
         }
         guard running == nil, !pending.isEmpty else { return }
         let due = pending.sorted().filter { placing.works[$0]?.placement.update.isSet == true }
         pending = []
-        guard let first = due.first.flatMap({ placing.order(of: $0)?.spec }) else { return }
+        guard let first = due.first.flatMap({ placing.currentDeploymentOrder(of: $0)?.spec }) else { return }
         let places = ["--runtime-dir", paths.runtime, "--state-dir", paths.state]
         let words = ["image", "update", "--once"] + places + due.map(\.description)
         guard let process = launch.startMeshCommandInNewGroup(words, with: first.inheritedEnvironment) else {
@@ -73,24 +73,25 @@ final class ImageUpdateScheduler {
         poller.watch(pidfd, as: .update(placing, pidfd: pidfd))
     }
 
-    func handleUpdateExit(_ placing: PlacementContext) {
+    func reapUpdateProcessAndPublishResults(_ placing: PlacementContext) {
         guard let (process, names) = running else { return }
         ChildProcess.wait(for: process)
         running = nil
         for name in names {
             let failure = FileBytes.read(
                 paths.imageUpdateFailureFile(name), limit: 4_096, followsLink: false)
-            publishResult(
-                failure.map { String(String(decoding: $0, as: UTF8.self).prefix(300)) }, updating: name,
-                placing)
+            publishUpdateResult(
+                failure: failure.map { String(String(decoding: $0, as: UTF8.self).prefix(300)) }, of: name,
+                in: placing)
         }
     }
 
     /// Publishes an update's result for `mesh ps` on every host.
-    private func publishResult(_ failure: String?, updating name: WorkloadName, _ placing: PlacementContext) {
+    private func publishUpdateResult(failure: String?, of name: WorkloadName, in placing: PlacementContext) {
         placing.facts.setbacks.removeAll { $0.workload == name && !$0.wasOrderReplaced }
         if let failure, let version = placing.works[name]?.version {
-            placing.facts.setbacks.append(OrderProblemReport(name, version: version, .notUpdated(failure)))
+            placing.facts.setbacks.append(
+                DeploymentProblemReport(name, version: version, .notUpdated(failure)))
         }
         placing.isOutdated = true
     }

@@ -11,8 +11,8 @@ import Workloads
 
 extension Runner {
     /// Tracks a spec's schedule from now, or from where the previous runner stopped.
-    func trackSchedule(of spec: WorkloadSpec, since last: WallTime? = nil) {
-        let schedule = spec.withProgramTimeZone(spec.schedule)
+    func addScheduleToTimetable(of spec: WorkloadSpec, lastChecked last: WallTime? = nil) {
+        let schedule = spec.applyingProgramTimeZone(to: spec.schedule)
         let now = WallTime.current()
         let isNew = timetable.setSchedule(
             schedule, of: spec.workload, last: last, at: now, TimeZones.utcOffsetSeconds)
@@ -27,7 +27,7 @@ extension Runner {
     func startDueScheduledRuns() {
         let now = WallTime.current()
         guard timetable.next != nil else { return }
-        let waiting: Set<WorkloadName> = syncSchedulesAndListWaiting(at: now)
+        let waiting: Set<WorkloadName> = syncSchedulesReturningWaitingJobs(at: now)
         for name in timetable.takeDueWorkloads(at: now, excluding: waiting, TimeZones.utcOffsetSeconds) {
             recordScheduledRun(of: name, at: now)
             for entry in supervisor.instances(of: name) {
@@ -41,7 +41,9 @@ extension Runner {
 
     /// Returns when the schedules must next be checked. The wait is at most a minute, because the wall clock may be set meanwhile.
     func nextScheduleCheck(at now: MonotonicTime) -> MonotonicTime? {
-        let heard = [own, placing].compactMap { $0 }.filter { $0.isSynced(at: now) && !shutdown.isActive }
+        let heard = [own, placing].compactMap { $0 }.filter {
+            $0.hasSyncedDomainState(at: now) && !shutdown.isActive
+        }
         // Scheduled runs that wait for the other hosts' statuses are already due, so their delay would be zero. Poll every 250 ms
         // instead.
         let least: MonotonicTime.Duration = .milliseconds(placing?.runs.waitsSince == nil ? 0 : 250)
@@ -49,7 +51,7 @@ extension Runner {
             .map { now + min(max(WallTime.current().duration(until: $0), least), .seconds(60)) }
     }
 
-    func instanceReports() -> [ManagedWorkload] {
+    func instanceStatusReports() -> [ManagedWorkload] {
         supervisor.kept.values.sorted { $0.slot < $1.slot }.map { entry in
             var report = entry.statusReport(at: MonotonicTime.current())
             if report.state != .stopped { report.nextRun = timetable.nextStartTime(of: report.workload) }
@@ -79,7 +81,7 @@ extension ManagedInstanceFiles {
 
 extension WorkloadSpec {
     /// Returns the schedule `times` with its time zone set to the program's `TZ` variable, unless the schedule already names a zone.
-    func withProgramTimeZone(_ times: Schedule) -> Schedule {
+    func applyingProgramTimeZone(to times: Schedule) -> Schedule {
         guard times.isSet, times.zone == nil else { return times }
         var times = times
         let zone = inheritedEnvironment.last { $0.hasPrefix("TZ=") }.map { String($0.dropFirst(3)) }

@@ -42,21 +42,22 @@ package struct StoredHistory {
         for host in hosts {
             loadEvents(
                 "\(paths.otherHistoriesDirectory)/\(host)", of: host,
-                key.map { SealDecryptionKey(of: $0.key) })
+                key.map { SealedDataDecryptionKey(of: $0.key) })
         }
         events.sort { ($0.entry.time, $0.recorder) < ($1.entry.time, $1.recorder) }
     }
 
-    private mutating func loadEvents(_ directory: String, of host: String, _ reader: SealDecryptionKey?) {
+    private mutating func loadEvents(_ directory: String, of host: String, _ reader: SealedDataDecryptionKey?)
+    {
         // Remove duplicates, because an entry that has moved to another page may briefly be in both.
-        var found: [HistoryEntry.Identity: HistoryEntry] = [:]
+        var found: [HistoryEntry.DeduplicationKey: HistoryEntry] = [:]
         for name in FileBytes.entryNames(inDirectory: directory) where Int(name) != nil {
             let bytes = FileBytes.read("\(directory)/\(name)", limit: Limits.sharedPageBytesMaximum)
-            guard var page = bytes.flatMap(HistoryPage.init(canonical:)) else {
+            guard var page = bytes.flatMap(HistoryJournalPage.init(canonical:)) else {
                 damaged.append("\(directory)/\(name)")
                 continue
             }
-            page.decryptOutputs(by: reader)
+            page.decryptEntryOutputs(with: reader)
             if page.isSealed { sealed.insert(host) }
             for entry in page.entries where found[entry.identity]?.count ?? 0 < entry.count {
                 found[entry.identity] = entry

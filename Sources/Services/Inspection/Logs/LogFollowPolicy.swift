@@ -37,7 +37,7 @@ struct LogFollowPolicy {
         let domain = try DomainHosts(runner)
         let told =
             try domain?.allHosts().flatMap { $0.hostStatus.details.instances ?? [] }.map {
-                $0.managedWorkload(at: KeyFiles.nowInWholeSeconds())
+                $0.makeManagedWorkloadRow(at: KeyFiles.nowInWholeSeconds())
             }
             ?? []
         let rows = Dictionary(grouping: try runner.listInstances() + told, by: \.workload)

@@ -18,7 +18,7 @@ struct LocalPsEntries {
     /// - Parameter scopes: the deployment scopes to list, starting with this host's local scope.
     init(_ scopes: [DomainHosts]) throws(CommandError) {
         rows = try scopes[0].runner.listInstances()
-        var works: [PlacedWorkloadList.PlacedWorkload] = []
+        var works: [DeployedWorkloadList.PlacedWorkload] = []
         for hosts in scopes {
             let list = try hosts.placedWorkloads()
             try addWorkloads(list, of: hosts)
@@ -30,7 +30,8 @@ struct LocalPsEntries {
             .sorted { $0.slot < $1.slot }
     }
 
-    private mutating func addWorkloads(_ list: PlacedWorkloadList, of hosts: DomainHosts) throws(CommandError)
+    private mutating func addWorkloads(_ list: DeployedWorkloadList, of hosts: DomainHosts)
+        throws(CommandError)
     {
         let view = try hosts.placerSnapshot()
         setbacks += view.setbacks.map { host, setback in
@@ -71,7 +72,7 @@ struct LocalPsEntries {
 }
 
 extension ManagedWorkload {
-    fileprivate init(_ work: PlacedWorkloadList.PlacedWorkload, _ state: State, number: UInt32 = 0) {
+    fileprivate init(_ work: DeployedWorkloadList.PlacedWorkload, _ state: State, number: UInt32 = 0) {
         self.init(
             workload: work.workload, source: work.source, state: state, process: 0, duration: .seconds(0),
             restarts: 0,

@@ -63,7 +63,7 @@ package struct PsRow {
     private static func instances(of status: HostStatus, _ intruders: Set<WorkloadName>, at now: WallTime)
         -> [ManagedWorkload]
     {
-        let told = status.details.instances?.map { $0.managedWorkload(at: now) } ?? []
+        let told = status.details.instances?.map { $0.makeManagedWorkloadRow(at: now) } ?? []
         let slots = Set(told.map(\.slot))
         return told
             + status.assignments.filter {

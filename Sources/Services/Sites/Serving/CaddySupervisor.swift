@@ -177,7 +177,7 @@ struct CaddySupervisor {
             + (hasLivePorts ? [CaddySupervisor.livePortsMark] : [])
         // Use a short stop timeout, because a stopping Caddy no longer listens while it waits for its open streams.
         spec.stopTimeout = .seconds(2)
-        return spec.embedding(configuration, runningSpec: nil)
+        return spec.embeddingConfiguration(configuration, runningSpec: nil)
     }
 
     // MARK: Caddy's config

@@ -22,7 +22,7 @@ package enum EmbeddedFileOrderRepair {
     /// Returns the volumes whose embedded files are unsafe. That is the case if `spec` isn't pinned to the volume's host, and
     /// either `spec` writes to the volume or another workload owns it. The remaining volumes are read-only and retain their
     /// embedded files.
-    static func mutableUnpinnedVolumes(of spec: WorkloadSpec, in works: [PlacedWorkloadList.PlacedWorkload])
+    static func mutableUnpinnedVolumes(of spec: WorkloadSpec, in works: [DeployedWorkloadList.PlacedWorkload])
         -> Set<
             String
         >
@@ -36,7 +36,7 @@ package enum EmbeddedFileOrderRepair {
     /// Returns `spec` without the embedded files of the `mutableUnpinnedVolumes`. Also pins the workload to the home host of
     /// those volumes, if that causes no restart.
     static func removingEmbeddedFiles(
-        _ spec: WorkloadSpec, in works: [PlacedWorkloadList.PlacedWorkload], on hosts: [HostStatus]
+        _ spec: WorkloadSpec, in works: [DeployedWorkloadList.PlacedWorkload], on hosts: [HostStatus]
     )
         -> WorkloadSpec
     {
@@ -53,7 +53,8 @@ package enum EmbeddedFileOrderRepair {
         let homes = Set(
             owners.map(\.homeHost) + running + (spec.placement.home.isEmpty ? [] : [spec.placement.home]))
         guard homes.count == 1, let home = hosts.first(where: { homes.contains($0.host) }),
-            spec.placement.count != .eachHost, spec.placement.conditions.allSatisfy(home.meets),
+            spec.placement.count != .eachHost,
+            spec.placement.conditions.allSatisfy(home.meetsPlacementConstraint),
             !spec.placement.data.takesOver
         else { return next }
         // Don't pin a running workload to the host if the workload would then need a failover lease. The program was started

@@ -38,7 +38,8 @@ extension ManagedVolume {
         let highest: UInt64 = VolumeExaminer.highestEpoch(of: qualifiedName, paths)
         let records = LineageRecords(paths: paths)
         try records.withLock(qualifiedName) {
-            var record = VolumeLineageRecord(adopting: lineage, over: highest, nonce: .random(in: 0 ... .max))
+            var record = VolumeIdentityRecord(
+                adopting: lineage, over: highest, nonce: .random(in: 0 ... .max))
             // Record now whether the directory has entries. The check before a service starts can then detect a change, even if
             // the service stays stopped for a long time.
             record.hadEntries = (try? MarkerAttribute.observedState(of: source))?.isEmpty == false

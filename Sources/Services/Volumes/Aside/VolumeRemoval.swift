@@ -82,7 +82,7 @@ package struct VolumeRemoval {
             return
         }
         try hosts.waitForStatuses { status in
-            status.details.volumeCopies(containing: removedCopies[status.host] ?? []).isEmpty
+            status.details.volumeCopies(containingAnyOf: removedCopies[status.host] ?? []).isEmpty
                 && (status.host != own || status.volumes.isDisjoint(with: removedVolumes))
         }
     }
@@ -112,8 +112,9 @@ package struct VolumeRemoval {
         if let group { try SnapshotStore(.own, of: group.volumes, in: paths).remove() }
         var left = ""
         for host in try hosts.allHosts()
-        where host.hostStatus.details.volumeCopies(containing: [volume]).contains(where: { $0.source == own })
-        {
+        where host.hostStatus.details.volumeCopies(containingAnyOf: [volume]).contains(where: {
+            $0.source == own
+        }) {
             let name = host.hostStatus.host
             if host.isAlive, (try? HostLink(to: name, paths).request(.drop(volume: volume))) != nil {
                 removedCopies[name, default: []].append(volume)

@@ -104,7 +104,7 @@ package final class CopySender {
         var record = record
         record.lineages = LineageRecords(paths: paths).lineages(
             of: group.dataVolumes.filter(record.volumes.contains))
-        let same: VolumeRecord? = holder?.details.volumeCopies(containing: record.volumes).first {
+        let same: VolumeRecord? = holder?.details.volumeCopies(containingAnyOf: record.volumes).first {
             snapshot.isUnchanged && holder?.details.lineages != nil && CopyRules.isSameVersion(record, as: $0)
         }
         if isRoutine, let same, same.trouble.isEmpty, same.backups == record.backups,

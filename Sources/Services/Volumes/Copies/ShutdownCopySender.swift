@@ -34,7 +34,7 @@ package enum ShutdownCopySender {
         // Update every reachable host that already has a copy. A host that is shutting down too isn't chosen for new copies, but
         // still accepts updates to its existing ones.
         let holders: [String] = view.hosts.filter(\.isAlive).map(\.hostStatus).filter {
-            $0.host != group.home && !$0.details.volumeCopies(containing: group.volumes).isEmpty
+            $0.host != group.home && !$0.details.volumeCopies(containingAnyOf: group.volumes).isEmpty
         }.map(\.host)
         // If a host with a copy fails, for example because its disk is full, send a copy to the next candidate instead.
         let targets: [String] =

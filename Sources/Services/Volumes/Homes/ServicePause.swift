@@ -19,7 +19,7 @@ import Workloads
 package struct ServicePause {
     private let hosts: DomainHosts
     /// The deployment orders of the services that were running when this value was created.
-    private let running: [PlacementOrder.Subject]
+    private let running: [PlacementOrder.DeploymentAction]
     private let time: WallTime
     /// The names of the services that `resume` starts again.
     package let names: [WorkloadName]
@@ -89,7 +89,7 @@ package struct ServicePause {
     }
 }
 
-extension PlacementOrder.Subject {
+extension PlacementOrder.DeploymentAction {
     fileprivate func withStoppedFlag(_ isStopped: Bool) -> Self {
         guard case .run(let spec, _, let turn) = self else { return self }
         return .run(spec, isStopped: isStopped, turn: turn)

@@ -156,11 +156,11 @@ package struct VolumeExaminer {
         for volume in volumes where acceptance != .held || records.record(of: volume)?.hold != nil {
             let managed = ManagedVolume(volume, in: paths)
             try records.withLock(volume) {
-                let stored: VolumeLineageRecord? = records.record(of: volume)
+                let stored: VolumeIdentityRecord? = records.record(of: volume)
                 let origin: String? = acceptance == .empty ? nil : self.originDirectory(of: managed, stored)
                 let gate = VolumeStartCheck(
                     sighting: try MarkerAttribute.observedState(of: origin ?? managed.directory))
-                var record: VolumeLineageRecord = gate.recordAcceptingDirectory(
+                var record: VolumeIdentityRecord = gate.recordAcceptingDirectory(
                     stored, highestEpoch: max(epoch, VolumeExaminer.highestEpoch(of: volume, paths)),
                     nonce: .random(in: 0 ... .max))
                 record.location = origin ?? (stored?.location ?? "")
@@ -197,9 +197,9 @@ package struct VolumeExaminer {
     private func examineVolumes(
         hostStatuses hosts: [HostStatus], epoch: UInt64?, isAboutToStart prepares: Bool
     ) -> [String:
-        VolumeLineageRecord.StartBlocker]
+        VolumeIdentityRecord.StartBlocker]
     {
-        var holds: [String: VolumeLineageRecord.StartBlocker] = [:]
+        var holds: [String: VolumeIdentityRecord.StartBlocker] = [:]
         let all: [HostStatus] = isStandaloneHost ? [] : hosts + [HostVolumeInventory.localInventory(paths)]
         for volume in volumes {
             holds[volume] = examineVolume(
@@ -215,12 +215,12 @@ package struct VolumeExaminer {
         _ volume: String, hostStatuses hosts: [HostStatus], isInUse: Bool, epoch: UInt64?,
         isAboutToStart prepares: Bool
     )
-        -> VolumeLineageRecord.StartBlocker?
+        -> VolumeIdentityRecord.StartBlocker?
     {
         let managed = ManagedVolume(volume, in: paths)
         return records.withLock(volume) {
-            let stored: VolumeLineageRecord? = records.record(of: volume)
-            var record: VolumeLineageRecord
+            let stored: VolumeIdentityRecord? = records.record(of: volume)
+            var record: VolumeIdentityRecord
             do {
                 if stored?.isMade != true { try adoptImageVolume(managed, isInUse: isInUse) }
                 let origin: String? = originDirectory(of: managed, stored)
@@ -233,12 +233,12 @@ package struct VolumeExaminer {
                     isDeliberateChange(record, of: managed, at: origin, gate, isAboutToStart: prepares)
                 {
                     let highest: UInt64 = max(self.epoch, VolumeExaminer.highestEpoch(of: volume, paths))
-                    let accepted: VolumeLineageRecord = gate.recordAcceptingDirectory(
+                    let accepted: VolumeIdentityRecord = gate.recordAcceptingDirectory(
                         stored, highestEpoch: highest, nonce: .random(in: 0 ... .max))
                     record = gate.examineDirectory(accepted, nonce: .random(in: 0 ... .max))
                 }
                 if let origin, var held = stored, isUnexpectedNewDirectory(at: origin, for: held, gate) {
-                    held.hold = VolumeLineageRecord.StartBlocker(.foreign, host: held.hold?.host ?? "")
+                    held.hold = VolumeIdentityRecord.StartBlocker(.foreign, host: held.hold?.host ?? "")
                     record = held
                 }
                 if record.hold == nil, gate.sighting == nil, !prepares { return nil }
@@ -250,8 +250,8 @@ package struct VolumeExaminer {
                 }
             } catch {
                 AgentLog.write("\(volume): \(CommandError(error))")
-                record = stored ?? VolumeLineageRecord()
-                record.hold = VolumeLineageRecord.StartBlocker(.unreadable)
+                record = stored ?? VolumeIdentityRecord()
+                record.hold = VolumeIdentityRecord.StartBlocker(.unreadable)
             }
             // Don't mark the volume as blocked while a program is using the directory. The check at the program's next start decides.
             if let hold = record.hold, isInUse, !prepares { return hold }
@@ -267,7 +267,7 @@ package struct VolumeExaminer {
     /// Returns whether a bind mount's directory was missing, and a new directory has now appeared in its place. Applies to a
     /// volume without a recorded lineage (version history), as on a restored host.
     private func isUnexpectedNewDirectory(
-        at origin: String, for stored: VolumeLineageRecord, _ gate: VolumeStartCheck
+        at origin: String, for stored: VolumeIdentityRecord, _ gate: VolumeStartCheck
     )
         -> Bool
     {
@@ -278,7 +278,7 @@ package struct VolumeExaminer {
     /// Returns whether a bind mount is blocked only because of a deliberate change: the user moved its path, or replaced its
     /// directory with `git checkout`.
     private func isDeliberateChange(
-        _ record: VolumeLineageRecord, of volume: ManagedVolume, at origin: String, _ gate: VolumeStartCheck,
+        _ record: VolumeIdentityRecord, of volume: ManagedVolume, at origin: String, _ gate: VolumeStartCheck,
         isAboutToStart prepares: Bool
     ) -> Bool {
         guard let reason = record.hold?.reason, [.foreign, .missing].contains(reason) else { return false }
@@ -295,7 +295,7 @@ package struct VolumeExaminer {
         requests.flatMap(\.mounts).first { $0.volume == volume.name }
     }
 
-    private func makeVolumeGate(of volume: ManagedVolume, at origin: String?, _ stored: VolumeLineageRecord?)
+    private func makeVolumeGate(of volume: ManagedVolume, at origin: String?, _ stored: VolumeIdentityRecord?)
         throws
         -> VolumeStartCheck
     {
@@ -317,7 +317,7 @@ package struct VolumeExaminer {
 
     /// Returns the user's directory (the bind mount's source) that the volume should be a symlink to, or nil if the volume uses
     /// its own directory.
-    private func originDirectory(of volume: ManagedVolume, _ stored: VolumeLineageRecord?) -> String? {
+    private func originDirectory(of volume: ManagedVolume, _ stored: VolumeIdentityRecord?) -> String? {
         let entry: FileStatus? = FileStatus(volume.directory, followsLink: false)
         guard let origin = mount(of: volume)?.origin, isStandaloneHost || origin.host == own,
             entry?.isLink != false,
@@ -340,7 +340,7 @@ package struct VolumeExaminer {
     /// Prepares a volume that has passed the check: links it to the user's directory, creates a missing directory, and writes its
     /// marker (an identifying extended attribute), as needed.
     private func setUpDirectory(
-        _ volume: ManagedVolume, _ record: inout VolumeLineageRecord, origin: String?, exists isThere: Bool
+        _ volume: ManagedVolume, _ record: inout VolumeIdentityRecord, origin: String?, exists isThere: Bool
     ) throws {
         if let origin {
             try BindMountOriginDirectory.link(volume, to: origin, paths)

@@ -86,8 +86,8 @@ package enum BindMountOriginDirectory {
             }
             try link(volume, to: path, paths)
             FileListing.remove(for: volume.qualifiedName, paths)
-            var record: VolumeLineageRecord =
-                records.record(of: volume.qualifiedName) ?? VolumeLineageRecord()
+            var record: VolumeIdentityRecord =
+                records.record(of: volume.qualifiedName) ?? VolumeIdentityRecord()
             record.location = path
             // Rewrite the volume's marker (`MarkerAttribute`), because a move to another file system may have dropped it.
             record.marked = nil

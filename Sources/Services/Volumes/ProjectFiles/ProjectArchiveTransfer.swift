@@ -147,8 +147,9 @@ package struct ProjectArchiveTransfer {
             let hosts: [String] =
                 archives.isEmpty
                 ? []
-                : try eligibleHosts().filter { !isForManagers || names.allSatisfy($0.details.mayDeploy) }.map(
-                    \.host)
+                : try eligibleHosts().filter { !isForManagers || names.allSatisfy($0.details.hasOperatorKey) }
+                    .map(
+                        \.host)
             guard !hosts.isEmpty else { return [] }
             let socket = try HostAgentSocketProvider(calling: hosts, paths)
             var failures: [String] = []

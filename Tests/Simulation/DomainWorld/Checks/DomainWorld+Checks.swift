@@ -212,7 +212,7 @@ extension DomainWorld {
         if path.hasSuffix("/next") { count(.copy) }
         let prefix: String = DomainWorld.paths.lineageDirectory + "/"
         guard path.hasPrefix(prefix),
-            let record = try? VolumeLineageRecord(try CBOR(canonical: file.current.content))
+            let record = try? VolumeIdentityRecord(try CBOR(canonical: file.current.content))
         else { return }
         let (volume, host): (String, DomainMachine) = (String(path.dropFirst(prefix.count)), process.host)
         upgrade(host)
@@ -248,10 +248,10 @@ extension DomainWorld {
         }
     }
 
-    private func checkHomes(after specs: [WorkloadSpec], among works: [PlacedWorkloadList.PlacedWorkload]) {
-        var after: [PlacedWorkloadList.PlacedWorkload] = works
+    private func checkHomes(after specs: [WorkloadSpec], among works: [DeployedWorkloadList.PlacedWorkload]) {
+        var after: [DeployedWorkloadList.PlacedWorkload] = works
         for spec in specs {
-            var work = PlacedWorkloadList.PlacedWorkload(spec.workload)
+            var work = DeployedWorkloadList.PlacedWorkload(spec.workload)
             (work.placement, work.volumes) = (spec.placement, spec.volumes)
             after = after.filter { $0.workload != spec.workload } + [work]
         }
@@ -276,7 +276,7 @@ extension DomainWorld {
     }
 }
 
-extension VolumeLineageRecord {
+extension VolumeIdentityRecord {
     fileprivate var wording: String {
         (lineage.map { "id \($0.id % 1_000) point \($0.point.epoch).\($0.point.number)" } ?? "no point")
             + (chosenOver.map { ", chosen over \($0)" } ?? "")

@@ -11,7 +11,7 @@ final class OrderSubmission {
     /// A batch that the runner has yet to answer, with the orders that it would replace.
     struct Batch {
         let orders: [(order: PlacementOrder, bytes: [UInt8], former: PlacementOrder?)]
-        let formerWorks: [PlacedWorkloadList.PlacedWorkload]
+        let formerWorks: [DeployedWorkloadList.PlacedWorkload]
     }
 
     let origin: DomainLedger.Origin
@@ -29,7 +29,7 @@ extension DomainWorld {
         let host: DomainMachine = process.host
         guard process !== host.runnerProcess else {
             guard submission.batch != nil else { return }
-            if case .done? = try? RunnerAnswer(canonical: Array(frame.dropFirst(4))) {
+            if case .done? = try? RunnerResponse(canonical: Array(frame.dropFirst(4))) {
                 accept(submission, on: host)
             }
             return finish(submission, on: host)

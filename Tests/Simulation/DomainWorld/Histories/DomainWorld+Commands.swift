@@ -84,7 +84,7 @@ extension DomainWorld {
                 guard let last = try hosts.order(of: name), case .run(var spec, _, let turn) = last.subject
                 else { continue }
                 (spec.placement.data.homeMachine, spec.placement.data.group) = (0, "")
-                let next = PlacementOrder.Subject.run(
+                let next = PlacementOrder.DeploymentAction.run(
                     spec, isStopped: isStopped, turn: isStopped ? turn : turn + 1)
                 _ = try hosts.submitBatch([DomainHosts.BatchEntry(next, expecting: last.subject)])
             }

@@ -217,7 +217,7 @@ extension DomainWorld {
         installKeys(of: host.index, joins: host.joins, in: host.root)
         let paths: MeshPaths = DomainWorld.paths
         let directories: [String] = [
-            paths.ordersDirectory(.domain), paths.stateDataDirectory(.domainStore),
+            paths.deploymentOrdersDirectory(.domain), paths.stateDataDirectory(.domainStore),
             paths.managedDirectory + "/shop",
         ]
         onHost(host) { for directory in directories { _ = try? removeTree(directory) } }

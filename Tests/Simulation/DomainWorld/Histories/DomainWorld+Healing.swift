@@ -87,7 +87,7 @@ extension DomainWorld {
     /// The first volume of each group that `mesh ps` shows as waiting.
     private func heldVolumes(seenFrom host: DomainMachine) -> [(VolumeGroup, String)] {
         host.groups.flatMap(host.view.failoverUnits).compactMap { group in
-            let records: [String: VolumeLineageRecord]? = host.view.status(of: group.home)?.details.lineages
+            let records: [String: VolumeIdentityRecord]? = host.view.status(of: group.home)?.details.lineages
             return group.volumes.first { records?[$0]?.hold != nil }.map { (group, $0) }
         }
     }

@@ -10,16 +10,16 @@ import Workloads
 
 extension DomainMachine {
     /// Asks the runner without its socket, so that no time passes. Use this only for requests that change nothing.
-    private func ask(_ request: RunnerRequest) -> RunnerAnswer? {
-        runner.map { runner in world.onHost(self) { runner.response(to: request) } }
+    private func ask(_ request: RunnerRequest) -> RunnerResponse? {
+        runner.map { runner in world.onHost(self) { runner.executeRequest(request) } }
     }
 
     /// Empty while the host has no runner.
-    var placed: PlacedWorkloadList {
-        if case .placed(let list)? = ask(.placed) { list } else { PlacedWorkloadList() }
+    var placed: DeployedWorkloadList {
+        if case .placed(let list)? = ask(.placed) { list } else { DeployedWorkloadList() }
     }
 
-    var works: [PlacedWorkloadList.PlacedWorkload] { placed.works }
+    var works: [DeployedWorkloadList.PlacedWorkload] { placed.works }
 
     /// Whether the runner has read the domain's store.
     var isHeard: Bool { hasRelay && placed.isHeard }
@@ -67,12 +67,12 @@ extension DomainMachine {
         details.volumeRecords = files.filter { !$0.key.contains(".") }.sorted { $0.key < $1.key }.compactMap {
             world.volumeRecord(in: $0.value.current.content)
         }
-        return details.volumeCopies(containing: names)
+        return details.volumeCopies(containingAnyOf: names)
     }
 
-    func lineageRecord(of volume: String) -> VolumeLineageRecord? {
+    func lineageRecord(of volume: String) -> VolumeIdentityRecord? {
         let file: Inode? = disks.system.root["state"]?["lineage"]?["shop"]?[String(volume.dropFirst(5))]
-        return file.flatMap { try? VolumeLineageRecord(try CBOR(canonical: $0.current.content)) }
+        return file.flatMap { try? VolumeIdentityRecord(try CBOR(canonical: $0.current.content)) }
     }
 }
 

@@ -30,7 +30,7 @@ extension DomainWorld {
     private static let messageKey: String = "beat"
     private static let routeKey: String = "route"
 
-    /// Acts as `StoreRelay` and its sidecar, until the runner disconnects.
+    /// Acts as `DomainStoreRelayProgram` and its sidecar, until the runner disconnects.
     func runRelay(as process: SimulatedProcess) -> Int32 {
         let (host, socket): (DomainMachine, SocketEnd) = (process.host, SocketEnd())
         _ = process.add(OpenFile(socket: socket))
@@ -51,7 +51,7 @@ extension DomainWorld {
         while process.wait(until: { socket.hasInput }), !process.isKilled, !socket.inbox.isEmpty {
             var bytes: [UInt8] = Array(socket.inbox.removeFirst().bytes)
             while let frame = try! LengthPrefix.takeFrame(from: &bytes, atMost: .max) {
-                if case .tell(let key, let value) = try! RunnerAnswer(canonical: frame) {
+                if case .tell(let key, let value) = try! RunnerResponse(canonical: frame) {
                     publish(value, under: key, from: host)
                 }
             }

@@ -239,18 +239,18 @@ struct LeaseTests {
                 { bytes in
                     guard let item = try? CBOR(canonical: bytes) else { return }
                     let now = MonotonicTime(nanoseconds: 1)
-                    let record = (try? LeaseRecord(item)) ?? LeaseRecord(LeaseWorld.origin)
+                    let record = (try? DurableLeaseState(item)) ?? DurableLeaseState(LeaseWorld.origin)
                     var lease = FailoverLease(record, host: "h1", run: 1, at: now)
                     guard let message = try? LeaseMessage(item) else { return }
                     precondition((try? LeaseMessage(message.item)) == message)
-                    _ = lease.receive(message, FailoverLease.HostConditions(term: message.term), at: now)
+                    _ = lease.receive(message, FailoverLease.LeaseInputs(term: message.term), at: now)
                 }
             )
         ]
         let now = MonotonicTime(nanoseconds: 1)
-        var lease = FailoverLease(LeaseRecord(LeaseWorld.origin), host: "h0", run: 1, at: now)
-        let sent = lease.runTimers(
-            FailoverLease.HostConditions(term: LeaseTerm(epoch: 1, holder: "h0")), at: now)
+        var lease = FailoverLease(DurableLeaseState(LeaseWorld.origin), host: "h0", run: 1, at: now)
+        let sent = lease.runLeaseTimers(
+            FailoverLease.LeaseInputs(term: LeaseTerm(epoch: 1, holder: "h0")), at: now)
         try Mutations.check(
             "lease", of: properties, from: (sent.map(\.item) + [lease.record.item]).map { $0.encoded() })
     }

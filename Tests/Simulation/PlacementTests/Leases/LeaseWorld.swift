@@ -18,7 +18,7 @@ struct LeaseWorld {
         var offset = 0
         /// Nil while its runner is dead.
         var lease: FailoverLease?
-        var disk = LeaseRecord(LeaseWorld.origin)
+        var disk = DurableLeaseState(LeaseWorld.origin)
         var order = Order(time: 0, term: LeaseTerm(epoch: 0, holder: "h0"))
         /// When its runner starts next, and until when it is paused or its disk is full, by the world's time.
         var startsAt = 0
@@ -173,7 +173,7 @@ struct LeaseWorld {
         guard var lease = hosts[index].lease else { return }
         let now = clock(index)
         let term = hosts[index].order.term
-        var facts = FailoverLease.HostConditions(term: term)
+        var facts = FailoverLease.LeaseInputs(term: term)
         for (name, heard) in hosts[index].heard where time - heard.time < 3_250 {
             facts.living.insert(name)
             if heard.status.record.voters.term == term { facts.ready.insert(name) }
@@ -182,7 +182,7 @@ struct LeaseWorld {
         facts.off = hosts[index].off
         facts.witnesses = witnesses
         facts.mayChangeVoters = hosts[index].fullUntil <= time
-        let sent = message.map { lease.receive($0, facts, at: now) } ?? lease.runTimers(facts, at: now)
+        let sent = message.map { lease.receive($0, facts, at: now) } ?? lease.runLeaseTimers(facts, at: now)
         guard lease.record == hosts[index].disk || hosts[index].fullUntil <= time else { return }
         hosts[index].lease = lease
         hosts[index].disk = lease.record
@@ -204,7 +204,7 @@ struct LeaseWorld {
         if let other = (writers + [term.holder]).first(where: { $0 != host }) {
             violation = violation ?? "at \(time) ms \(host) begins beside \(other)"
         }
-        if let last = terms.last, !last.isSameOrSucceeded(by: term) {
+        if let last = terms.last, !last.equalsOrMayPrecede(term) {
             violation = violation ?? "at \(time) ms \(term) follows \(last)"
         }
         if terms.last != term { terms.append(term) }

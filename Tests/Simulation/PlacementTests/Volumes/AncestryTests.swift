@@ -107,11 +107,11 @@ struct AncestryTests {
     func encoding() throws {
         var lineage: VolumeLineage = VolumeLineage.begun().offered(to: "b").offered(to: "c")
         lineage.recordConfirmedVersion(lineage.point, by: "c")
-        var record = VolumeLineageRecord()
-        #expect(try VolumeLineageRecord(record.item) == record)
+        var record = VolumeIdentityRecord()
+        #expect(try VolumeIdentityRecord(record.item) == record)
         (record.lineage, record.marked, record.chosenOver) = (lineage, lineage.point, 3)
         (record.isMade, record.hadEntries, record.isSpool, record.location) = (true, true, true, "/srv/data")
-        record.hold = VolumeLineageRecord.StartBlocker(.behind, host: "b")
-        #expect(try VolumeLineageRecord(record.item) == record)
+        record.hold = VolumeIdentityRecord.StartBlocker(.behind, host: "b")
+        #expect(try VolumeIdentityRecord(record.item) == record)
     }
 }

@@ -10,7 +10,7 @@ struct HomeChoiceTests {
     /// The host has the volume with a record of epoch 0, and a lineage of this epoch.
     private func host(_ name: String, epoch: UInt64) -> HostStatus {
         var status = HostStatus(host: name, begun: 1)
-        var record = VolumeLineageRecord()
+        var record = VolumeIdentityRecord()
         record.lineage = VolumeLineage(id: 7, point: VolumeVersion(epoch: epoch, number: 1, nonce: 1))
         status.volumes = ["shop/data"]
         status.details.lineages = ["shop/data": record]
@@ -33,7 +33,7 @@ struct HomeChoiceTests {
             directory: "/")
         spec.volumes = ["shop/data"]
         #expect(
-            try HomeHostSelector(DomainVolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: 101))
+            try HomeHostSelector(DomainVolumeView(DeployedWorkloadList(), hosts: hosts, seen: [:], now: 101))
                 .chooseHost(
                     for: HomeGroup([spec]))
                 == "c")

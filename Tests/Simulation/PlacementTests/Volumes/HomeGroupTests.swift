@@ -22,9 +22,9 @@ struct HomeGroupTests {
         return spec
     }
 
-    private func works(_ specs: [WorkloadSpec]) -> [PlacedWorkloadList.PlacedWorkload] {
+    private func works(_ specs: [WorkloadSpec]) -> [DeployedWorkloadList.PlacedWorkload] {
         specs.map {
-            var work = PlacedWorkloadList.PlacedWorkload($0.workload)
+            var work = DeployedWorkloadList.PlacedWorkload($0.workload)
             (work.placement, work.volumes) = ($0.placement, $0.volumes)
             return work
         }
@@ -34,7 +34,7 @@ struct HomeGroupTests {
     private func view(_ ordered: [WorkloadSpec], stored: [WorkloadSpec] = [], own: String = "a")
         -> DomainVolumeView
     {
-        var list = PlacedWorkloadList()
+        var list = DeployedWorkloadList()
         (list.host, list.works) = (own, works(ordered))
         let hosts = Self.names.map { name in
             var status = HostStatus(host: name, begun: 1)

@@ -9,8 +9,8 @@ struct VolumeGateTests {
     private let lineage: VolumeLineage = VolumeLineage.begun().offered(to: "b").offered(to: "b")
 
     /// The record of a volume that has been in use.
-    private var stored: VolumeLineageRecord {
-        var record = VolumeLineageRecord()
+    private var stored: VolumeIdentityRecord {
+        var record = VolumeIdentityRecord()
         (record.lineage, record.marked) = (lineage, lineage.point)
         (record.isMade, record.hadEntries) = (true, true)
         return record
@@ -35,13 +35,13 @@ struct VolumeGateTests {
 
     private func home(_ lineage: VolumeLineage) -> HostStatus {
         var status = HostStatus(host: "c", begun: 1)
-        var record: VolumeLineageRecord = stored
+        var record: VolumeIdentityRecord = stored
         record.lineage = lineage
         (status.volumes, status.details.lineages) = (["shop/data"], ["shop/data": record])
         return status
     }
 
-    private func hold(_ gate: VolumeStartCheck, _ record: VolumeLineageRecord?) -> VolumeLineageRecord
+    private func hold(_ gate: VolumeStartCheck, _ record: VolumeIdentityRecord?) -> VolumeIdentityRecord
         .StartBlocker?
     {
         gate.examineDirectory(record, nonce: 99).hold
@@ -56,9 +56,9 @@ struct VolumeGateTests {
     func missing() {
         var missing: VolumeStartCheck = gate(nil, beside: [holder(lineage)])
         missing.sighting = nil
-        let held: VolumeLineageRecord = missing.examineDirectory(stored, nonce: 99)
+        let held: VolumeIdentityRecord = missing.examineDirectory(stored, nonce: 99)
         #expect(
-            held.hold == VolumeLineageRecord.StartBlocker(.missing, host: "b") && held.markerToWrite == nil)
+            held.hold == VolumeIdentityRecord.StartBlocker(.missing, host: "b") && held.markerToWrite == nil)
         #expect(gate(lineage.marker).examineDirectory(held, nonce: 99) == stored)
     }
 
@@ -74,7 +74,7 @@ struct VolumeGateTests {
         marker.point.number -= 1
         #expect(hold(gate(marker), stored)?.reason == .older)
         marker.point.number += 2
-        let record: VolumeLineageRecord = gate(marker).examineDirectory(stored, nonce: 99)
+        let record: VolumeIdentityRecord = gate(marker).examineDirectory(stored, nonce: 99)
         #expect(record.hold == nil && record.lineage?.point == marker.point)
         marker = lineage.marker
         marker.point.nonce += 1
@@ -97,29 +97,29 @@ struct VolumeGateTests {
     @Test("no new volume starts beside a former home whose disk was mounted after its last examination")
     func lateMount() {
         var former: HostStatus = home(lineage)
-        former.details.lineages?["shop/data"]?.hold = VolumeLineageRecord.StartBlocker(.missing)
+        former.details.lineages?["shop/data"]?.hold = VolumeIdentityRecord.StartBlocker(.missing)
         var fresh = VolumeStartCheck(sighting: nil)
         fresh.others = gate(nil, beside: [former]).others
         #expect(hold(fresh, nil) == nil)
         former.details.volumeRecords = [VolumeRecord(volumes: ["shop/data"], epoch: 1)]
         fresh.others = gate(nil, beside: [former]).others
-        #expect(hold(fresh, nil) == VolumeLineageRecord.StartBlocker(.missing, host: "c"))
+        #expect(hold(fresh, nil) == VolumeIdentityRecord.StartBlocker(.missing, host: "c"))
     }
 
     @Test(
         "a restore uses the copy for which the home waits, although the home has sent a later one",
-        arguments: [VolumeLineageRecord.StartBlocker.Reason.behind, .foreign, .emptied])
-    func restoredCopy(_ reason: VolumeLineageRecord.StartBlocker.Reason) {
+        arguments: [VolumeIdentityRecord.StartBlocker.Reason.behind, .foreign, .emptied])
+    func restoredCopy(_ reason: VolumeIdentityRecord.StartBlocker.Reason) {
         let own: VolumeLineage =
             reason == .foreign ? VolumeLineage(id: 8, point: lineage.point) : VolumeLineage.begun()
         var (waiting, later) = (home(own), HostStatus(host: "d", begun: 1))
-        waiting.details.lineages?["shop/data"]?.hold = VolumeLineageRecord.StartBlocker(reason, host: "b")
+        waiting.details.lineages?["shop/data"]?.hold = VolumeIdentityRecord.StartBlocker(reason, host: "b")
         later.details.volumeRecords = [.copy(own, epoch: own.point.epoch)]
         later.details.volumeRecords[0].time += 60_000
         let hosts = [waiting, holder(lineage), later].map {
             HostStatusAndLiveness(hostStatus: $0, isAlive: true)
         }
-        let view = DomainVolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
+        let view = DomainVolumeView(DeployedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
         #expect(view.restorableCopy(of: ["shop/data"], home: "c")?.host == (reason == .emptied ? "d" : "b"))
     }
 
@@ -131,22 +131,22 @@ struct VolumeGateTests {
         plain.details.volumeRecords = [.copy(nil)]
         plain.details.volumeRecords[0].time = isLater ? 90_000 : 30_000
         let hosts = [restored, plain].map { HostStatusAndLiveness(hostStatus: $0, isAlive: true) }
-        let view = DomainVolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
+        let view = DomainVolumeView(DeployedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
         #expect(view.restorableCopy(of: ["shop/data"], home: "a")?.host == (isLater ? "d" : "b"))
     }
 
     @Test("a volume of an earlier release is adopted in place, unless it is empty beside a filled copy")
     func earlierRelease() {
-        let record: VolumeLineageRecord = gate(nil, beside: [holder(nil)]).examineDirectory(nil, nonce: 99)
+        let record: VolumeIdentityRecord = gate(nil, beside: [holder(nil)]).examineDirectory(nil, nonce: 99)
         #expect(record.hold == nil && record.markerToWrite?.id == 99)
         #expect(
             hold(gate(nil, isEmpty: true, beside: [holder(nil)]), nil)
-                == VolumeLineageRecord.StartBlocker(.missing, host: "b"))
+                == VolumeIdentityRecord.StartBlocker(.missing, host: "b"))
     }
 
     @Test("a directory whose record is lost gets the id of its marker back, if a copy has that")
     func lostRecord() {
-        let record: VolumeLineageRecord = gate(lineage.marker, beside: [holder(lineage)]).examineDirectory(
+        let record: VolumeIdentityRecord = gate(lineage.marker, beside: [holder(lineage)]).examineDirectory(
             nil, nonce: 99)
         #expect(record.hold == nil && record.lineage?.marker == lineage.marker)
     }
@@ -156,7 +156,7 @@ struct VolumeGateTests {
         var empty: VolumeStartCheck = gate(lineage.marker, isEmpty: true)
         #expect(hold(empty, stored)?.reason == .emptied)
         empty.isInUse = true
-        let spool: VolumeLineageRecord = gate(lineage.marker).examineDirectory(
+        let spool: VolumeIdentityRecord = gate(lineage.marker).examineDirectory(
             empty.examineDirectory(stored, nonce: 99), nonce: 99)
         empty.isInUse = false
         #expect(spool.isSpool && spool.hadEntries && hold(empty, spool) == nil)
@@ -168,10 +168,10 @@ struct VolumeGateTests {
             id: lineage.id, point: VolumeVersion(epoch: 1, number: lineage.point.number, nonce: 5))
         #expect(
             hold(gate(lineage.marker, beside: [holder(other)]), stored)
-                == VolumeLineageRecord.StartBlocker(.behind, host: "b"))
+                == VolumeIdentityRecord.StartBlocker(.behind, host: "b"))
         #expect(
             hold(gate(lineage.marker, beside: [home(other)]), stored)
-                == VolumeLineageRecord.StartBlocker(.behind, host: "c"))
+                == VolumeIdentityRecord.StartBlocker(.behind, host: "c"))
         other.point.number -= 1
         #expect(hold(gate(lineage.marker, beside: [holder(other)]), stored) == nil)
     }
@@ -207,8 +207,9 @@ struct VolumeGateTests {
     func accepted() {
         var empty: VolumeStartCheck = gate(nil, isEmpty: true, beside: [holder(.begun(epoch: 4))])
         empty.epoch = 1
-        let accepted: VolumeLineageRecord = empty.recordAcceptingDirectory(stored, highestEpoch: 4, nonce: 50)
-        let record: VolumeLineageRecord = empty.examineDirectory(accepted, nonce: 99)
+        let accepted: VolumeIdentityRecord = empty.recordAcceptingDirectory(
+            stored, highestEpoch: 4, nonce: 50)
+        let record: VolumeIdentityRecord = empty.examineDirectory(accepted, nonce: 99)
         #expect(record.hold == nil && record.chosenOver == nil)
         #expect(record.markerToWrite?.id == 50 && record.markerToWrite?.point.epoch == 5)
         #expect(hold(gate(nil, beside: [holder(.begun(epoch: 5))]), accepted)?.reason == .foreign)
@@ -219,7 +220,7 @@ struct VolumeGateTests {
         var adopted: VolumeStartCheck = gate(lineage.marker, beside: [home(lineage.offered(to: "d"))])
         adopted.epoch = 2
         let record = adopted.examineDirectory(
-            VolumeLineageRecord(adopting: lineage, over: 1, nonce: 50), nonce: 99)
+            VolumeIdentityRecord(adopting: lineage, over: 1, nonce: 50), nonce: 99)
         #expect(record.hold == nil && record.lineage?.point.epoch == 2)
         #expect(record.lineage?.descends(from: lineage) == true)
     }

@@ -47,14 +47,14 @@ final class CrowdHost {
     }
 
     func take(_ spec: SchedulingSpec) {
-        placer.update(spec)
+        placer.updateSpec(spec)
         isOutdated = true
     }
 
     // MARK: The runner, which is never late
 
     func decide(_ wire: CrowdWire, at now: MonotonicTime) {
-        placer.detectSuspension(at: now)
+        placer.resetLivenessTimersAfterSuspend(at: now)
         if let beat = placer.makeHeartbeatIfDue(at: now) {
             if isGuarded {
                 queue.append(
@@ -68,7 +68,9 @@ final class CrowdHost {
             isOutdated = false
             var facts = HostPlacer.LocalHostState()
             (facts.capacity.memory, facts.capacity.processors) = (64 << 30, 64_000)
-            for order in placer.decidePlacement(launches, facts, at: now) { carryOut(order) }
+            for order in placer.decidePlacement(localInstances: launches, localState: facts, at: now) {
+                carryOut(order)
+            }
         }
         guard shown != placer.hostStatus, showsAt <= now || !isGuarded else { return }
         (shown, showsAt) = (placer.hostStatus, now + placer.minimumStatusInterval)
@@ -114,7 +116,7 @@ final class CrowdHost {
         guard key != name, let text = CrowdHost.lines(replica.takeReplyBytes(writer)).last,
             taken.updateValue(text, forKey: key) != text
         else { return }
-        placer.update(wire.status(text), at: now)
+        placer.recordHostStatus(wire.status(text), at: now)
         isOutdated = true
     }
 

@@ -82,7 +82,7 @@ package struct PlacementWorld {
         run(for: .seconds(3))
         for index in hosts.indices {
             hosts[index].specs = known
-            for spec in specs { hosts[index].placer.update(spec) }
+            for spec in specs { hosts[index].placer.updateSpec(spec) }
             schedule(index, at: now)
         }
     }
@@ -97,7 +97,7 @@ package struct PlacementWorld {
     package mutating func apply(_ spec: SchedulingSpec, on index: Int) {
         stamp += 1
         hosts[index].specs[spec.workload] = (stamp, spec)
-        hosts[index].placer.update(spec, isNew: true)
+        hosts[index].placer.updateSpec(spec, wasAppliedHere: true)
         if case .number(let count) = spec.placement.count, !spec.isRemoved {
             for number in 0..<UInt32(count) {
                 let slot = Slot(spec.workload, number)
@@ -139,9 +139,9 @@ package struct PlacementWorld {
         host.listensUntil = now + .seconds(1)
         host.deafUntil = now + deaf
         for hostStatus in old.placer.otherHostStatuses + [old.placer.hostStatus] {
-            host.placer.update(hostStatus, at: now)
+            host.placer.recordHostStatus(hostStatus, at: now)
         }
-        for known in old.specs.values { host.placer.update(known.spec) }
+        for known in old.specs.values { host.placer.updateSpec(known.spec) }
         hosts[index] = host
         events.add(.beat(index), at: now)
         schedule(index, at: now)
@@ -234,15 +234,15 @@ package struct PlacementWorld {
             if !isBack || hosts.count <= PlacementWorld.crowdHosts { scheduleBeat(index) }
         case .hostStatus(let other, let index):
             guard isAwake(index, event), hears(index, other) else { return }
-            hosts[index].placer.update(hosts[other].placer.hostStatus, at: now)
+            hosts[index].placer.recordHostStatus(hosts[other].placer.hostStatus, at: now)
             schedule(index, at: now + decisionDelay)
         case .spec(let name, let other, let index):
             guard isAwake(index, event), hears(index, other) else { return }
-            hosts[index].placer.update(hosts[other].placer.hostStatus, at: now)
+            hosts[index].placer.recordHostStatus(hosts[other].placer.hostStatus, at: now)
             if let known = hosts[other].specs[name] { take(known, at: index) }
         case .specs(let other, let index):
             guard isAwake(index, event), hears(index, other) else { return }
-            hosts[index].placer.update(hosts[other].placer.hostStatus, at: now)
+            hosts[index].placer.recordHostStatus(hosts[other].placer.hostStatus, at: now)
             for known in hosts[other].specs.values { take(known, at: index) }
         case .meet(let index): if hosts[index].isAlive { catchUp(index) }
         case .decide(let index): decide(index, event)
@@ -271,7 +271,7 @@ package struct PlacementWorld {
     private mutating func beat(_ index: Int, _ event: Event) {
         guard hosts[index].beatsAt ?? now <= now, isAwake(index, event) else { return }
         measure(index)
-        hosts[index].placer.detectSuspension(at: now)
+        hosts[index].placer.resetLivenessTimersAfterSuspend(at: now)
         if let beat = hosts[index].placer.makeHeartbeatIfDue(at: now) {
             hosts[index].placer.handleHeartbeat(hosts[index].name, beat: beat.number, at: now)
             // The names are h0, h1 and so on.
@@ -337,7 +337,7 @@ package struct PlacementWorld {
             }
             for (slot, program) in hosts[index].programs
             where slot.workload == name && program.launch.standing == .ready {
-                hosts[index].placer.usages[slot] = InstanceScaler.Usage(
+                hosts[index].placer.usages[slot] = WorkloadAutoscaler.Usage(
                     processors: work / UInt64(slots.count), memory: 0)
             }
         }
@@ -346,7 +346,7 @@ package struct PlacementWorld {
     private mutating func take(_ known: (stamp: UInt64, spec: SchedulingSpec), at index: Int) {
         guard known.stamp > hosts[index].specs[known.spec.workload]?.stamp ?? 0 else { return }
         hosts[index].specs[known.spec.workload] = known
-        hosts[index].placer.update(known.spec)
+        hosts[index].placer.updateSpec(known.spec)
         schedule(index, at: now)
     }
 
@@ -358,7 +358,8 @@ package struct PlacementWorld {
         hosts[index].decidesAt = nil
         let launches = hosts[index].programs.mapValues(\.launch)
         hosts[index].facts.isNewcomer = now < hosts[index].listensUntil
-        let orders = hosts[index].placer.decidePlacement(launches, hosts[index].facts, at: now)
+        let orders = hosts[index].placer.decidePlacement(
+            localInstances: launches, localState: hosts[index].facts, at: now)
         let reserved = hosts[index].placer.reservedResources
         let capacity = hosts[index].facts.capacity
         if reserved.memory > capacity.memory || reserved.processors > capacity.processors {

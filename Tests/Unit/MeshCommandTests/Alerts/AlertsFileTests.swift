@@ -45,8 +45,8 @@ struct AlertsFileTests {
         #expect(
             receivers[3].address == "smtps://mail.example.com:465" && receivers[2].endpoint?.host == "::1")
         #expect(
-            !receivers[2].subscribesTo(AlertCondition(.failed, "blog/web", on: "a", ""))
-                && receivers[2].subscribesTo(AlertCondition(.disk, on: "a", "")))
+            !receivers[2].shouldBeNotified(of: AlertCondition(.failed, "blog/web", on: "a", ""))
+                && receivers[2].shouldBeNotified(of: AlertCondition(.disk, on: "a", "")))
         #expect(try read("\u{FEFF}" + text.replacing("\n", with: " \r\n")) == receivers)
         #expect(try read("mesh: 1\nalerts: none").isEmpty && read("mesh: 1\nalerts: []").isEmpty)
     }
@@ -82,7 +82,7 @@ struct AlertsFileTests {
         ])
     func filter(_ name: String, _ isWanted: Bool) throws {
         let receiver = try #require(try read("mesh: 1\nalerts: [{hook: 'https://a', for: [\(name)]}]").first)
-        #expect(receiver.subscribesTo(AlertCondition(.failed, "shop/crash", on: "a", "")) == isWanted)
+        #expect(receiver.shouldBeNotified(of: AlertCondition(.failed, "shop/crash", on: "a", "")) == isWanted)
     }
 
     @Test("Slack and Discord get their own forms, in which nobody is mentioned")

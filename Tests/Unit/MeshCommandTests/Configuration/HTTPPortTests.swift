@@ -161,7 +161,8 @@ struct HTTPPortTests {
             !all[0].changedKeysNeedingRestart(in: all[1]).isEmpty
                 && all[1].changedKeysNeedingRestart(in: all[2]).isEmpty)
         let specs = all.map {
-            WorkloadSpec(settingsOf: $0, source: "s", directory: "/").embedding($0, runningSpec: nil)
+            WorkloadSpec(settingsOf: $0, source: "s", directory: "/").embeddingConfiguration(
+                $0, runningSpec: nil)
         }
         #expect(
             specs[0].launchVersion != specs[1].launchVersion

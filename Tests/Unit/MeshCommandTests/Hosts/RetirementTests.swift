@@ -10,7 +10,7 @@ import Workloads
 
 @Suite("The wait for replaced instances")
 struct RetirementTests {
-    typealias Assignment = HostStatus.Assignment
+    typealias Assignment = HostStatus.InstanceAssignment
 
     /// The hosts with replaced instances, while host a runs the only wanted instance of version 2.
     private func retiringHosts(
@@ -18,9 +18,9 @@ struct RetirementTests {
         isAlive: Bool = true
     ) throws -> [String] {
         let name: WorkloadName = try WorkloadName(argument: "shop/web")
-        var work = PlacedWorkloadList.PlacedWorkload(name)
+        var work = DeployedWorkloadList.PlacedWorkload(name)
         work.version = 2
-        var list = PlacedWorkloadList()
+        var list = DeployedWorkloadList()
         (list.host, list.works) = ("a", [work])
         var (own, other): (HostStatus, HostStatus) = (
             HostStatus(host: "a", begun: 1), HostStatus(host: "b", begun: 1)
@@ -36,7 +36,7 @@ struct RetirementTests {
     @Test(
         "an instance of an earlier version counts until it has exited",
         arguments: [Assignment.AssignmentPhase.ready, .leaving, .ending])
-    func earlierVersion(standing: HostStatus.Assignment.AssignmentPhase) throws {
+    func earlierVersion(standing: HostStatus.InstanceAssignment.AssignmentPhase) throws {
         #expect(try retiringHosts(besides: Assignment(epoch: 1, version: 1, standing: standing)) == ["b"])
     }
 

@@ -19,7 +19,7 @@ struct VolumeCopiesTests {
         hostStatus.volumes = ["shop/data"]
         hostStatus.details.volumeTimes["shop/data"] = time
         if runs {
-            hostStatus.assignments[Slot(database)] = HostStatus.Assignment(
+            hostStatus.assignments[Slot(database)] = HostStatus.InstanceAssignment(
                 epoch: 1, version: 1, standing: .ready)
         }
         return hostStatus
@@ -57,7 +57,7 @@ struct VolumeCopiesTests {
     func restored() {
         var former = hostStatus("a", usedAt: 95_000)
         former.details.volumeRecords = [VolumeRecord(volumes: ["shop/data"], epoch: 0)]
-        former.details.lineages = ["shop/data": VolumeLineageRecord(adopting: nil, over: 2, nonce: 7)]
+        former.details.lineages = ["shop/data": VolumeIdentityRecord(adopting: nil, over: 2, nonce: 7)]
         for (time, epoch, first) in [(90_000, 2, "a"), (96_000, 2, "b"), (90_000, 3, "b")]
             as [(UInt64, UInt64, String)]
         {
@@ -145,7 +145,7 @@ struct VolumeCopiesTests {
         let hosts = [home, other].map { DomainHosts.Host(hostStatus: $0, isAlive: true) }
         let forecast = LossForecast(
             losing: home, [VolumeGroup(members: [.init(spec: spec, isStopped: false, turn: 0)])],
-            DomainVolumeView(PlacedWorkloadList(), hosts: hosts, seen: [:], now: now))
+            DomainVolumeView(DeployedWorkloadList(), hosts: hosts, seen: [:], now: now))
         let outcome = try #require(forecast.lines.first { $0.group != nil }?.outcome)
         #expect(
             outcome

@@ -17,13 +17,13 @@ private struct Manager {
 
     var roots: ManagerFixture
     var policies: PolicyStore
-    var orders: OrderConflictResolver.CurrentOrders = [:]
-    var disputes = OrderConflictResolver()
+    var orders: DeploymentOrderConflictResolver.CurrentOrders = [:]
+    var disputes = DeploymentOrderConflictResolver()
     var store: [String: Value] = [:]
     /// Orders that were typed here, and of which this host has said that another one has replaced them.
-    var told: Set<PlacementOrder.Subject> = []
+    var told: Set<PlacementOrder.DeploymentAction> = []
     /// Orders that were typed here, and that another one has replaced.
-    var replaced: [(own: PlacementOrder.Subject, by: PlacementOrder.Subject)] = []
+    var replaced: [(own: PlacementOrder.DeploymentAction, by: PlacementOrder.DeploymentAction)] = []
     let key: SigningKeyPair
     let certificates: (orders: Certificate, policy: Certificate)
 
@@ -41,7 +41,9 @@ private struct Manager {
         policies = PolicyStore(domain: roots.bundle.id, keepsReplaced: true)
     }
 
-    var trust: OrderVerifier { OrderVerifier(bundle: roots.bundle, revoked: policies.policies.revokedKeyIDs) }
+    var trust: DeploymentOrderVerifier {
+        DeploymentOrderVerifier(bundle: roots.bundle, revoked: policies.policies.revokedKeyIDs)
+    }
     var revocations: Set<PolicyRevocation> {
         Set(policies.policies.validPolicies.flatMap(\.document.revocations))
     }
@@ -64,19 +66,19 @@ private struct Manager {
         #expect(try policies.verifyAndStore(policy, bundle: roots.bundle) == .adopted)
     }
 
-    mutating func apply(_ subject: PlacementOrder.Subject, at step: Int, clockAhead: UInt64) {
+    mutating func apply(_ subject: PlacementOrder.DeploymentAction, at step: Int, clockAhead: UInt64) {
         let now = TrustFixture.now + .seconds(UInt64(step) + clockAhead)
         var order = PlacementOrder(domain: roots.bundle.id, issuedAt: now, subject: subject)
         let last = orders[order.key]?.order
         if let last { order.issuedAt = max(now, last.fallbackTime + .milliseconds(1)) }
-        order.origin = PlacementOrder.Origin(host: roots.name, after: last)
+        order.origin = PlacementOrder.IssueHistory(host: roots.name, after: last)
         put(order.signed(by: key, certificate: certificates.orders), at: step)
     }
 
     mutating func remove(_ other: Manager, keeping keys: [[UInt8]], at step: Int) throws {
         for (order, bytes) in orders.values
         where PlacementOrder.certificate(of: bytes)?.signingKey == other.key.publicKey {
-            put(order.signedAgain(by: key, certificate: certificates.orders, in: roots.bundle), at: step)
+            put(order.signedWithNewKey(key, certificate: certificates.orders, in: roots.bundle), at: step)
         }
         try signPolicy(at: step) {
             $0.revocations.append(PolicyRevocation(.issuer(keyID: other.roots.id), reason: ""))
@@ -111,21 +113,25 @@ private struct Manager {
                 continue
             }
             store[key] = value
-            if let next = try? disputes.resolve(value.bytes, forKey: key, current: orders, trust: trust) {
+            if let next = try? disputes.resolveStoredOrder(
+                value.bytes, forKey: key, currentOrders: orders, verifier: trust)
+            {
                 carryOut(next, at: step)
             }
         }
     }
 
     mutating func review(at step: Int) {
-        for next in disputes.reevaluateOrders(orders, trust, at: Manager.time(step)) {
+        for next in disputes.reverifyDeploymentOrders(
+            current: orders, verifier: trust, at: Manager.time(step))
+        {
             carryOut(next, at: step)
         }
     }
 
     static func time(_ step: Int) -> MonotonicTime { MonotonicTime(nanoseconds: 0) + .seconds(UInt64(step)) }
 
-    private mutating func carryOut(_ next: OrderConflictResolver.Resolution, at step: Int) {
+    private mutating func carryOut(_ next: DeploymentOrderConflictResolver.ResolutionAction, at step: Int) {
         switch next {
         case .write(let key, let bytes):
             store[key] = Value(written: max(step * 1_000, (store[key]?.written ?? 0) + 1), bytes: bytes)
@@ -133,7 +139,7 @@ private struct Manager {
             let known = orders.updateValue((order, bytes), forKey: key)?.order
             guard let known, known.origin?.host == roots.name, known.subject != order.subject else { return }
             replaced.append((known.subject, order.subject))
-            if order.overwritesUnseenChange(known) || order.issuedAt < known.issuedAt {
+            if order.overwritesConcurrentSpecChange(known) || order.issuedAt < known.issuedAt {
                 told.insert(known.subject)
             }
         }
@@ -149,7 +155,7 @@ private struct History {
     var revocations = [Set<PolicyRevocation>](repeating: [], count: 4)
     var locks = [Set<PolicyLock>](repeating: [], count: 4)
     /// For each order, those that had gone before it on the host where it was typed.
-    var ancestors: [PlacementOrder.Subject: Set<PlacementOrder.Subject>] = [:]
+    var ancestors: [PlacementOrder.DeploymentAction: Set<PlacementOrder.DeploymentAction>] = [:]
     var removed: Set<Int> = []
     private var sides = [0, 0, 0, 0]
 
@@ -207,7 +213,8 @@ private struct History {
             try hosts[actor].remove(other, keeping: keys, at: step)
         default:
             let name = "x\(numbers.below(2))"
-            let subject = PlacementOrder.Subject.host(name, duty: "open", labels: ["step": "\(step)"])
+            let subject = PlacementOrder.DeploymentAction.host(
+                name, duty: "open", labels: ["step": "\(step)"])
             let last = hosts[actor].orders[PlacementOrder.storeKey(ofHost: name)]?.order.subject
             ancestors[subject] = last.map { (ancestors[$0] ?? []).union([$0]) } ?? []
             hosts[actor].apply(subject, at: step, clockAhead: actor == 1 ? 7 : 0)
@@ -254,7 +261,8 @@ private struct History {
         second.apply(.host("h3", duty: "drained", labels: [:]), at: 1, clockAhead: 0)
         let (key, entry) = try #require(second.orders.first)
         #expect(throws: PlacementOrderError.notSigned) {
-            try late.disputes.resolve(entry.bytes, forKey: key, current: late.orders, trust: late.trust)
+            try late.disputes.resolveStoredOrder(
+                entry.bytes, forKey: key, currentOrders: late.orders, verifier: late.trust)
         }
         late.review(at: 2)
         #expect(late.orders.isEmpty)
@@ -275,7 +283,7 @@ private struct History {
             for (own, other) in host.replaced where history.ancestors[other]?.contains(own) == false {
                 #expect(host.told.contains(own), place)
             }
-            let orphans = host.disputes.keysOfUnreplacedRevokedOrders(at: Manager.time(history.step))
+            let orphans = host.disputes.keysStuckWithRevokedSignature(at: Manager.time(history.step))
             for (key, entry) in host.orders {
                 // An orphan holds only where no host has another order, and its host tells of it.
                 let others = hosts.map { $0.orders[key]?.bytes }

@@ -11,7 +11,7 @@ struct HostDismissalTests {
     private func dismissal(_ issuer: Certificate, _ view: ManagerFixture, revoked: Set<[UInt8]> = [])
         -> HostExclusionReason?
     {
-        HostExclusionReason(of: issuer, OrderVerifier(bundle: view.bundle, revoked: revoked))
+        HostExclusionReason(of: issuer, DeploymentOrderVerifier(bundle: view.bundle, revoked: revoked))
     }
 
     @Test("a host is removed by the revocation of its own issuer, and of no other")

@@ -20,7 +20,7 @@ import Workloads
         var order = PlacementOrder(
             domain: trust.bundle.id, issuedAt: TrustFixture.now,
             subject: .run(spec, isStopped: false, turn: 3))
-        for host in ["a", "b"] { order.origin = PlacementOrder.Origin(host: host, after: order) }
+        for host in ["a", "b"] { order.origin = PlacementOrder.IssueHistory(host: host, after: order) }
         let bytes = order.signed(by: key, certificate: try contents.signed(by: trust.rootKeys))
         let property: Mutations.Property = (
             "placement-order",

@@ -26,7 +26,7 @@ struct PlacementOrderTests {
     }
 
     private func order(
-        _ subject: PlacementOrder.Subject? = nil, at time: WallTime = TrustFixture.now
+        _ subject: PlacementOrder.DeploymentAction? = nil, at time: WallTime = TrustFixture.now
     ) throws -> PlacementOrder {
         let web = try WorkloadName(namespace: "shop", name: "web")
         let spec = WorkloadSpec(workload: web, configuration: [1], source: "/web.yaml", directory: "/")
@@ -39,7 +39,7 @@ struct PlacementOrderTests {
     func signed() throws {
         let web = try WorkloadName(namespace: "shop", name: "web")
         let certificate = try certificate(["*/*"])
-        let subjects: [PlacementOrder.Subject?] = [
+        let subjects: [PlacementOrder.DeploymentAction?] = [
             nil, .remove(web), .host("a", duty: "drained", labels: ["disk": "ssd"]),
         ]
         for subject in subjects {

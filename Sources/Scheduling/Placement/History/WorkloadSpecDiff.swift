@@ -1,0 +1,112 @@
+// The differences between two specs of a workload, under the names that users know. Typed configs are compared, never their texts.
+
+import Identity
+import Workloads
+
+package struct WorkloadSpecDiff: Hashable, Sendable {
+    /// The names of the changes that need a restart of the program.
+    package private(set) var fixed: [String]
+    /// The names of the changed config keys, and of the other changes that don't need a restart.
+    package private(set) var names: [String]
+    /// Whether the running sidecar has to apply a change.
+    package let isLive: Bool
+
+    /// Compares two specs.
+    ///
+    /// - Parameter hasStaleFiles: whether a secret or config file on disk differs from the new spec. An old spec from an earlier
+    ///   release may have no hash of these files, and this flag is then the only sign that they have changed.
+    package init(
+        from old: WorkloadSpec, _ oldConfiguration: WorkloadConfiguration, to spec: WorkloadSpec,
+        _ configuration: WorkloadConfiguration, hasStaleFiles: Bool = false
+    ) {
+        var (before, after) = (oldConfiguration, configuration)
+        (before.placement, after.placement) = (old.placement, spec.placement)
+        let keys = ConfigurationKey.all.filter { $0.differs(before, after) }
+        isLive = keys.contains { $0.change == .live }
+        fixed = keys.filter(\.requiresRestart).map(\.name)
+        // Require a restart if the workload's own `names` entries have changed, because hosts of earlier releases read those
+        // entries only at startup.
+        if old.aliasesExcludingOtherProjects(in: before) != spec.aliasesExcludingOtherProjects(in: after) {
+            fixed.append("names")
+        }
+        if before.httpProgramPorts != after.httpProgramPorts { fixed.append("its http ports") }
+        if old.directory != spec.directory, after.dependsOnWorkingDirectory { fixed.append("its directory") }
+        // Compare the standard input setting only if the old spec has a `composeOrigin`. A service deployed by an earlier release
+        // has no `composeOrigin`, and gets the setting at its next start.
+        if old.composeOrigin != nil, old.openInput != spec.openInput { fixed.append("its input") }
+        if old.userEnvironment != spec.userEnvironment { fixed.append("its variables") }
+        if old.filesGeneration != spec.filesGeneration { fixed.append("a new container") }
+        if spec.images.differs(from: old.images) { fixed.append("its image") }
+        if old.preparation != spec.preparation { fixed.append("its pre-start steps") }
+        if spec.hasDifferentFiles(than: old) || old.filesHashVariable == nil && hasStaleFiles {
+            fixed.append("its files")
+        }
+        if spec.hasDifferentDirectories(than: old) { fixed.append("its project files") }
+        if old.runsAsProcessOne != spec.runsAsProcessOne, before.images.isEmpty == after.images.isEmpty {
+            fixed.append("init")
+        }
+        if spec.hasDifferentInstanceAddresses(from: old) { fixed.append("its instances' addresses") }
+        if old.schedule.isSet != spec.schedule.isSet { fixed.append("schedule") }
+        names = keys.map(\.name)
+        if old.published != spec.published, !names.contains("publish") { names.append("publish") }
+        if old.networks.filter(\.isNamed) != spec.networks.filter(\.isNamed) { names.append("networks") }
+        if old.mounts.map(\.role) != spec.mounts.map(\.role), names.isEmpty {
+            names.append("the roles of its mounts")
+        }
+        if old.labels != spec.labels { names.append("labels") }
+        if old.ignoredSettings != spec.ignoredSettings { names.append("its warnings") }
+        if old.job != spec.job, old.job.hasLimits || spec.job.hasLimits {
+            names.append("its retries and deadlines")
+        }
+        if old.stopTimeout != spec.stopTimeout { names.append("its stop timeout") }
+        if old.health != spec.health, !names.contains("health") { names.append("health") }
+    }
+}
+
+extension WorkloadSpec {
+    /// The environment variable that holds a hash of the workload's secrets and configs. Programs that run from images don't see it.
+    package static let filesMarkName = "MESH_FILES_APPLIED"
+
+    fileprivate var filesHashVariable: String? {
+        environment.first { $0.hasPrefix(WorkloadSpec.filesMarkName + "=") }
+    }
+
+    fileprivate var openInput: String? {
+        environment.first { $0.hasPrefix(PersistentStandardInput.variableName + "=") }
+    }
+
+    /// The environment variables that the workload's source file sets, without those that mesh adds.
+    fileprivate var userEnvironment: [String] {
+        environmentWithoutDigests.filter {
+            !$0.hasPrefix(WorkloadSpec.filesMarkName + "=")
+                && !$0.hasPrefix(MeshPaths.filesGenerationName + "=")
+                && !$0.hasPrefix(PersistentStandardInput.variableName + "=")
+        }
+    }
+
+    /// Returns the configured host names, except those of other projects' services in the workload's networks.
+    fileprivate func aliasesExcludingOtherProjects(in configuration: WorkloadConfiguration) -> [NameAlias] {
+        configuration.names.filter { name in
+            guard !networks.isEmpty, case .workload(let target) = name.target else { return true }
+            return target.namespace == workload.namespace
+        }
+    }
+
+    /// Returns whether the contents of a mounted project directory that is archived in the spec have changed. A directory that
+    /// `former` has no archive of doesn't count.
+    fileprivate func hasDifferentDirectories(than former: WorkloadSpec) -> Bool {
+        mounts.contains { mount in
+            guard let files = mount.files, let before = former.mount(withSameTargetAs: mount)?.files else {
+                return false
+            }
+            return files.digest != before.digest
+        }
+    }
+
+    fileprivate func hasDifferentFiles(than former: WorkloadSpec) -> Bool {
+        if let mark = former.filesHashVariable, mark != filesHashVariable { return true }
+        // On a standalone host, earlier releases didn't store secrets and configs in the spec, so there is nothing to compare.
+        if former.filesHashVariable == nil, filesHashVariable != nil, former.files.isEmpty { return false }
+        return Set(former.files) != Set(files)
+    }
+}

@@ -1,0 +1,47 @@
+// Flags that describe an instance's state. They decide whether dependencies are met, and show `mesh apply` the rollout's progress.
+
+import Primitives
+import Workloads
+
+package struct InstanceStateFlags: OptionSet, Hashable, Sendable {
+    package let rawValue: UInt64
+
+    package init(rawValue: UInt64) { self.rawValue = rawValue }
+
+    /// The instance's program is running, or has run to completion.
+    package static let started = InstanceStateFlags(rawValue: 1)
+    /// The instance passes its health check, or has none and is ready.
+    package static let healthy = InstanceStateFlags(rawValue: 2)
+    /// The instance's last run ended with exit code 0.
+    package static let succeeded = InstanceStateFlags(rawValue: 4)
+    /// The instance runs the current version of its workload's spec, and its program didn't exit immediately after starting.
+    package static let settled = InstanceStateFlags(rawValue: 8)
+    /// The instance has exited unexpectedly.
+    package static let ended = InstanceStateFlags(rawValue: 16)
+    package static let unhealthy = InstanceStateFlags(rawValue: 32)
+    /// The instance's program has failed, and its spec allows no further start.
+    package static let failed = InstanceStateFlags(rawValue: 64)
+    /// The instance's current run must never be started a second time, so the instance isn't handed over to another host.
+    package static let once = InstanceStateFlags(rawValue: 128)
+
+    package static let ready: InstanceStateFlags = [.started, .healthy, .settled]
+    package static let completed: InstanceStateFlags = [.started, .succeeded, .settled]
+
+    /// Creates the default flags for an assignment in the given phase. Hosts omit default flags from their reports, and hosts of
+    /// earlier releases report no flags.
+    init(usualFor standing: HostStatus.InstanceAssignment.AssignmentPhase) {
+        switch standing {
+        case .ready, .leaving: self = .ready
+        case .completed: self = .completed
+        case .starting, .ending: self = []
+        }
+    }
+
+    func satisfiesDependency(_ condition: StartDependency.Condition) -> Bool {
+        switch condition {
+        case .started: contains(.started)
+        case .healthy: contains(.healthy)
+        case .completed: contains(.succeeded)
+        }
+    }
+}

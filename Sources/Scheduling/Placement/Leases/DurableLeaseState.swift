@@ -1,0 +1,149 @@
+// The parts of a lease that a host stores, sends and shows in its status.
+
+import Primitives
+import Workloads
+
+/// A term (period of ownership) of a failover lease. A term consists of the home host that holds the lease, and the epoch of the
+/// deployment order that made that host the home.
+package struct LeaseTerm: Hashable, Sendable {
+    package var epoch: UInt64
+    /// The name of the host that holds the lease, or empty before the first term.
+    package var holder: String
+
+    package init(epoch: UInt64, holder: String) {
+        self.epoch = epoch
+        self.holder = holder
+    }
+
+    package static let none = LeaseTerm(epoch: 0, holder: "")
+
+    /// Returns whether `other` is this lease term, or is allowed to follow it.
+    package func equalsOrMayPrecede(_ other: LeaseTerm) -> Bool {
+        holder.isEmpty || other.epoch > epoch || other == self
+    }
+}
+
+/// The hosts whose majority grants a lease.
+package struct LeaseVoters: Hashable, Sendable {
+    /// The names of the voting hosts, sorted.
+    package var hosts: [String]
+    /// The last lease term that these voters have confirmed. The host that holds that term has the newest data.
+    package var term = LeaseTerm.none
+    /// A number that increases with each change of the voters.
+    package var version: UInt64 = 0
+
+    package func isNewer(than other: LeaseVoters) -> Bool {
+        (term.epoch, version) > (other.term.epoch, other.version)
+    }
+}
+
+/// A host's durable state of one lease.
+package struct DurableLeaseState: Hashable, Sendable {
+    package let origin: TakeoverLeaseID
+    /// The last lease term (holder and epoch) that this host has voted for.
+    package var promise = LeaseTerm.none
+    package var voters: LeaseVoters
+
+    package init(_ origin: TakeoverLeaseID) {
+        self.origin = origin
+        voters = LeaseVoters(hosts: [origin.host])
+    }
+
+    /// Returns whether this host may ever vote for `term`.
+    package func mayVoteForTerm(_ term: LeaseTerm) -> Bool {
+        promise.equalsOrMayPrecede(term) && voters.term.equalsOrMayPrecede(term)
+    }
+}
+
+package struct LeaseStatus: Hashable, Sendable {
+    package var record: DurableLeaseState
+    /// Whether this host holds the lease.
+    package var isHeld = false
+    /// The lease term that has lapsed, if any: this host hasn't heard from the term's holder for `Limits.leaseWaitDuration`.
+    package var lapsed: LeaseTerm?
+
+    package init(_ record: DurableLeaseState) { self.record = record }
+}
+
+package struct LeaseMessage: Hashable, Sendable {
+    package enum Kind: UInt64, Sendable {
+        case request = 0
+        /// A lease request from a home host that has been without its lease for a while. Unlike `request`, a late request doesn't
+        /// postpone a takeover by another host.
+        case lateRequest = 1
+        case grant = 2
+        case refusal = 3
+    }
+
+    package var kind: Kind
+    package var sender: String
+    package var origin: TakeoverLeaseID
+    package var term: LeaseTerm
+    /// The newest set of voters that the sender knows.
+    package var voters: LeaseVoters
+    /// An ID that distinguishes the lease holder's runner process from earlier runners on that host. Replies repeat this ID.
+    package var run: UInt64
+    /// The time at which the lease request was sent, by the lease holder's clock. Replies repeat this time.
+    package var time: MonotonicTime
+}
+
+// MARK: - Encoding
+
+extension LeaseTerm {
+    var item: CBOR { .array([.unsigned(epoch), .text(holder)]) }
+
+    init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "term")
+        try self.init(epoch: fields.unsigned(0, below: 1 << 62), holder: fields.text(1))
+    }
+}
+
+extension LeaseVoters {
+    var item: CBOR { .array([.texts(hosts), term.item, .unsigned(version)]) }
+
+    init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "voters")
+        hosts = Set(try fields.texts(0, "names")).sorted()
+        term = try LeaseTerm(fields.item(1))
+        version = try fields.unsigned(2, below: 1 << 62)
+    }
+}
+
+extension DurableLeaseState {
+    package var item: CBOR { .array([origin.item, promise.item, voters.item]) }
+
+    package init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "lease")
+        origin = try TakeoverLeaseID(fields.item(0))
+        promise = try LeaseTerm(fields.item(1))
+        voters = try LeaseVoters(fields.item(2))
+    }
+}
+
+extension LeaseStatus {
+    var item: CBOR { .array([record.item, .bool(isHeld), lapsed?.item ?? .null]) }
+
+    init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "lease", atLeast: 3)
+        record = try DurableLeaseState(fields.item(0))
+        isHeld = fields.isTrue(1)
+        lapsed = try? LeaseTerm(fields.item(2))
+    }
+}
+
+extension LeaseMessage {
+    package var item: CBOR {
+        .array([
+            .unsigned(kind.rawValue), .text(sender), origin.item, term.item, voters.item, .unsigned(run),
+            .unsigned(time.nanoseconds),
+        ])
+    }
+
+    package init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "message of a lease")
+        try self.init(
+            kind: fields.enumCase(0), sender: fields.text(1), origin: TakeoverLeaseID(fields.item(2)),
+            term: LeaseTerm(fields.item(3)), voters: LeaseVoters(fields.item(4)), run: fields.unsigned(5),
+            time: MonotonicTime(nanoseconds: fields.unsigned(6)))
+    }
+}

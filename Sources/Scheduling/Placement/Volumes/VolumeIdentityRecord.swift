@@ -1,0 +1,88 @@
+// A host's record of the identity of one of its volumes. The record is stored outside the directory of the volumes, because the
+// disk with that directory may go missing. The record survives `mesh rm`. The host reports all such records in its host status.
+
+import Primitives
+
+package struct VolumeIdentityRecord: Hashable, Sendable {
+    /// The reason why no program may start on the volume.
+    package struct StartBlocker: Hashable, Sendable {
+        package enum Reason: String, Sendable {
+            /// The volume's directory doesn't exist.
+            case missing
+            /// The directory has no identity marker, or the marker of another volume.
+            case foreign
+            /// The identity marker in the directory has an older version than the host has recorded.
+            case older
+            /// The directory is empty, although it used to have entries.
+            case emptied
+            /// Another host has writes that the directory lacks.
+            case behind
+            /// A disk that was mounted inside the directory is missing.
+            case unmounted
+            /// The directory can't be examined.
+            case unreadable
+        }
+
+        package let reason: Reason
+        /// The host that has the volume's data, or a newer version of it. Empty if no such host is known.
+        package let host: String
+
+        package init(_ reason: Reason, host: String = "") {
+            self.reason = reason
+            self.host = host
+        }
+    }
+
+    /// The volume's identity and version history. Nil if this record exists only to store `hold`, the reason why no program may start.
+    package var lineage: VolumeLineage?
+    /// The volume version in the directory's identity marker, or nil if the directory has no marker. A volume that is a single
+    /// file never has a marker.
+    package var marked: VolumeVersion?
+    /// Whether the volume's directory has ever existed. The first launch creates it.
+    package var isMade = false
+    package var hadEntries = false
+    /// Whether the volume's own program has emptied the directory before. If so, an empty directory is normal for this volume.
+    package var isSpool = false
+    /// The user's directory that holds the data, or empty if the data is in mesh's own directory.
+    package var location = ""
+    /// This data supersedes all other copies of the volume up to this epoch (a counter that increases with each new home host).
+    /// Set when the data is explicitly adopted, restored or accepted, and cleared once the volume is in use.
+    package var chosenOver: UInt64?
+    /// Whether the data in use was explicitly adopted, restored or accepted, rather than created here by `mesh apply`.
+    package var wasChosen: Bool = false
+    package var hold: StartBlocker?
+    /// The mount points inside the directory, each with a leading slash.
+    package var disks: [String] = []
+
+    package init() {}
+
+    /// If the data was restored from a backup, the epoch up to which it supersedes other copies (`chosenOver`); otherwise nil.
+    /// Restored data is recognized by its version number 0.
+    package var epochSupersededByRestore: UInt64? { lineage?.point.number == 0 ? chosenOver : nil }
+
+    package var item: CBOR {
+        let fields: [CBOR] = [
+            lineage?.item ?? .null, marked?.item ?? .null, .bool(isMade), .bool(hadEntries), .bool(isSpool),
+            .text(location), chosenOver.map { .unsigned($0) } ?? .null,
+            hold.map { .texts([$0.reason.rawValue, $0.host]) } ?? .null,
+        ]
+        if wasChosen { return .array(fields + [.texts(disks), .bool(true)]) }
+        return .array(fields + (disks.isEmpty ? [] : [.texts(disks)]))
+    }
+
+    package init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "lineage record", atLeast: 8)
+        lineage = try fields.optionalValue(0, as: VolumeLineage.init)
+        marked = try fields.optionalValue(1, as: VolumeVersion.init)
+        isMade = fields.isTrue(2)
+        hadEntries = fields.isTrue(3)
+        isSpool = fields.isTrue(4)
+        location = try fields.text(5)
+        chosenOver = try? fields.unsigned(6, below: 1 << 62)
+        if fields.has(8) { disks = try fields.texts(8) }
+        wasChosen = fields.isTrue(9)
+        guard let pair = try? CBORFields(array: fields[7]) else { return }
+        hold = try StartBlocker(
+            StartBlocker.Reason(rawValue: pair.text(0)) ?? .unreadable, host: pair.text(1))
+    }
+}

@@ -1,0 +1,61 @@
+// Detects two alert conditions: a volume's home host fails to update the volume's copies, or this host has set aside (kept under
+// another name) a volume from another host. Does no I/O.
+
+import Identity
+import Orders
+import Placement
+import Primitives
+import Workloads
+
+struct VolumeCopyFailureDetector {
+    /// How long a copy must keep failing before an alert is raised. This is five rounds of copying, so a reboot of the host that
+    /// stores the copy raises no alert.
+    static let lateDuration = MonotonicTime.Duration.seconds(300)
+
+    private var failingSince: [WorkloadName: MonotonicTime] = [:]
+
+    /// Returns this host's current problems with volume copies. The alerts omit the copy's error message, because that message
+    /// may name a user's files.
+    ///
+    /// - Parameter known: the problems reported so far. This list survives a restart of the runner.
+    mutating func detectCopyProblems(
+        onHost host: String, _ works: [DeployedWorkloadList.PlacedWorkload],
+        _ facts: HostPlacer.LocalHostState,
+        known: [AlertCondition],
+        at now: MonotonicTime
+    ) -> [AlertCondition] {
+        var found: [AlertCondition] = []
+        let before: [WorkloadName: MonotonicTime] = failingSince
+        failingSince = [:]
+        for work in works
+        where work.homeHost == host && (work.placement.data.copies > 1 || work.placement.data.takesOver) {
+            guard
+                work.volumes.contains(where: {
+                    facts.details.volumeRecord(of: $0)?.trouble.isEmpty == false
+                        || facts.details.lineages?[$0]?.hold != nil
+                })
+            else { continue }
+            let since: MonotonicTime = before[work.workload] ?? now
+            failingSince[work.workload] = since
+            let trouble = AlertCondition(
+                .copy, "\(work.workload)", on: host,
+                "the copy is not being updated; run mesh check for details")
+            if now - since >= VolumeCopyFailureDetector.lateDuration || known.contains(trouble) {
+                found.append(trouble)
+            }
+        }
+        for volume in facts.volumes {
+            // The name of a volume that was set aside, such as `shop/data@a-20261224-120300`, contains the host that wrote the
+            // volume (`a`). Outside a domain, the name contains `here` instead.
+            let writer: String = volume.drop { $0 != "@" }.dropFirst().split(
+                separator: "-", omittingEmptySubsequences: false
+            ).dropLast(2).joined(separator: "-")
+            guard !["", "here", host].contains(writer) else { continue }
+            found.append(
+                AlertCondition(
+                    .setAside, volume, on: host,
+                    "the volume may have writes that its service lacks; clear this with mesh volume remove"))
+        }
+        return found.sorted { $0.name < $1.name }
+    }
+}

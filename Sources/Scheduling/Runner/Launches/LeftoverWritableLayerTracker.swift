@@ -1,0 +1,85 @@
+// Tracks the container file system changes left on disk by instances that ran before a reboot. An instance that returns to this
+// host reuses its changes. Other changes are discarded, and the volumes that their images declare are kept under another name.
+
+import Glibc
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+final class LeftoverWritableLayerTracker {
+    private let launch: LauncherSpawner
+    private var slots: Set<Slot> = []
+    private var paths: MeshPaths { launch.files.paths }
+
+    init(launch: LauncherSpawner) {
+        self.launch = launch
+    }
+
+    /// Finds the slots that have changes on disk but no instance.
+    func scanForLayersWithoutInstance(_ supervisor: InstanceSupervisor) {
+        let top = paths.imageChangesDirectory + "/kept"
+        var found: Set<Slot> = []
+        for namespace in FileBytes.entryNames(inDirectory: top) {
+            for label in FileBytes.entryNames(inDirectory: "\(top)/\(namespace)") {
+                guard let name = try? WorkloadName(namespace: namespace, name: label) else { continue }
+                let numbers = FileBytes.entryNames(
+                    inDirectory: paths.managedWritableLayersDirectory(of: name)
+                )
+                .compactMap {
+                    UInt32($0)
+                }
+                found.formUnion(numbers.map { Slot(name, $0) })
+            }
+        }
+        slots = found.subtracting(supervisor.kept.keys)
+    }
+
+    /// After a reboot, keeps workloads from moving to other hosts. This applies to a workload that has both leftover file system
+    /// changes and a marker file (`dataOutsideVolumesMarkerFile`) on this host. The reservation ends when the workload runs here, or after
+    /// `Limits.claimDuration`.
+    func reserveWorkloadsWithLocalLayers(
+        _ supervisor: InstanceSupervisor, _ placing: PlacementContext, at now: MonotonicTime
+    ) {
+        guard !slots.isEmpty || !placing.facts.details.returning.isEmpty
+        else { return }
+        let until: MonotonicTime = placing.claimDeadline ?? now + Limits.claimDuration
+        placing.claimDeadline = until
+        let names: Set<WorkloadName> = Set(slots.map(\.workload)).filter { name in
+            now < until && supervisor.kept[Slot(name)] == nil
+                && access(paths.dataOutsideVolumesMarkerFile(of: name), F_OK) == 0
+        }
+        guard names != placing.facts.details.returning else { return }
+        for name in placing.facts.details.returning.subtracting(names) {
+            unlink(paths.dataOutsideVolumesMarkerFile(of: name))
+        }
+        (placing.facts.details.returning, placing.isOutdated) = (names, true)
+    }
+
+    func discardLayersNoLongerNeeded(
+        _ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext
+    ) {
+        for slot in slots {
+            let name = slot.workload
+            guard supervisor.kept[slot] == nil, own.works[name] == nil, let spec = placing.placer.specs[name]
+            else {
+                slots.remove(slot)
+                continue
+            }
+            guard
+                spec.isRemoved
+                    || spec.placement.count != .eachHost && placing.placer.hasReadyInstanceOnOtherHost(name)
+                        && !placing.placer.isAssignedHereOrUnassigned(slot)
+            else { continue }
+            slots.remove(slot)
+            launch.spawnerForInstance(number: slot.number).discardImageChanges(of: name)
+        }
+    }
+}
+
+extension Limits {
+    /// How long an instance stays reserved for a rebooted host that has the instance's file system changes. Other hosts don't
+    /// take the instance during this time.
+    fileprivate static let claimDuration: MonotonicTime.Duration = .seconds(60)
+}
