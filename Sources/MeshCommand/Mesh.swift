@@ -16,7 +16,7 @@ import Workloads
 package enum MeshProcess {
     /// Runs the command that the arguments name, and exits the process.
     package static func run() -> Never {
-        UserNotices.withReceiver(StandardError.write, during: dispatchCommandLine)
+        UserNotices.deliverNotices(to: StandardError.write, during: dispatchCommandLine)
     }
 
     private static func dispatchCommandLine() -> Never {
@@ -27,7 +27,7 @@ package enum MeshProcess {
             let words = Array(CommandLine.arguments.dropFirst(2))
             exit(ExitCodes.exitCode { try ComposeCommand.run(words) })
         }
-        if CommandLine.arguments.dropFirst().first == StateRelayProgram.subcommand {
+        if CommandLine.arguments.dropFirst().first == StateRelayCommandLine.subcommand {
             StateRelay.run(Array(CommandLine.arguments.dropFirst(2)))
         }
         if CommandLine.arguments.count == 3, CommandLine.arguments[1] == ImageServerWorkload.subcommand {
@@ -38,7 +38,7 @@ package enum MeshProcess {
             AlertDelivery.runDeliveryProcess()
         }
         if CommandLine.arguments.dropFirst().first == CDIContainerEdits.subcommand {
-            CDIDeviceCatalog.printEditsAndExit(Array(CommandLine.arguments.dropFirst(2)))
+            CDIDeviceCatalog.printContainerEditsAndExit(forDevices: Array(CommandLine.arguments.dropFirst(2)))
         }
         ImageTreeDeduplicator.runIfRequested(Array(CommandLine.arguments.dropFirst()))
         HostUpgrade.runIfRequested(Array(CommandLine.arguments.dropFirst()))

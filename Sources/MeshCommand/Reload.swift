@@ -80,7 +80,7 @@ struct Reload: Command {
         let real = realpath(workload, nil)
         defer { free(real) }
         let path = real.map { String(cString: $0) } ?? workload
-        let found = try Instance.all(in: paths).filter { (try? Reload.configFilePath(of: $0)) == path }
+        let found = try Instance.allRunning(in: paths).filter { (try? Reload.configFilePath(of: $0)) == path }
         guard !found.isEmpty else {
             throw CommandError("no running workload was started with \(workload)", fix: "see mesh status")
         }
@@ -120,7 +120,7 @@ struct Reload: Command {
     }
 
     private static func configFilePath(of instance: Instance) throws(CommandError) -> String {
-        let answer: AdminAnswer
+        let answer: SidecarAdminResponse
         switch AdminClient.send(instance.socket, .get("/config")) {
         case .success(let success): answer = success
         case .failure(let failure):

@@ -38,7 +38,7 @@ struct Status: Command {
         if let found = try remoteStatus(paths, guests) {
             answer = found
         } else if !guests.isEmpty,
-            try !Instance.all(in: paths).contains(where: { $0.matchesName(workload ?? "") })
+            try !Instance.allRunning(in: paths).contains(where: { $0.matchesName(workload ?? "") })
         {
             return CommandOutput(text: options.json ? Self.statusJSON(.list([]), guests) : guestText)
         } else {
@@ -57,7 +57,7 @@ struct Status: Command {
             try workload.map { (name) throws(CommandError) in
                 try Instance.instances(matching: name, in: paths)
             }
-            ?? Instance.all(in: paths)
+            ?? Instance.allRunning(in: paths)
         let exitCode: Int32 = instances.allSatisfy(\.isReady) ? 0 : 1
         let host = HostMetrics(paths)
         if options.json {
@@ -84,7 +84,7 @@ struct Status: Command {
                 || workload.map({ (try? Instance.instances(matching: $0, in: paths)) == nil }) == true
         else { return nil }
         var view = try DomainQuerySession(hosts.value, paths, about: workload)
-        let reports = try view.gatherRemoteReports(HostQuery(kind: .status, name: workload)).filter {
+        let reports = try view.gatherRemoteReports(HostToHostQuery(kind: .status, name: workload)).filter {
             !$0.report["instances"].list.isEmpty
         }
         guard !reports.isEmpty else {

@@ -30,7 +30,7 @@ struct Whois: Command {
     }
 
     func makeOutput() throws -> CommandOutput {
-        let instances = try Instance.all(in: options.directories.paths)
+        let instances = try Instance.allRunning(in: options.directories.paths)
         let isAddress = NetworkAddressSyntax.isAddress(subject)
         let isFlow =
             (4...32).contains(subject.utf8.count) && subject.allSatisfy { $0.isASCII && $0.isHexDigit }
@@ -106,7 +106,7 @@ struct Whois: Command {
 
     /// Looks up a per-instance address, which is the same for all sidecars and is derived from the instance's deployment order.
     private func findByInstanceAddress(at address: IPAddress, _ instances: [Instance]) -> [Finding] {
-        guard let number = instances.lazy.compactMap({ $0.meshIPv4Address(for: address) }).first else {
+        guard let number = instances.lazy.compactMap({ $0.virtualIPv4Address(for: address) }).first else {
             return []
         }
         return (VirtualAddressDirectory(options.directories.paths)?.owners(of: number) ?? []).compactMap {

@@ -26,12 +26,12 @@ struct AlertsShow: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        let runner = try RunnerClient.connectIfWorkloadsExist(options.directories.value)
+        let runner = try RunnerClient.connectOrStartIfWorkloadsExist(options.directories.value)
         let hosts = try runner.flatMap { try DomainHosts($0) }
         let alerts = try StoredAlerts(options.directories.paths)
         let troubles = runner == nil ? [] : alerts.status.troubles
-        let problem = HostMembership.membershipProblem(options.directories.paths)
-        let findings = alerts.deliveryFindings(hosts, isRunning: runner != nil)
+        let problem = HostMembership.exclusionOrExpiryFinding(options.directories.paths)
+        let findings = alerts.alertDeliveryProblems(hosts, isRunning: runner != nil)
         let exitCode: Int32 = troubles.isEmpty && !findings.contains { $0.state == .bad } ? 0 : 1
         let waiting = alerts.settings.receivers.map { receiver in
             (receiver, alerts.status.ledger.incidents.reduce(0) { $0 + $1.pendingMessageCount(to: receiver) })
@@ -48,9 +48,9 @@ struct AlertsShow: Command {
                 "troubles": .list(troubles.map(\.json)), "receivers": .list(receivers),
                 "senders": .list(alerts.status.senders.map { .text($0) }),
             ])
-            return CommandOutput(text: "\(json)\n", exitCode: exitCode).markedFailed(by: problem)
+            return CommandOutput(text: "\(json)\n", exitCode: exitCode).addingFailure(problem)
         }
-        if let problem { return CommandOutput(text: "").markedFailed(by: problem) }
+        if let problem { return CommandOutput(text: "").addingFailure(problem) }
         var lines = troubles.isEmpty ? ["No problems found."] : troubles.map(\.line)
         lines += Set(troubles.map(\.kind.runbook)).sorted().map { "Runbook: \($0)" }
         if StoredAlerts.lacksManagerRights(hosts) {

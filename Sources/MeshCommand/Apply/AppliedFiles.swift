@@ -187,7 +187,7 @@ struct AppliedFiles {
         // needed.
         if bytes.contains("mesh: ".utf8) { bytes = try SOPSFile.decryptIfNeeded(bytes, at: path) }
         let directory = String(source[..<(source.lastIndex(of: "/") ?? source.startIndex)])
-        if bytes.contains("alerts".utf8), ConfigurationKind(bytes) == .alerts,
+        if bytes.contains("alerts".utf8), ConfigurationFileKind(bytes) == .alerts,
             !isFound || bytes.contains("mesh:".utf8)
         {
             return try addAlerts(bytes, from: source)
@@ -231,13 +231,13 @@ struct AppliedFiles {
         let first = String(decoding: text, as: UTF8.self).lines.first {
             $0.contains { !$0.isWhitespace } && !$0.hasPrefix("#") && !$0.hasPrefix("---")
         }
-        return first?.hasPrefix("mesh:") == true && ConfigurationKind(bytes) == .workload
+        return first?.hasPrefix("mesh:") == true && ConfigurationFileKind(bytes) == .workload
     }
 
     private mutating func compileWorkload(_ bytes: [UInt8], path: String, directory: String) throws
         -> AppliedWorkload
     {
-        guard ConfigurationKind(bytes) != .policy else {
+        guard ConfigurationFileKind(bytes) != .policy else {
             throw CommandError("\(path) is a policy", fix: "use mesh policy apply \(path)", exitCode: 2)
         }
         let compiled = try ConfigurationCompiler.compile(bytes, file: path, trustDomain: trustDomain)

@@ -67,7 +67,7 @@ final class ProjectApplier: ProjectSource {
         let files: AppliedFiles = project.files
         try files.rejectSymlinkEscapes(paths)
         try files.compose?.validate()
-        if case let problems = ReservedNamespace.namespaceViolations(in: files.workloads),
+        if case let problems = ReservedNamespaceChecks.namespaceViolations(in: files.workloads),
             let file = problems.first?.file
         {
             throw ConfigurationFailure(file: file, problems: problems)
@@ -181,7 +181,7 @@ final class ProjectApplier: ProjectSource {
         applied = project.files
         try applied.assignMountRoles(paths)
         applied.noteIgnoredSettings(
-            isInDomain: request.invitations != 0 || DomainHosts.canJoinDeployments(paths), paths)
+            isInDomain: request.invitations != 0 || DomainHosts.isEligibleForDomainScheduling(paths), paths)
         readingNotes = try DependencyValidation(applied.workloads, in: paths).notes
         let departed: [WorkloadName] =
             applied.compose?.removedServices(
@@ -263,7 +263,7 @@ final class ProjectApplier: ProjectSource {
         lines +=
             HostResourceLimitSupport.unenforcedLimitNotes(for: workloads.map(\.configuration))
             + (isPreview ? [] : closedPortWarnings())
-        lines += TakeoverReport.planNotes(for: workloads.map(\.spec), paths)
+        lines += TakeoverReport.takeoverNotesForPlan(for: workloads.map(\.spec), paths)
         lines +=
             MovedBindMountReport.unusedDirectoryMessages(of: names, paths).map { "note: \($0)" }
             + applied.warnings
@@ -297,7 +297,8 @@ final class ProjectApplier: ProjectSource {
     private func addHostLossSummary(to answer: inout CommandOutput) {
         let isShown: Bool = isatty(STDOUT_FILENO) == 1
         let names = Set(workloads.map(\.spec).filter { isShown || !$0.volumes.isEmpty }.map(\.workload))
-        guard !names.isEmpty, let summary = try? HostLossReport(paths).worstOutcomeSummary(of: names) else {
+        guard !names.isEmpty, let summary = try? HostLossReport(paths).summarizeWorstHostLoss(for: names)
+        else {
             return
         }
         if isShown {

@@ -33,7 +33,7 @@ struct SupportBundleContent {
         addCommandOutput("records-verify.txt", of: RecordsVerify.self, [])
         addFile("node.yaml", paths.nodeConfigurationFile)
         addFile("node.log", paths.nodeLog)
-        for instance in try Instance.all(in: paths) { addInstanceFiles(instance) }
+        for instance in try Instance.allRunning(in: paths) { addInstanceFiles(instance) }
     }
 
     func manifest(at now: Int) -> String {

@@ -24,7 +24,7 @@ struct Check: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        if let issuer = try? TrustFiles(paths)?.issuer, issuer.isGuest {
+        if let issuer = try? StoredTrustState(paths)?.issuer, issuer.isGuest {
             return output(GuestChecks.findings(issuer, paths), forecast: [])
         }
         var findings = NamespaceChecks.findings(NamespaceProbe.run())
@@ -35,7 +35,7 @@ struct Check: Command {
         findings += ReachabilityChecks.findings(paths)
         findings += ClosedPortCheck.findings(of: nil, paths)
         findings += ClockChecks.findings(paths)
-        findings += OperatorRoleChecks.findings(paths)
+        findings += OperatorRoleDiagnostics.findings(paths)
         findings += GuestTokenChecks.findings(paths)
         findings += OrderEncryptionChecks.findings(paths)
         findings += InstanceChecks.findings(paths) + InstanceChecks.addressClashes(paths)
@@ -43,12 +43,12 @@ struct Check: Command {
         findings += ProjectFileChecks.findings(paths)
         findings += EmbeddedFileOrderRepair.findings(paths)
         findings += IneffectiveProtectionSettings.findings(paths)
-        findings += ReservedNamespace.findings(paths)
+        findings += ReservedNamespaceChecks.findings(paths)
         findings += SiteReport.findings(paths)
         findings += PolicyChecks.findings(paths)
         findings += StoredAlerts.findings(paths)
-        findings += DomainChecks.findings(paths)
-        var forecast: [HostLossReport.Row] = []
+        findings += DomainDiagnostics.findings(paths)
+        var forecast: [HostLossReport.ServiceImpactRow] = []
         do {
             var report = try HostLossReport(paths)
             let (found, unchecked) = ContainerLayerData.queryHosts(paths)
@@ -58,17 +58,19 @@ struct Check: Command {
             }
             for (host, files) in found {
                 findings.append(.note("own files", files.warning(on: host), fix: files.advice))
-                report.warnOfContainerFiles(
-                    in: files.directory, of: files.workload, on: host, fix: files.advice)
+                report.addContainerDataLossWarning(
+                    directory: files.directory, workload: files.workload, lostHost: host, fix: files.advice)
             }
             forecast = report.rows
         } catch {
-            findings.append(.bad("forecast", CommandError(error).what, fix: CommandError(error).fix))
+            findings.append(.error("forecast", CommandError(error).what, fix: CommandError(error).fix))
         }
         return output(findings + forecast.map(\.finding), forecast: forecast)
     }
 
-    private func output(_ findings: [Finding], forecast: [HostLossReport.Row]) -> CommandOutput {
+    private func output(_ findings: [CheckFinding], forecast: [HostLossReport.ServiceImpactRow])
+        -> CommandOutput
+    {
         let exitCode: Int32 = findings.contains { $0.state == .bad } ? 1 : 0
         if options.json {
             let facts = JSON.object([
@@ -80,14 +82,14 @@ struct Check: Command {
             return CommandOutput(text: Check.tableText(findings), exitCode: exitCode)
         }
         // Show an `ok` row of the host-loss forecast only if its service has volumes, because other services simply restart elsewhere.
-        let costs: [Finding] = forecast.filter { $0.state == .ok && $0.line.group != nil }.map(\.finding)
-        let shown: [Finding] =
+        let costs: [CheckFinding] = forecast.filter { $0.state == .ok && $0.line.group != nil }.map(\.finding)
+        let shown: [CheckFinding] =
             findings.filter { $0.state == .bad } + findings.filter { $0.state == .note } + costs
-        let rest = Finding.ok("the rest", "\(findings.count - shown.count) more lines: mesh check --all")
+        let rest = CheckFinding.ok("the rest", "\(findings.count - shown.count) more lines: mesh check --all")
         return CommandOutput(text: Check.tableText(shown + [rest]), exitCode: exitCode)
     }
 
-    private static func tableText(_ findings: [Finding]) -> String {
+    private static func tableText(_ findings: [CheckFinding]) -> String {
         var table = Table(["", "", ""])
         for finding in findings {
             let fix = finding.fix.isEmpty ? "" : "; \(finding.fix)"

@@ -10,23 +10,23 @@ import Workloads
 enum ClockChecks {
     private static let fix = "synchronize each host's clock: timedatectl set-ntp true"
 
-    static func findings(_ paths: MeshPaths) -> [Finding] {
+    static func findings(_ paths: MeshPaths) -> [CheckFinding] {
         guard FileStatus(paths.nodeConfigurationFile) != nil else { return [] }
-        return findings((try? NodeQuery.hosts(paths)) ?? [], paths)
+        return findings((try? NodeQueryConnection.hosts(paths)) ?? [], paths)
     }
 
-    static func findings(_ hosts: [KnownHost], _ paths: MeshPaths) -> [Finding] {
-        let issuer = ((try? TrustFiles(paths)) ?? nil)?.issuer
+    static func findings(_ hosts: [KnownHost], _ paths: MeshPaths) -> [CheckFinding] {
+        let issuer = ((try? StoredTrustState(paths)) ?? nil)?.issuer
         return findings(hosts, certifiedAt: issuer?.notBefore, at: KeyFiles.nowInWholeSeconds())
     }
 
     /// - Parameter certifiedAt: the start of the validity of this host's certificate. Before that time, the node can't talk to
     ///   other nodes.
-    static func findings(_ hosts: [KnownHost], certifiedAt: WallTime?, at now: WallTime) -> [Finding] {
+    static func findings(_ hosts: [KnownHost], certifiedAt: WallTime?, at now: WallTime) -> [CheckFinding] {
         if let certifiedAt, now < certifiedAt {
             let duration = HumanReadable.duration(seconds: Int(certifiedAt.seconds - now.seconds))
             return [
-                .bad(
+                .error(
                     "clocks",
                     "this host's clock is at least \(duration) behind: its certificate is not valid yet",
                     fix: fix)
@@ -37,7 +37,7 @@ enum ClockChecks {
                 "the clock of \(host.name) is \(HumanReadable.duration(seconds: Int(clamping: host.clockAhead.magnitude))) "
                 + "\(host.clockAhead < 0 ? "behind" : "ahead of") this host's"
             return host.clockAhead.magnitude * 1_000 > Limits.peerClockSkew.milliseconds
-                ? .bad("clocks", text + ", so the hosts may refuse each other's certificates", fix: fix)
+                ? .error("clocks", text + ", so the hosts may refuse each other's certificates", fix: fix)
                 : .note("clocks", text + ", so merged logs are out of order", fix: fix)
         }
     }

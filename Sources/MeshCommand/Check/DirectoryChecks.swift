@@ -10,7 +10,7 @@ import SystemIO
 import Workloads
 
 enum DirectoryChecks {
-    static func findings(_ paths: MeshPaths) -> [Finding] {
+    static func findings(_ paths: MeshPaths) -> [CheckFinding] {
         [
             checkDirectory("runtime folder", paths.runtime), checkDirectory("state folder", paths.state),
             checkDiskSpace(paths.state),
@@ -19,33 +19,33 @@ enum DirectoryChecks {
     }
 
     /// Checks that a directory is owned by this user (unless this is root) and writable by no other user, or that it can be created.
-    static func checkDirectory(_ subject: String, _ path: String) -> Finding {
+    static func checkDirectory(_ subject: String, _ path: String) -> CheckFinding {
         let owner = geteuid()
         guard let status = FileStatus(path) else {
             let parent = nearestExistingDirectory(above: path)
             guard access(parent, W_OK | X_OK) == 0 else {
-                return .bad(
+                return .error(
                     subject, "\(path) doesn't exist, and \(parent) isn't writable",
                     fix: "create \(path) with mode 0700, owned by this user")
             }
             return .ok(subject, "\(path) doesn't exist yet, and can be created")
         }
         guard status.isDirectory else {
-            return .bad(subject, "\(path) is not a directory", fix: "remove it")
+            return .error(subject, "\(path) is not a directory", fix: "remove it")
         }
         guard status.owner == owner || owner == 0 else {
-            return .bad(
+            return .error(
                 subject, "\(path) belongs to the user \(status.owner), not to \(owner)",
                 fix: "remove it, or change its owner to this user")
         }
         guard status.permissions & 0o022 == 0 else {
-            return .bad(
+            return .error(
                 subject,
                 "\(path) has mode 0\(String(status.permissions, radix: 8)), so other users can write to it",
                 fix: "chmod 0700 \(path)")
         }
         guard access(path, W_OK | X_OK) == 0 else {
-            return .bad(subject, "\(path) isn't writable: \(errorText(errno))", fix: "chmod 0700 \(path)")
+            return .error(subject, "\(path) isn't writable: \(errorText(errno))", fix: "chmod 0700 \(path)")
         }
         return .ok(subject, path)
     }
@@ -60,7 +60,7 @@ enum DirectoryChecks {
     }
 
     /// Checks the free disk space. Records, tombstones and keys are small, but a full disk prevents workloads from starting.
-    private static func checkDiskSpace(_ path: String) -> Finding {
+    private static func checkDiskSpace(_ path: String) -> CheckFinding {
         var file = statvfs()
         let directory = FileStatus(path) == nil ? nearestExistingDirectory(above: path) : path
         guard statvfs(directory, &file) == 0 else {
@@ -72,13 +72,13 @@ enum DirectoryChecks {
             clamping: UInt64(file.f_bavail).multipliedReportingOverflow(by: UInt64(file.f_frsize))
                 .partialValue)
         guard free >= 64 << 20 else {
-            return .bad(
+            return .error(
                 "disk", "\(HumanReadable.bytes(free)) are free for \(path)", fix: "free at least 64 MB")
         }
         return .ok("disk", "\(HumanReadable.bytes(free)) are free for \(path)")
     }
 
-    private static func checkNode(_ paths: MeshPaths) -> Finding {
+    private static func checkNode(_ paths: MeshPaths) -> CheckFinding {
         if let socket = Socket.makeConnected(to: paths.topicsSocket, isBlocking: true) {
             close(socket)
             return .ok("node", "runs")
@@ -86,14 +86,14 @@ enum DirectoryChecks {
         switch errno {
         case ENOENT, ECONNREFUSED, ENOTDIR: return .ok("node", "idle; the next launch starts it")
         case let code:
-            return .bad(
+            return .error(
                 "node", "cannot connect to \(paths.topicsSocket): \(errorText(code))",
                 fix: "run this command as the user who runs mesh")
         }
     }
 
     /// Reports the listen addresses and seed hosts in the node's config file.
-    private static func checkNodeConfiguration(_ paths: MeshPaths) -> Finding {
+    private static func checkNodeConfiguration(_ paths: MeshPaths) -> CheckFinding {
         let file = paths.nodeConfigurationFile
         guard FileStatus(file) != nil else {
             return .ok("other hosts", "none configured in \(file)")
@@ -109,7 +109,7 @@ enum DirectoryChecks {
                     + (seeds.isEmpty ? "none" : seeds.joined(separator: ", ")))
         } catch {
             let first = error.problems.first
-            return .bad(
+            return .error(
                 "other hosts", "\(file):\(first?.line ?? 1): \(first?.error.what ?? "it can't be used")",
                 fix: first?.error.fix ?? "")
         }
@@ -117,9 +117,9 @@ enum DirectoryChecks {
 
     /// Checks the expiry of the trust domain's certificates. The issuer renews itself at half its lifetime if this host has the
     /// root key. Otherwise the renewal has to be requested.
-    private static func checkTrustDomain(_ paths: MeshPaths) -> Finding {
+    private static func checkTrustDomain(_ paths: MeshPaths) -> CheckFinding {
         do throws(CommandError) {
-            guard let files = try TrustFiles(paths) else {
+            guard let files = try StoredTrustState(paths) else {
                 return .ok("trust", "no trust domain yet; the first launch creates a local one")
             }
             let kind = files.hasRootKey ? "local, root key on this disk" : "root key stored elsewhere"
@@ -129,16 +129,16 @@ enum DirectoryChecks {
                 Int($0.notAfter.seconds)
             }
             guard let end = ends.min(), end > now else {
-                return .bad(
+                return .error(
                     "trust", "a root or the issuer of \(domain) has expired",
-                    fix: HostMembership.membershipProblem(paths)?.fix
+                    fix: HostMembership.exclusionOrExpiryFinding(paths)?.fix
                         ?? "see mesh trust show, and request a new certificate")
             }
             if let issuer = files.issuer {
                 let life = CertificateLifetime(of: issuer)
                 guard !life.isRenewalOverdue(at: WallTime(seconds: Int64(now))) else {
                     let used = life.percentUsed(at: WallTime(seconds: Int64(now)))
-                    return .bad(
+                    return .error(
                         "trust",
                         "the issuer of \(domain) is at \(used) % of its lifetime and has not been "
                             + "renewed",
@@ -150,7 +150,7 @@ enum DirectoryChecks {
             }
             return .ok("trust", "\(domain), valid until \(WallTime.rfc3339(seconds: end))")
         } catch {
-            return .bad("trust", error.what, fix: error.fix)
+            return .error("trust", error.what, fix: error.fix)
         }
     }
 }

@@ -8,9 +8,9 @@ import Workloads
 /// Checks that HTTP request rules for `outside/clients` are enforced when one workload publishes a port and forwards it to
 /// another. The sidecars of both workloads must be recent enough to know where a flow originated.
 enum ForwardedPortRuleChecks {
-    static func findings(_ instances: [Instance], _ paths: MeshPaths) throws(CommandError) -> [Finding] {
+    static func findings(_ instances: [Instance], _ paths: MeshPaths) throws(CommandError) -> [CheckFinding] {
         let running: [Instance] = instances.filter { (try? $0.status.get()) != nil }
-        let ordered: [WorkloadConfiguration] = StoredOrders.specs(in: paths).values.compactMap(
+        let ordered: [WorkloadConfiguration] = DeploymentOrderDiskReader.specs(in: paths).values.compactMap(
             \.decodedConfiguration)
         let known: [WorkloadConfiguration] = running.compactMap(\.configuration) + ordered
         var problems: Set<String> = []
@@ -31,6 +31,6 @@ enum ForwardedPortRuleChecks {
                         + "outside/clients on that way: \(older.joined(separator: ", "))")
             }
         }
-        return problems.sorted().map { .bad("request rules", $0, fix: "run mesh upgrade") }
+        return problems.sorted().map { .error("request rules", $0, fix: "run mesh upgrade") }
     }
 }

@@ -7,7 +7,7 @@ import Primitives
 import SystemIO
 
 enum HostChecks {
-    static func findings() -> [Finding] {
+    static func findings() -> [CheckFinding] {
         [
             checkKernel(kernelRelease), checkSeccomp(), checkClock(WallTime.currentSeconds()),
             checkDescriptorLimit(), checkLockedMemory(),
@@ -16,7 +16,7 @@ enum HostChecks {
             + [checkAppArmor(), checkLoad()].compactMap { $0 }
     }
 
-    private static func checkAppArmor() -> Finding? {
+    private static func checkAppArmor() -> CheckFinding? {
         guard let hasProfile = LinuxSecurityModule.hasImageProfile else { return nil }
         guard !hasProfile else { return .ok("AppArmor", "the host's profiles don't apply inside images") }
         let settle: String = Directory.parent(of: ProgramSearch.ownDirectory) + "/lib/mesh/settle"
@@ -27,14 +27,14 @@ enum HostChecks {
             fix: access(settle, X_OK) == 0 ? "as root: \(settle) install" : "install mesh as root")
     }
 
-    private static func checkLoad() -> Finding? {
+    private static func checkLoad() -> CheckFinding? {
         HostLoad.overloadNote.map {
             .note("load", "\($0), so other hosts and programs may appear unresponsive", fix: "see mesh top")
         }
     }
 
     /// Checks for seccomp support. Without it, every process except the user-space stack still runs, with weaker confinement.
-    private static func checkSeccomp() -> Finding {
+    private static func checkSeccomp() -> CheckFinding {
         guard mesh_seccomp_is_supported() == 1 else {
             return .note(
                 "seccomp",
@@ -47,7 +47,7 @@ enum HostChecks {
 
     /// Checks the limit on locked memory, which keeps keys from being swapped out. A sidecar locks two pages, plus one per 63
     /// sessions; the node and the issuer lock two each.
-    private static func checkLockedMemory() -> Finding {
+    private static func checkLockedMemory() -> CheckFinding {
         var limit = rlimit()
         // 8 is RLIMIT_MEMLOCK, which isn't imported into Swift.
         getrlimit(__rlimit_resource_t(8), &limit)
@@ -75,10 +75,10 @@ enum HostChecks {
     }
 
     /// Checks the kernel version. mesh needs close_range(2) from Linux 5.9, and images also need mount_setattr(2) from 5.12.
-    static func checkKernel(_ release: String) -> Finding {
+    static func checkKernel(_ release: String) -> CheckFinding {
         let numbers = release.split { $0 == "." || $0 == "-" }.prefix(2).compactMap { Int($0) }
         guard numbers.count == 2, (numbers[0], numbers[1]) >= (5, 9) else {
-            return .bad("kernel", "Linux \(release) is too old", fix: "use Linux 5.12 or later")
+            return .error("kernel", "Linux \(release) is too old", fix: "use Linux 5.12 or later")
         }
         guard (numbers[0], numbers[1]) >= (5, 12) else {
             return .note(
@@ -89,11 +89,11 @@ enum HostChecks {
     }
 
     /// Checks the system clock. Certificates are valid for an hour, so a larger clock error closes every flow.
-    static func checkClock(_ now: Int) -> Finding {
+    static func checkClock(_ now: Int) -> CheckFinding {
         let text = WallTime.rfc3339(seconds: now)
         // The plausible range is 2025-01-01 to 2100-01-01.
         guard (1_735_689_600..<4_102_444_800).contains(now) else {
-            return .bad("clock", "the system time \(text) is implausible", fix: "set the clock")
+            return .error("clock", "the system time \(text) is implausible", fix: "set the clock")
         }
         guard mesh_clock_is_kept() != 0 else {
             return .note(
@@ -104,7 +104,7 @@ enum HostChecks {
     }
 
     /// Checks the file descriptor limit. A flow uses up to three descriptors in its sidecar, which handles at most 10,000 flows.
-    private static func checkDescriptorLimit() -> Finding {
+    private static func checkDescriptorLimit() -> CheckFinding {
         var limit = rlimit()
         getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
         let most = limit.rlim_max
@@ -118,7 +118,7 @@ enum HostChecks {
     }
 
     /// Checks that `mesh-launch`, `mesh-sidecar` and `mesh-node` are in the same directory as this executable.
-    private static func checkExecutables() -> Finding {
+    private static func checkExecutables() -> CheckFinding {
         let path = realpath("/proc/self/exe", nil)
         defer { free(path) }
         let own = path.map { String(cString: $0) } ?? ""
@@ -127,7 +127,7 @@ enum HostChecks {
             access("\(directory)/\($0)", X_OK) != 0
         }
         guard missing.isEmpty else {
-            return .bad(
+            return .error(
                 "programs", "\(missing.joined(separator: ", ")) can't be found in \(directory)",
                 fix: "install mesh with make install")
         }

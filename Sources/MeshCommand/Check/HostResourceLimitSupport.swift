@@ -26,13 +26,13 @@ struct HostResourceLimitSupport {
     /// Runs `mesh-launch --limits` and parses its output. Returns nil if the program is missing or fails.
     static func probe() -> HostResourceLimitSupport? {
         guard let launcher = ProgramSearch.findMeshProgram("mesh-launch"),
-            let run = try? ExternalToolRun.run([launcher, "--limits"]), run.status == 0
+            let run = try? ExternalToolResult.run([launcher, "--limits"]), run.status == 0
         else { return nil }
         return HostResourceLimitSupport(parsing: String(decoding: run.output, as: UTF8.self))
     }
 
     /// The finding about resource limits that `mesh check` shows.
-    var finding: Finding {
+    var finding: CheckFinding {
         guard let first = lacks.first else {
             return .ok("limits", "memory, processors and processes can be limited")
         }

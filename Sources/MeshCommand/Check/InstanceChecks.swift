@@ -7,20 +7,20 @@ import SystemIO
 import Workloads
 
 enum InstanceChecks {
-    static func findings(_ paths: MeshPaths) -> [Finding] {
+    static func findings(_ paths: MeshPaths) -> [CheckFinding] {
         do throws(CommandError) {
-            let instances = try Instance.all(in: paths)
+            let instances = try Instance.allRunning(in: paths)
             if instances.isEmpty { return [.ok("workloads", "none running")] }
             return instances.flatMap {
                 [checkCertificate($0), checkPeers($0)] + checkReplicatedState($0) + checkLossyLinks($0)
                     + checkZombies($0) + checkSourceAddress($0)
             } + checkEgress(instances)
         } catch {
-            return [.bad("workloads", error.what, fix: error.fix)]
+            return [.error("workloads", error.what, fix: error.fix)]
         }
     }
 
-    private static func checkEgress(_ instances: [Instance]) -> [Finding] {
+    private static func checkEgress(_ instances: [Instance]) -> [CheckFinding] {
         EgressProblem.problems(in: instances.compactMap(\.configuration)).map {
             .note("egress", $0.summary, fix: $0.error.fix)
         }
@@ -28,28 +28,28 @@ enum InstanceChecks {
 
     /// Checks the instance's certificate. A leaf certificate is renewed at half its lifetime, so one that isn't renewed by 66 %
     /// indicates a problem.
-    private static func checkCertificate(_ instance: Instance) -> Finding {
+    private static func checkCertificate(_ instance: Instance) -> CheckFinding {
         let subject = "\(instance.workload) (\(instance.label))"
         if case .failure(let failure) = instance.status {
-            return .bad(
+            return .error(
                 subject, "its sidecar \(failure.description)",
                 fix: "see \(instance.directory)/\(MeshPaths.sidecarLogName)")
         }
         guard let left = instance.certificateSecondsLeft else {
-            return .bad(
+            return .error(
                 subject, "it has no certificate", fix: "see \(instance.directory)/\(MeshPaths.sidecarLogName)"
             )
         }
         let end = instance.report["certificate"]["not_after"].text ?? ""
         guard left > 0 else {
-            return .bad(
+            return .error(
                 subject, "its certificate expired at \(end)",
                 fix: "check the issuer (mesh node status) and the clock")
         }
         let certificate = instance.report["certificate"]
         guard certificate["overdue"].bool != true else {
             let reason = certificate["renewal_problem"].text.map { ": \($0)" } ?? ""
-            return .bad(
+            return .error(
                 subject,
                 "its certificate expires in \(HumanReadable.duration(seconds: left)) and should have been "
                     + "renewed\(reason)",
@@ -63,23 +63,25 @@ enum InstanceChecks {
     }
 
     /// Returns a finding if the instance's replicated state has a problem, or an empty array otherwise.
-    private static func checkReplicatedState(_ instance: Instance) -> [Finding] {
+    private static func checkReplicatedState(_ instance: Instance) -> [CheckFinding] {
         guard let trouble = instance.stateStoreProblem else { return [] }
         let subject = "\(instance.workload) (\(instance.label)) state"
         return [
             trouble.stops
-                ? .bad(subject, trouble.text, fix: trouble.fix)
+                ? .error(subject, trouble.text, fix: trouble.fix)
                 : .note(subject, trouble.text, fix: trouble.fix)
         ]
     }
 
     /// Reports instances whose address collides with another, because they can't be called individually.
-    static func addressClashes(_ paths: MeshPaths) -> [Finding] {
-        guard StoredOrders.specs(in: paths).values.contains(where: { $0.addressing?.salt != nil }) else {
+    static func addressClashes(_ paths: MeshPaths) -> [CheckFinding] {
+        guard
+            DeploymentOrderDiskReader.specs(in: paths).values.contains(where: { $0.addressing?.salt != nil })
+        else {
             return []
         }
         return (VirtualAddressDirectory(paths)?.collisions ?? []).map { instance, other in
-            .bad(
+            .error(
                 "addresses", "\(instance) has the same address as \(other), and is omitted from lists",
                 fix: "apply the file of \(instance.workload) again to restart it with new addresses")
         }
@@ -87,7 +89,7 @@ enum InstanceChecks {
 
     /// Warns about an instance that has its own address but uses the `slirp` datapath. Its callees can't connect back to the
     /// source address that they see.
-    private static func checkSourceAddress(_ instance: Instance) -> [Finding] {
+    private static func checkSourceAddress(_ instance: Instance) -> [CheckFinding] {
         guard instance.report["datapath"].text == "slirp",
             FileStatus(instance.directory + "/" + InstanceAddressAndDNSInfo.fileName) != nil
         else { return [] }
@@ -102,7 +104,7 @@ enum InstanceChecks {
         ]
     }
 
-    private static func checkLossyLinks(_ instance: Instance) -> [Finding] {
+    private static func checkLossyLinks(_ instance: Instance) -> [CheckFinding] {
         instance.report["peers"].list.filter { $0["lacks_bbr"].bool == true }.map {
             .note(
                 "\(instance.workload) (\(instance.label)) link",
@@ -113,7 +115,7 @@ enum InstanceChecks {
     }
 
     /// Warns about many zombie processes. A program that runs as PID 1 inherits all orphans, and most programs never reap them.
-    private static func checkZombies(_ instance: Instance) -> [Finding] {
+    private static func checkZombies(_ instance: Instance) -> [CheckFinding] {
         guard let process = instance.report["workload_pid"].integer.flatMap({ Int32(exactly: $0) }),
             instance.configuration?.images.isEmpty == false,
             case let count = ProcessUsage.zombieCount(below: process), count > 100
@@ -125,7 +127,7 @@ enum InstanceChecks {
         ]
     }
 
-    private static func checkPeers(_ instance: Instance) -> Finding {
+    private static func checkPeers(_ instance: Instance) -> CheckFinding {
         let subject = "\(instance.workload) (\(instance.label)) peers"
         let peers = instance.report["peers"].list
         let waiting = peers.filter { $0["state"].text != "connected" }

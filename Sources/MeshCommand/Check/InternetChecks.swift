@@ -21,7 +21,7 @@ extension DHTSearchStatus {
     /// The status as a sentence, for printing below a table.
     var summaryLine: String { "On the internet: \(summary).\n" }
 
-    var finding: Finding {
+    var finding: CheckFinding {
         let subject = "hosts on the internet"
         guard problem.isEmpty else {
             return .note(

@@ -6,7 +6,7 @@ import SystemIO
 import Workloads
 
 enum NamespaceChecks {
-    static func findings(_ probe: NamespaceProbe) -> [Finding] {
+    static func findings(_ probe: NamespaceProbe) -> [CheckFinding] {
         [checkUserNamespaces(probe), checkProcMount(probe), checkVeth(probe), checkTAP(probe)]
     }
 
@@ -17,10 +17,10 @@ enum NamespaceChecks {
         return Int(String(decoding: bytes.prefix { $0 != UInt8(ascii: "\n") }, as: UTF8.self))
     }
 
-    static func checkUserNamespaces(_ probe: NamespaceProbe) -> Finding {
+    static func checkUserNamespaces(_ probe: NamespaceProbe) -> CheckFinding {
         let subject = "user namespaces"
         guard let code = probe.namespaces else {
-            return .bad(
+            return .error(
                 subject, "cannot test whether this user can create namespaces", fix: "run mesh check again")
         }
         if code == 0, let refused = probe.maps, refused != 0 { return idMappingFinding(refused) }
@@ -29,18 +29,18 @@ enum NamespaceChecks {
             return .ok(subject, "can be created\(most)")
         }
         if sysctl("kernel.unprivileged_userns_clone") == 0 {
-            return .bad(
+            return .error(
                 subject, "disabled for unprivileged users (kernel.unprivileged_userns_clone is 0)",
                 fix: "as root: sysctl -w kernel.unprivileged_userns_clone=1")
         }
         for name in ["user", "net", "pid", "mnt"] where sysctl("user.max_\(name)_namespaces") == 0 {
-            return .bad(
+            return .error(
                 subject, "disabled (user.max_\(name)_namespaces is 0)",
                 fix: "as root: sysctl -w user.max_\(name)_namespaces=65536")
         }
         if sysctl(appArmor) == 1 { return appArmorFinding }
         let why = code == ENOSPC ? "too many exist" : errorText(code)
-        return .bad(
+        return .error(
             subject, "cannot be created: \(why)",
             fix: code == ENOSPC
                 ? "as root: raise user.max_user_namespaces (now \(sysctl("user.max_user_namespaces") ?? 0))"
@@ -53,8 +53,8 @@ enum NamespaceChecks {
     private static let appArmor = "kernel.apparmor_restrict_unprivileged_userns"
 
     /// The finding for AppArmor's restriction in Ubuntu 24.04 and later, under which a user namespace can be created but not used.
-    static var appArmorFinding: Finding {
-        .bad(
+    static var appArmorFinding: CheckFinding {
+        .error(
             "user namespaces", "AppArmor restricts them, as on Ubuntu 24.04 (\(appArmor) is 1)",
             fix: "as root: sysctl -w \(appArmor)=0, and add the setting to /etc/sysctl.d/60-mesh.conf to "
                 + "make it persistent"
@@ -62,14 +62,14 @@ enum NamespaceChecks {
     }
 
     /// The finding for namespaces that can be created, but whose users can't be mapped.
-    static func idMappingFinding(_ code: Int32, restriction: Int? = sysctl(appArmor)) -> Finding {
+    static func idMappingFinding(_ code: Int32, restriction: Int? = sysctl(appArmor)) -> CheckFinding {
         if restriction == 1 { return appArmorFinding }
-        return .bad(
+        return .error(
             "user namespaces", "can be created, but user IDs can't be mapped: \(errorText(code))",
             fix: "if a security module or container forbids ID mapping, allow it for this user")
     }
 
-    static func checkProcMount(_ probe: NamespaceProbe) -> Finding {
+    static func checkProcMount(_ probe: NamespaceProbe) -> CheckFinding {
         let subject = "process namespaces"
         switch probe.proc {
         case 0: return .ok(subject, "can mount their own /proc")
@@ -77,13 +77,13 @@ enum NamespaceChecks {
             return .note(
                 subject, "not tested, because namespaces cannot be created", fix: "see user namespaces")
         case let code?:
-            return .bad(
+            return .error(
                 subject, "cannot mount their own /proc: \(errorText(code))",
                 fix: HostPlatform.current.adviceForProcMount)
         }
     }
 
-    static func checkVeth(_ probe: NamespaceProbe) -> Finding {
+    static func checkVeth(_ probe: NamespaceProbe) -> CheckFinding {
         let subject = "datapath veth"
         switch probe.veth {
         case 0: return .ok(subject, "veth devices can be created")
@@ -101,7 +101,7 @@ enum NamespaceChecks {
         }
     }
 
-    static func checkTAP(_ probe: NamespaceProbe) -> Finding {
+    static func checkTAP(_ probe: NamespaceProbe) -> CheckFinding {
         let subject = "datapath slirp, egress"
         let path = "/dev/net/tun"
         let without = "so neither the slirp datapath nor egress works"

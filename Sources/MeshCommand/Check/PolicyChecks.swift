@@ -9,28 +9,28 @@ import SystemIO
 import Workloads
 
 enum PolicyChecks {
-    static func findings(_ paths: MeshPaths) -> [Finding] {
+    static func findings(_ paths: MeshPaths) -> [CheckFinding] {
         do throws(CommandError) {
-            let held = try StoredPolicies.allPolicies(paths)
-            let instances = try Instance.all(in: paths)
+            let held = try StoredPolicyReader.allPolicies(paths)
+            let instances = try Instance.allRunning(in: paths)
             let standing = held.validPolicies
             let own =
                 [PolicyChecks.currentPolicyFinding(standing.first)]
                 + (standing.count > 1 ? [divergentPoliciesFinding(standing)] : [])
                 + checkSigningKey(paths)
-            let ignored: Finding? = try RequestRuleSupport.unsupportedRulesMessage(
+            let ignored: CheckFinding? = try RequestRuleSupport.unsupportedRulesMessage(
                 for: standing.flatMap(\.document.allRules), paths, instances: instances
             ).map {
-                .bad("request rules", $0, fix: RequestRuleSupport.fix)
+                .error("request rules", $0, fix: RequestRuleSupport.fix)
             }
             return try own + (ignored.map { [$0] } ?? []) + ForwardedPortRuleChecks.findings(instances, paths)
                 + instances.compactMap { checkSidecarPolicy($0, held) }
         } catch {
-            return [.bad("policy", error.what, fix: error.fix)]
+            return [.error("policy", error.what, fix: error.fix)]
         }
     }
 
-    private static func currentPolicyFinding(_ policy: SignedPolicy?) -> Finding {
+    private static func currentPolicyFinding(_ policy: SignedPolicy?) -> CheckFinding {
         guard let policy else { return .ok("policy", "none; only each workload's own configuration applies") }
         let document = policy.document
         return .ok(
@@ -41,7 +41,7 @@ enum PolicyChecks {
 
     /// Reports that several independently signed policies are in force. Either the signing hosts were out of contact with each
     /// other, or an unauthorized person has a signing key.
-    private static func divergentPoliciesFinding(_ held: [SignedPolicy]) -> Finding {
+    private static func divergentPoliciesFinding(_ held: [SignedPolicy]) -> CheckFinding {
         let signers = held.map { "\($0.head.epoch) with key \($0.certificate.signingKey.keyID.hex)" }
         return .note(
             "policies",
@@ -52,7 +52,7 @@ enum PolicyChecks {
     }
 
     /// Checks the certificate of the policy signing key, if this host has that key.
-    private static func checkSigningKey(_ paths: MeshPaths) -> [Finding] {
+    private static func checkSigningKey(_ paths: MeshPaths) -> [CheckFinding] {
         guard FileStatus(paths.policyKeyFile) != nil else { return [] }
         do throws(CommandError) {
             let key = try PolicyKey.loadInstalled(paths)
@@ -71,29 +71,29 @@ enum PolicyChecks {
 
     /// Returns a problem with the policy that an instance's sidecar enforces. Returns nil if there is none, or if the sidecar
     /// didn't respond.
-    private static func checkSidecarPolicy(_ instance: Instance, _ held: [SignedPolicy]) -> Finding? {
+    private static func checkSidecarPolicy(_ instance: Instance, _ held: [SignedPolicy]) -> CheckFinding? {
         let subject = "\(instance.workload) (\(instance.label)) policy"
         let report = instance.report["policy"]
         guard case .success = instance.status else { return nil }
         if report["conflict"].bool == true, !held.allSatisfy(\.document.hasLedger) || held.count < 2 {
-            return .bad(
+            return .error(
                 subject,
                 "two policies of epoch \(instance.policyHead?.epoch ?? 0) conflict: "
                     + "they have the same version number but different contents",
                 fix: "replace both with a new policy: mesh policy apply FILE")
         }
         if report["revoked"].bool == true {
-            return .bad(
+            return .error(
                 subject, "its certificate is revoked",
                 fix: "stop the workload, or apply a policy without the revocation")
         }
         if report["behind"].bool == true {
-            return .bad(
+            return .error(
                 subject, "the policy that its certificate requires is missing, so all its traffic is blocked",
                 fix: "connect to a node that has the policy, or sign a newer policy")
         }
         if report["freshness"].bool == true, report["fresh_for_ms"].integer ?? 0 <= 0 {
-            return .bad(
+            return .error(
                 subject,
                 "the policy requires a periodic signed heartbeat, but the workload has "
                     + "no fresh beacon, so all its traffic is blocked",

@@ -9,14 +9,15 @@ import Workloads
 
 enum ReachabilityChecks {
     /// Returns the reachability findings, or none if the node has no config file or doesn't respond.
-    static func findings(_ paths: MeshPaths) -> [Finding] {
+    static func findings(_ paths: MeshPaths) -> [CheckFinding] {
         guard let status = nodeStatus(paths) else { return [] }
         return [reachabilityFinding(status)] + (status.internet.map { [$0.finding] } ?? [])
     }
 
     /// Returns the node's status, or nil if the node has no config file or doesn't respond within 2 seconds.
     static func nodeStatus(_ paths: MeshPaths) -> NodeStatus? {
-        guard FileStatus(paths.nodeConfigurationFile) != nil, let client = try? NodeQuery(paths) else {
+        guard FileStatus(paths.nodeConfigurationFile) != nil, let client = try? NodeQueryConnection(paths)
+        else {
             return nil
         }
         client.send(.status)
@@ -25,7 +26,7 @@ enum ReachabilityChecks {
     }
 
     /// Reports hosts that a third host sees as up, but that have no direct connection with this host.
-    private static func partitionFinding(_ status: NodeStatus, _ subject: String) -> Finding {
+    private static func partitionFinding(_ status: NodeStatus, _ subject: String) -> CheckFinding {
         let names = status.unlinked.joined(separator: ", ")
         let ways = status.relays.map(\.description).joined(separator: " and ")
         return .note(
@@ -39,7 +40,7 @@ enum ReachabilityChecks {
         )
     }
 
-    static func reachabilityFinding(_ status: NodeStatus) -> Finding {
+    static func reachabilityFinding(_ status: NodeStatus) -> CheckFinding {
         let subject = "calls from other hosts"
         let seen = status.seenAt.map { ", which is behind a router at \($0.address)" } ?? ""
         switch status.isReachable {

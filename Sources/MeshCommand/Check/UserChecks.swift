@@ -4,9 +4,9 @@ import Glibc
 import HostSupport
 
 enum UserChecks {
-    static func findings() -> [Finding] { [checkSubordinateIDs()] }
+    static func findings() -> [CheckFinding] { [checkSubordinateIDs()] }
 
-    private static func checkSubordinateIDs() -> Finding {
+    private static func checkSubordinateIDs() -> CheckFinding {
         let subject = "user: root"
         let userID = geteuid()
         guard userID != 0 else { return .ok(subject, "root can map all IDs") }

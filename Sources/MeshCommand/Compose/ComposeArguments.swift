@@ -29,7 +29,7 @@ struct ComposeArguments {
             throw CommandError("compose \(word) isn't supported", fix: fix)
         }
         guard let verb = ComposeSubcommand(rawValue: word) else {
-            let near: String? = Spelling.closestMatch(
+            let near: String? = SpellingSuggestions.closestMatch(
                 to: word, in: ComposeSubcommand.allCases.map(\.rawValue))
             throw CommandError(
                 "unknown command: compose \(word)",

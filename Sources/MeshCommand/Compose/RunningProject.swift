@@ -54,9 +54,9 @@ struct RunningProject {
 
     init(_ given: ProjectOutline, _ directories: MeshDirectories) throws {
         self.directories = directories
-        runner = try RunnerClient.connectIfWorkloadsExist(directories)
-        try runner.flatMap { try DomainHosts($0) }?.waitUntilSynced()
-        specs = StoredOrders.specs(in: directories.paths)
+        runner = try RunnerClient.connectOrStartIfWorkloadsExist(directories)
+        try runner.flatMap { try DomainHosts($0) }?.waitForFirstHostStatuses()
+        specs = DeploymentOrderDiskReader.specs(in: directories.paths)
         outline = given
         outline.addDeployedServices(specs)
     }
@@ -94,7 +94,8 @@ struct RunningProject {
             let key: String = PlacementOrder.storeKey(of: service.workload)
             guard
                 let order = DeploymentOrderScope.allCases.lazy.compactMap({
-                    StoredOrders.order(key, $0, in: directories.paths)
+                    DeploymentOrderDiskReader.readDeploymentOrder(
+                        forKey: key, scope: $0, in: directories.paths)
                 }).first(where: { $0.spec != nil }),
                 let spec = order.spec
             else { return [] }
@@ -135,7 +136,7 @@ struct RunningProject {
     }
 
     /// Sends a query to the hosts that run these workloads. Throws if one of them doesn't respond.
-    func queryHosts(_ query: HostQuery, about names: [WorkloadName]) throws -> [JSON] {
+    func queryHosts(_ query: HostToHostQuery, about names: [WorkloadName]) throws -> [JSON] {
         let hosts: Set<String?> = Set(
             try statusRows().filter { names.contains($0.key) }.values.joined().filter {
                 $0.kept.state == .running

@@ -172,7 +172,7 @@ struct ServiceControl {
     {
         guard let which = request.value(.rmi) else { return "" }
         let store = ImageStore(paths: request.paths)
-        let used = Set(StoredOrders.specs(in: request.paths).values.flatMap(\.imageNames))
+        let used = Set(DeploymentOrderDiskReader.specs(in: request.paths).values.flatMap(\.imageNames))
         let names: [ContainerImageName] = services.filter { which == "all" || $0.hasUnnamedImage }.compactMap
         {
             try? ContainerImageName(parsing: $0.image)

@@ -38,7 +38,7 @@ struct ConfigCheck: Command {
     private func validateFile() throws(ConfigurationFailure) -> (String, notes: [ConfigurationProblem]) {
         let file = source.file
         let bytes = try ConfigurationCompiler.readFile(file, atMost: Limits.policyBytesMaximum)
-        switch ConfigurationKind(bytes) {
+        switch ConfigurationFileKind(bytes) {
         case .workload:
             let compiled = try ConfigurationCompiler.compile(
                 bytes, file: file, trustDomain: source.domain.trustDomain)

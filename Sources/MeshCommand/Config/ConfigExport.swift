@@ -20,8 +20,8 @@ struct ConfigExport: Command {
 
     func makeOutput() throws -> CommandOutput {
         // Wait for the latest deployment orders, which a manager that has just started may not have received yet.
-        if let runner = try RunnerClient.connectIfWorkloadsExist(options.directories.value) {
-            try DomainHosts(runner)?.waitUntilSynced()
+        if let runner = try RunnerClient.connectOrStartIfWorkloadsExist(options.directories.value) {
+            try DomainHosts(runner)?.waitForFirstHostStatuses()
         }
         let export = try ProjectExport(of: project, options.directories.paths)
         try export.write(to: directory)

@@ -12,7 +12,7 @@ struct DomainOption: ParsableArguments {
         help: "Trust domain for fully qualified names (default: this host's).")
     var given: String?
 
-    var trustDomain: String? { given ?? TrustFiles.trustDomainName(.current()) }
+    var trustDomain: String? { given ?? StoredTrustState.trustDomainName(.current()) }
 }
 
 /// The command-line arguments that specify a config file.

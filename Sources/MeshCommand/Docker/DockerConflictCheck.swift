@@ -31,7 +31,7 @@ struct DockerConflictCheck {
     func rejectProjectInDocker(_ outline: ProjectOutline) throws(CommandError) {
         let name: String = ComposeProjectIdentity.normalized(outline.name)
         guard request.verb != .ls, !name.isEmpty, let client else { return }
-        let existing: [WorkloadName] = StoredOrders.specs(in: request.paths).keys.filter {
+        let existing: [WorkloadName] = DeploymentOrderDiskReader.specs(in: request.paths).keys.filter {
             $0.namespace == outline.namespace
         }
         guard existing.allSatisfy(isStopped) else { return }
@@ -55,7 +55,8 @@ struct DockerConflictCheck {
 
     private func isStopped(_ name: WorkloadName) -> Bool {
         DeploymentOrderScope.allCases.contains {
-            StoredOrders.order(PlacementOrder.storeKey(of: name), $0, in: request.paths)?.subject.isStopped
+            DeploymentOrderDiskReader.readDeploymentOrder(
+                forKey: PlacementOrder.storeKey(of: name), scope: $0, in: request.paths)?.subject.isStopped
                 == true
         }
     }

@@ -170,7 +170,8 @@ struct DockerImageSync {
         }
         // This host doesn't have the image. If the workload's deployment order lists the image, another host in the domain has it.
         guard
-            let order = StoredOrders.order(PlacementOrder.storeKey(of: workload), .domain, in: request.paths),
+            let order = DeploymentOrderDiskReader.readDeploymentOrder(
+                forKey: PlacementOrder.storeKey(of: workload), scope: .domain, in: request.paths),
             order.spec?.images[name] != nil
         else { return nil }
         return ImageComparisonInfo(

@@ -173,7 +173,7 @@ struct DockerImport {
         }
         for name in missing.values { try engine.requireNoOtherContainers(using: name, except: []) }
         try rejectAlreadyImported(Array(missing.values))
-        let existing: [WorkloadName: WorkloadSpec] = StoredOrders.specs(in: paths)
+        let existing: [WorkloadName: WorkloadSpec] = DeploymentOrderDiskReader.specs(in: paths)
         try importImages(of: workloads.filter { existing[$0.spec.workload] == nil })
         let imports: [ImportedVolume] = try copyVolumes(missing)
         try record.addImportedVolumes(imports)
@@ -304,7 +304,7 @@ struct DockerImport {
 
     /// Waits until the host status lists the new volumes, because home hosts are chosen from the statuses.
     private func waitUntilHostListsVolumes(_ volumes: Set<String>) throws {
-        guard DomainHosts.canJoinDeployments(paths) else { return }
+        guard DomainHosts.isEligibleForDomainScheduling(paths) else { return }
         try VolumeRecovery.waitUntilHostReports(volumes.sorted(), try DomainHosts.connectOrStart(directories))
     }
 

@@ -38,7 +38,7 @@ struct DockerTagRecord {
     func recordImageID(_ id: String, meshImage own: ImageComparisonInfo?) {
         let text: String = "\(id) \(own?.named ?? 0)"
         guard FileBytes.readText(file) != text else { return }
-        try? PrivateDirectory.make(paths.composeDirectory, in: paths)
-        try? KeyFiles.replace(file, Array(text.utf8))
+        try? PrivateDirectory.createWithParents(paths.composeDirectory, inStateDirectoryOf: paths)
+        try? KeyFiles.writeAtomically(file, Array(text.utf8))
     }
 }

@@ -233,7 +233,7 @@ private struct ProjectEjector {
     private mutating func pauseServices() throws {
         for (hosts, names) in project.services {
             let specs: [WorkloadSpec] = try names.compactMap {
-                try hosts.fetchAcceptedOrder(.order($0))?.spec
+                try hosts.fetchDeploymentOrderFromRunner(.order($0))?.spec
             }
             for level in StartDependency.shutdownLevels(of: names, among: specs) where !isDry {
                 let pause = try ServicePause(of: level, hosts)

@@ -46,7 +46,7 @@ struct DockerNameIndex {
     init(_ paths: MeshPaths) throws(CommandError) {
         let known = KnownProjects(paths)
         let (specs, titles): ([WorkloadName: WorkloadSpec], Set<String>) = (
-            StoredOrders.specs(in: paths), try known.volumeNamesOnAllHosts()
+            DeploymentOrderDiskReader.specs(in: paths), try known.volumeNamesOnAllHosts()
         )
         for project in try known.all() where !project.isEjected {
             let identity: ComposeProjectIdentity = project.identity

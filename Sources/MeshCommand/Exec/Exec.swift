@@ -68,10 +68,11 @@ struct Exec: ParsableCommand {
 
     var tty: Bool { terminal && !noTerminal && !detach }
 
-    /// Returns a `PeekedStandardInput`, which lets the program read standard input on demand. Returns nil with `-i`, `-t` or
+    /// Returns a `NonConsumingStdinReader`, which lets the program read standard input on demand. Returns nil with `-i`, `-t` or
     /// `-d`. Also returns nil for a request from another host, because the agent passes such a request's input with `-i`.
-    func makeOnDemandInput() -> PeekedStandardInput? {
-        interactive || tty || detach || getenv(ExecSession.orderVariable) != nil ? nil : PeekedStandardInput()
+    func makeOnDemandInput() -> NonConsumingStdinReader? {
+        interactive || tty || detach || getenv(ExecSession.orderVariable) != nil
+            ? nil : NonConsumingStdinReader()
     }
 
     func validate() throws {
@@ -119,7 +120,7 @@ struct Exec: ParsableCommand {
     }
 
     private func run(_ order: ProgramExecRequest, in name: String) throws -> Never {
-        let (offer, paths): (PeekedStandardInput?, MeshPaths) = (makeOnDemandInput(), directories.paths)
+        let (offer, paths): (NonConsumingStdinReader?, MeshPaths) = (makeOnDemandInput(), directories.paths)
         if interactive, tty, isatty(STDIN_FILENO) == 0 {
             throw CommandError("standard input is not a terminal", fix: "use -i without -t")
         }
@@ -140,15 +141,16 @@ struct Exec: ParsableCommand {
             noteIfInOtherProject(target.workload)
             try RemoteProgram.run(.exec, order, isInteractive: interactive, offer: offer, at: target, paths)
         }
-        let socket = try LauncherCommandSocket(of: name, in: paths)
+        let socket = try LauncherCommandConnection(of: name, in: paths)
         noteIfInOtherProject(socket.workload)
         var program = try ExecSession(order, isInteractive: interactive, offer: offer, at: socket)
-        ExecSession.exitLikeProgram(try program.run())
+        ExecSession.exitWithProgramStatus(try program.run())
     }
 
     private func noteIfReplicated(_ name: String) {
         guard InstanceName(name).number == nil, !hosts.local, let whole = try? WorkloadName(argument: name),
-            let count = StoredOrders.spec(of: whole, in: directories.paths)?.placement.count,
+            let count = DeploymentOrderDiskReader.readWorkloadSpec(of: whole, in: directories.paths)?
+                .placement.count,
             count != .number(1)
         else { return }
         UserNotices.send(

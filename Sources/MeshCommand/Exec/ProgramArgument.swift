@@ -10,12 +10,12 @@ enum ProgramArgument {
     /// or if no program or several programs have it.
     static func resolveProgram(_ text: String, in paths: MeshPaths) -> (workload: String, program: String)? {
         guard
-            !Instance.directories(in: paths).contains(where: {
+            !Instance.allInstanceDirectories(in: paths).contains(where: {
                 Instance(directory: $0, status: .failure(.gone), paths: paths).matchesName(text)
             })
         else { return nil }
         let name = MeshDNSNames.replacingUnderscores(text)
-        let specs = StoredOrders.specs(in: paths)
+        let specs = DeploymentOrderDiskReader.specs(in: paths)
         guard ManagedNames.matching(name, among: Array(specs.keys)).isEmpty else { return nil }
         let found = specs.flatMap { workload, spec in
             (spec.decodedConfiguration?.programs ?? []).filter {

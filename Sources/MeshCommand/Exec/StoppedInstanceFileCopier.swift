@@ -21,7 +21,7 @@ struct StoppedInstanceFileCopier {
     /// workload, or if an instance of that name is running on this host.
     init?(of text: String, _ paths: MeshPaths) throws {
         guard (try? Instance.instances(matching: text, in: paths)) == nil else { return nil }
-        let specs: [WorkloadName: WorkloadSpec] = StoredOrders.specs(in: paths)
+        let specs: [WorkloadName: WorkloadSpec] = DeploymentOrderDiskReader.specs(in: paths)
         let names: [WorkloadName] = ManagedNames.matching(
             MeshDNSNames.replacingUnderscores(text.prefix { $0 != "." }.description), among: Array(specs.keys)
         )
@@ -33,7 +33,8 @@ struct StoppedInstanceFileCopier {
     /// Returns the remote host that has the instance's files, or nil if they are on this host.
     func remoteTargetWithFiles() throws -> RemoteProgramTarget? {
         guard let runner = try RunnerClient(paths), let domain = try DomainHosts(runner),
-            StoredOrders.order(PlacementOrder.storeKey(of: slot.workload), .domain, in: paths)?.spec != nil
+            DeploymentOrderDiskReader.readDeploymentOrder(
+                forKey: PlacementOrder.storeKey(of: slot.workload), scope: .domain, in: paths)?.spec != nil
         else { return nil }
         let (here, hosts): (String, [DomainHosts.Host]) = (
             try domain.placedWorkloads().host, try domain.allHosts()

@@ -25,7 +25,8 @@ extension Explain {
             }
         }
         let sites: [WebsiteConfiguration] =
-            port.protocol == .tcp ? StoredOrders.spec(of: callee, in: paths)?.placement.sites ?? [] : []
+            port.protocol == .tcp
+            ? DeploymentOrderDiskReader.readWorkloadSpec(of: callee, in: paths)?.placement.sites ?? [] : []
         var theirs: FlowParticipant? = ends.known.first { $0.end.configuration.workload == callee }
         if theirs == nil, !sites.isEmpty || request != nil { theirs = try elsewhere().first }
         for own in ends.known where own.end.configuration.workload == .sites {

@@ -49,9 +49,9 @@ struct Explain: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        let all = try Instance.all(in: options.directories.paths)
+        let all = try Instance.allRunning(in: options.directories.paths)
         let callers = all.filter { $0.matchesName(from) }
-        let policy = try StoredPolicies.compiledPolicy(options.directories.paths)
+        let policy = try StoredPolicyReader.compiledPolicy(options.directories.paths)
         var others = RemoteParticipantLookup(hosts, options.directories.paths, policy)
         var own = Explain.decisionInputs(callers, policy)
         if callers.isEmpty { own.known = try others.runningOrExitedCallers(named: from) }

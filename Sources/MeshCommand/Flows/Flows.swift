@@ -42,13 +42,13 @@ struct Flows: Command {
         guard watch else { return try makeOutput().emit() }
         var view = try self.makeDomainView()
         var own = FlowWatch(paths: view.paths, workload: workload)
-        let query = HostQuery(kind: .watch, name: workload)
+        let query = HostToHostQuery(kind: .watch, name: workload)
         let calls = try view.startRemoteQuery(query, isLongRunning: true)
         // Loop until interrupted, or until the reader of standard output closes it.
         while true {
             var records = view.includesOwn ? own.readNewRecords() : []
             if let calls {
-                calls.retryFailedCalls { _ in query }
+                calls.retryQueriesToLiveHosts { _ in query }
                 for (host, event) in calls.pollEvents(from: calls.hostsWithOpenCalls, milliseconds: 200) {
                     if case .failed(let failure) = event { view.recordFailure(host, failure) }
                     if case .bytes(let bytes) = event {
@@ -75,7 +75,7 @@ struct Flows: Command {
     func makeOutput() throws -> CommandOutput {
         var view = try makeDomainView()
         let reports = try view.gatherReports(
-            HostQuery(
+            HostToHostQuery(
                 kind: ended ? .endedFlows : .flows, name: workload, details: .object(["last": .number(last)]))
         )
         let flows = reports.flatMap { host, report in report["flows"].list.map { $0.taggedWithHost(host) } }

@@ -38,7 +38,7 @@ struct Forward: ParsableCommand {
     @OptionGroup var options: ReportOptions
 
     func run() throws {
-        guard !InsideWorkloadCheck.isInsideWorkload else {
+        guard !WorkloadEnvironmentDetector.isInsideWorkload else {
             throw CommandError(
                 "mesh forward cannot run inside a workload",
                 fix: "connect to the other workload by name, such as db.mesh")
@@ -56,7 +56,7 @@ struct Forward: ParsableCommand {
         }
         let opened = try wanted.map { (port) throws(CommandError) in try ForwardedPortListener(port) }
         let paths = options.directories.paths
-        let launch = try HelperLauncherProcess(as: own, calling: opened.map(\.forwarded), in: paths)
+        let launch = try ChildLauncherProcess(as: own, calling: opened.map(\.forwarded), in: paths)
         var standing: ForwardStatus
         do throws(CommandError) {
             try launch.waitUntilReady()
@@ -123,7 +123,7 @@ struct Forward: ParsableCommand {
     ///
     /// - Returns: the signal, or nil if the launched process exited by itself.
     private static func monitorUntilSignal(
-        _ launch: HelperLauncherProcess, _ standing: inout ForwardStatus, _ ports: [ForwardedPort],
+        _ launch: ChildLauncherProcess, _ standing: inout ForwardStatus, _ ports: [ForwardedPort],
         _ signals: Int32
     ) -> Int32? {
         var buffer = [UInt8](repeating: 0, count: 64)

@@ -20,7 +20,7 @@ struct ForwardStatus {
     /// - Parameter launcher: the process id of the launcher whose sidecar is queried.
     init(_ own: WorkloadName, launcher: Int32, in paths: MeshPaths) throws(CommandError) {
         guard
-            let instance = try Instance.all(in: paths).first(where: {
+            let instance = try Instance.allRunning(in: paths).first(where: {
                 $0.report["launcher_pid"].integer == Int(launcher)
             })
         else {
@@ -64,7 +64,7 @@ struct ForwardStatus {
                         + "\(told["problem"].text ?? told["state"].text ?? "no answer")",
                     fix: "see mesh ping \(port.callee) for the cause")
             }
-            let known = KnownWorkloadNames(paths, (try? Instance.all(in: paths)) ?? [])
+            let known = KnownWorkloadNames(paths, (try? Instance.allRunning(in: paths)) ?? [])
             let near = known.contains(port.callee) ? nil : known.suggestion(for: port.callee.description)
             return CommandError(
                 "\(port.callee.name) isn't running",

@@ -8,8 +8,8 @@ import Workloads
 
 /// Implements `mesh check` on a guest, where a host's checks of placement, data and neighbours don't apply.
 enum GuestChecks {
-    static func findings(_ issuer: Certificate, _ paths: MeshPaths) -> [Finding] {
-        let namespaces: [Finding] = NamespaceChecks.findings(NamespaceProbe.run()).map {
+    static func findings(_ issuer: Certificate, _ paths: MeshPaths) -> [CheckFinding] {
+        let namespaces: [CheckFinding] = NamespaceChecks.findings(NamespaceProbe.run()).map {
             $0.state == .bad
                 ? .note($0.subject, $0.text + " (only a full launch needs this)", fix: $0.fix) : $0
         }
@@ -17,29 +17,29 @@ enum GuestChecks {
             + namespaces
     }
 
-    private static func checkCertificate(_ issuer: Certificate, _ paths: MeshPaths) -> Finding {
+    private static func checkCertificate(_ issuer: Certificate, _ paths: MeshPaths) -> CheckFinding {
         let name: String = "\(issuer.hostName ?? "") in \(issuer.trustDomain)"
-        guard StoredPolicies.revokedKeyIDs(paths).isDisjoint(with: issuer.revocableKeyIDs) else {
-            return .bad(
+        guard StoredPolicyReader.revokedKeyIDs(paths).isDisjoint(with: issuer.revocableKeyIDs) else {
+            return .error(
                 "guest", "\(name) is revoked, or its token was cancelled",
                 fix: "put a new token into its file")
         }
-        guard (try? TrustFiles(paths))?.bundle.isVoidedByRootRemoval(issuer) != true else {
-            return .bad(
+        guard (try? StoredTrustState(paths))?.bundle.isVoidedByRootRemoval(issuer) != true else {
+            return .error(
                 "guest",
                 "the manager that certified \(name) was removed, and no other manager has renewed the certificate",
                 fix: "see the launch's standard error")
         }
         guard !CertificateLifetime(of: issuer).isRenewalOverdue(at: .current()) else {
-            return .bad(
+            return .error(
                 "guest", "the certificate of \(name) ends at \(issuer.notAfter.rfc3339), and wasn't renewed",
                 fix: "see the launch's standard error")
         }
         return .ok("guest", "\(name), valid until \(issuer.notAfter.rfc3339)")
     }
 
-    private static func checkConnection(_ paths: MeshPaths) -> Finding {
-        let status: NodeStatus? = try? NodeQuery.request(.status, paths) {
+    private static func checkConnection(_ paths: MeshPaths) -> CheckFinding {
+        let status: NodeStatus? = try? NodeQueryConnection.request(.status, paths) {
             if case .status(let status) = $0 { status } else { nil }
         }
         guard let status else {
@@ -47,6 +47,6 @@ enum GuestChecks {
         }
         return status.neighbours > 0
             ? .ok("domain", "connected to a host")
-            : .bad("domain", "no host is reachable, or accepts this guest", fix: "see \(paths.nodeLog)")
+            : .error("domain", "no host is reachable, or accepts this guest", fix: "see \(paths.nodeLog)")
     }
 }

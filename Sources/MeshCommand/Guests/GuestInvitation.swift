@@ -40,7 +40,7 @@ struct GuestInvitation {
 
     private func otherHosts() throws(CommandError) -> [KnownHost] {
         let saved: [String: KnownHost] = try KnownHosts.readSavedHosts(paths)
-        return try NodeQuery.hosts(paths).filter { !$0.isOwn }.map { current in
+        return try NodeQueryConnection.hosts(paths).filter { !$0.isOwn }.map { current in
             var host: KnownHost = saved[current.name] ?? current
             host.isHere = current.isHere
             return host

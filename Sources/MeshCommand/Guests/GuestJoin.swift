@@ -35,8 +35,8 @@ struct GuestJoin {
         guard lock >= 0, flock(lock, LOCK_EX) == 0 else { throw DiskSpace.writeError(lockFile) }
         defer { close(lock) }
 
-        let current: TrustFiles? = try TrustFiles(paths)
-        let revoked: Set<[UInt8]> = StoredPolicies.revokedKeyIDs(paths)
+        let current: StoredTrustState? = try StoredTrustState(paths)
+        let revoked: Set<[UInt8]> = StoredPolicyReader.revokedKeyIDs(paths)
         if let current {
             guard let issuer = current.issuer, issuer.isGuest else {
                 throw CommandError(
@@ -71,7 +71,7 @@ struct GuestJoin {
             "cannot \(task): \(reasons.joined(separator: "; "))", fix: failures.last?.fix ?? "")
     }
 
-    private func join(by token: GuestToken, _ current: TrustFiles?, revoked: Set<[UInt8]>)
+    private func join(by token: GuestToken, _ current: StoredTrustState?, revoked: Set<[UInt8]>)
         throws(CommandError)
         -> Certificate
     {
@@ -87,7 +87,7 @@ struct GuestJoin {
             seeds.append(address)
         }
         try KeyFiles.makeDirectory(paths.issuerDirectory)
-        try KeyFiles.replace(
+        try KeyFiles.writeAtomically(
             paths.guestNodeFile,
             NodeConfiguration(seeds: Array(seeds.prefix(Limits.nodeSeedsMaximum)), relay: ["off"]).encoded())
         guard let current else {
@@ -96,16 +96,16 @@ struct GuestJoin {
         }
         // Write the trust bundle first, because a running issuer needs the root of its new certificate.
         if grant.bundle != current.bundle {
-            try KeyFiles.replace(paths.trustBundleFile, grant.bundle.encoded)
+            try KeyFiles.writeAtomically(paths.trustBundleFile, grant.bundle.encoded)
         }
-        try KeyFiles.replace(paths.issuerCertificateFile, grant.issuer.encoded)
+        try KeyFiles.writeAtomically(paths.issuerCertificateFile, grant.issuer.encoded)
         notifyOfNewCertificate()
         return grant.issuer
     }
 
     /// The workloads that a new certificate has to cover.
     private var workloads: [WorkloadName] {
-        let running: [Instance] = ((try? Instance.all(in: paths)) ?? []).filter {
+        let running: [Instance] = ((try? Instance.allRunning(in: paths)) ?? []).filter {
             (try? $0.status.get()) != nil
         }
         return running.compactMap { $0.configuration?.workload } + [workload].compactMap { $0 }
@@ -123,7 +123,10 @@ struct GuestJoin {
 
     /// Makes a running node and its sidecars use the new certificate now. Otherwise they do so at their next renewal.
     private func notifyOfNewCertificate() {
-        for message in [ClientMessage.status, .reload] { _ = try? NodeQuery.request(message, paths) { $0 } }
-        _ = AdminClient.send(((try? Instance.all(in: paths)) ?? []).map { ($0.socket, .post("/renew")) })
+        for message in [ClientMessage.status, .reload] {
+            _ = try? NodeQueryConnection.request(message, paths) { $0 }
+        }
+        _ = AdminClient.send(
+            ((try? Instance.allRunning(in: paths)) ?? []).map { ($0.socket, .post("/renew")) })
     }
 }

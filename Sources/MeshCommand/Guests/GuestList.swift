@@ -8,7 +8,7 @@ import Workloads
 /// Formats the output of `mesh hosts --guests`.
 enum GuestList {
     static func output(_ paths: MeshPaths, isJSON: Bool) throws(CommandError) -> CommandOutput {
-        let (guests, unlisted) = try NodeQuery.guests(paths)
+        let (guests, unlisted) = try NodeQueryConnection.guests(paths)
         var table = Table(["GUEST", "MAY RUN", "TOKEN", "VERSION", "HOST", "SINCE", "RUNS"])
         var rows: [JSON] = []
         for guest in guests {

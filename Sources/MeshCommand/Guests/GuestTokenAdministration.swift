@@ -20,7 +20,7 @@ struct GuestTokenAdministration {
 
     init(_ options: ReportOptions) throws(CommandError) {
         self.options = options
-        guard let files = try TrustFiles(paths) else { return }
+        guard let files = try StoredTrustState(paths) else { return }
         let file: String = paths.guestRegisterFile
         if FileStatus(file) != nil {
             let bytes: [UInt8] = try FileContent.read(file, atMost: Limits.guestRegisterBytes)
@@ -31,7 +31,7 @@ struct GuestTokenAdministration {
             }
         }
         let (revoked, now): (Set<[UInt8]>, WallTime) = (
-            StoredPolicies.revokedKeyIDs(paths), KeyFiles.nowInWholeSeconds()
+            StoredPolicyReader.revokedKeyIDs(paths), KeyFiles.nowInWholeSeconds()
         )
         register.cancelTokens(where: revoked.contains)
         rows = try GuestTokenStore.savedTokens(paths).map {
@@ -83,7 +83,9 @@ struct GuestTokenAdministration {
         let id: [UInt8] = try resolveTokenID(text)
         let name: String = "guest token \(SharedGuestToken.abbreviatedTokenID(id))"
         // Create a policy key if necessary, because a single-host domain creates one only on first use.
-        if (try? PolicyKey.loadInstalled(paths)) == nil, let files = try TrustFiles(paths), files.hasRootKey {
+        if (try? PolicyKey.loadInstalled(paths)) == nil, let files = try StoredTrustState(paths),
+            files.hasRootKey
+        {
             try TrustPolicyKey.certifyAgain(files, paths)
         }
         var draft = try PolicyDraft(following: paths)
@@ -93,7 +95,7 @@ struct GuestTokenAdministration {
         // Roll out the new policy before telling the issuer, because the policy takes effect even if this host's disk is full.
         let rollout = try PolicyRollout(try draft.signed(), paths, within: 10)
         if register.tokens.contains(where: { $0.id == id }) {
-            try IssuerAdminClient.send(.cancelGuests(tokenID: id), paths)
+            try IssuerAdminClient.sendRetryingConnection(.cancelGuests(tokenID: id), paths: paths)
         }
         guard draft.document.mode == .enforce else {
             throw CommandError(
@@ -115,7 +117,7 @@ struct GuestTokenAdministration {
     }
 
     private func knownIDs() throws(CommandError) -> Set<[UInt8]> {
-        Set(rows.map(\.terms.id) + (try NodeQuery.guests(paths)).guests.map(\.tokenID))
+        Set(rows.map(\.terms.id) + (try NodeQueryConnection.guests(paths)).guests.map(\.tokenID))
     }
 
     /// Returns the ID of the token that `text` is or abbreviates. An ID must be known to this host, because a mistyped one would
@@ -132,7 +134,7 @@ struct GuestTokenAdministration {
             let id: [UInt8] = token.secret.tokenID
             // Reject a token only if it doesn't match the trust bundle and its ID is unknown too, because the bundle may have
             // changed since the token was created.
-            if try TrustFiles(paths).map({ token.matchesTrustBundle($0.bundle) }) != true,
+            if try StoredTrustState(paths).map({ token.matchesTrustBundle($0.bundle) }) != true,
                 try !knownIDs().contains(id)
             {
                 throw CommandError(

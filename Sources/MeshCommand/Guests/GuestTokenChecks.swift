@@ -14,12 +14,15 @@ struct GuestTokenChecks {
     let revoked: Set<[UInt8]>
     let now: WallTime
 
-    static func findings(_ paths: MeshPaths) -> [Finding] {
+    static func findings(_ paths: MeshPaths) -> [CheckFinding] {
         do throws(CommandError) {
             let tokens: [SharedGuestToken] = try GuestTokenStore.savedTokens(paths)
             let guests: [KnownGuest] = GuestInstance.knownGuests(paths)
-            guard !tokens.isEmpty || !guests.isEmpty, let files = try TrustFiles(paths) else { return [] }
-            let present: Set<String> = Set((try? NodeQuery.hosts(paths))?.filter(\.isHere).map(\.name) ?? [])
+            guard !tokens.isEmpty || !guests.isEmpty, let files = try StoredTrustState(paths) else {
+                return []
+            }
+            let present: Set<String> = Set(
+                (try? NodeQueryConnection.hosts(paths))?.filter(\.isHere).map(\.name) ?? [])
             let hosts: [KnownHost] = try KnownHosts.readSavedHosts(paths).values.map { saved in
                 var host: KnownHost = saved
                 host.isHere = present.contains(host.name)
@@ -28,12 +31,12 @@ struct GuestTokenChecks {
             return GuestTokenChecks(
                 bundle: files.bundle, hosts: hosts.sorted { $0.name < $1.name }, tokens: tokens,
                 guests: guests,
-                revoked: StoredPolicies.revokedKeyIDs(paths), now: KeyFiles.nowInWholeSeconds()
+                revoked: StoredPolicyReader.revokedKeyIDs(paths), now: KeyFiles.nowInWholeSeconds()
             ).findings
-        } catch { return [.bad("guests", error.what, fix: error.fix)] }
+        } catch { return [.error("guests", error.what, fix: error.fix)] }
     }
 
-    var findings: [Finding] {
+    var findings: [CheckFinding] {
         var review = GuestTokenDiagnoser(bundle, hosts: hosts, revoked: revoked, at: now)
         let known: Set<[UInt8]> = Set(tokens.map(\.terms.id))
         let unshared = Dictionary(grouping: guests.filter { !known.contains($0.tokenID) }, by: \.tokenID)
@@ -57,12 +60,12 @@ struct GuestTokenChecks {
                 ])
     }
 
-    private func finding(on token: SharedGuestToken, _ review: inout GuestTokenDiagnoser) -> Finding? {
+    private func finding(on token: SharedGuestToken, _ review: inout GuestTokenDiagnoser) -> CheckFinding? {
         let users: [KnownGuest] = guests.filter { $0.tokenID == token.terms.id }
         let subject: String = "token \(token.shortID)" + (users.isEmpty ? "" : " of \(Self.nameList(users))")
         let fix: String = Self.replacementAdvice(token.terms.id, token.terms.names)
         if review.validityState(of: token) == .ended, !users.isEmpty {
-            return .bad(
+            return .error(
                 "guests",
                 "\(subject) ended with the root of \(token.manager), and its guests stop working within a day",
                 fix: fix)
@@ -75,7 +78,7 @@ struct GuestTokenChecks {
             !bundle.roster.isRootActive(token.signer) || !isManagerAtAddress
                 || !hosts.contains(where: { $0.name == token.manager && $0.isHere })
         {
-            return .bad(
+            return .error(
                 "guests",
                 "only \(token.manager) can renew the certificates of \(Self.nameList(earlier)), because of an earlier release, "
                     + "and it is no longer at the address in token \(token.shortID); calls stop within a day",
@@ -85,7 +88,7 @@ struct GuestTokenChecks {
             let text: String = "\(subject) \(token.problemDescription(problem))"
             let isHarmless: Bool =
                 [.expiresSoon, .managerRemoved].contains(problem) || problem == .expired && users.isEmpty
-            return isHarmless ? .note("guests", text, fix: fix) : .bad("guests", text, fix: fix)
+            return isHarmless ? .note("guests", text, fix: fix) : .error("guests", text, fix: fix)
         }
         guard review.validityState(of: token) == .active else { return nil }
         return checkRedundancy(
@@ -95,12 +98,12 @@ struct GuestTokenChecks {
     private func checkRedundancy(
         of token: SharedGuestToken, _ subject: String, joinableHosts entrances: [KnownHost], fix: String
     )
-        -> Finding
+        -> CheckFinding
     {
         let unchecked: [String] = token.addresses.filter { !$0.isOfHost }.map { "\($0.value)" }
         let names: String = entrances.map(\.name).joined(separator: ", ")
         if unchecked.isEmpty, !entrances.contains(where: \.isHere) {
-            return .bad(
+            return .error(
                 "guests",
                 "\(subject) leads only to unreachable hosts (\(names)), so guests can't start without state",
                 fix: "start one of these hosts, or " + fix)

@@ -42,7 +42,7 @@ struct ManagerRemovalGuestHandler {
     init(_ removal: HostRemoval, keeps: Bool, _ paths: MeshPaths) throws(CommandError) {
         (host, self.keeps, self.paths, roots) = (removal.host.name, keeps, paths, removal.managerRoots)
         let (revoked, now): (Set<[UInt8]>, WallTime) = (
-            StoredPolicies.revokedKeyIDs(paths), KeyFiles.nowInWholeSeconds()
+            StoredPolicyReader.revokedKeyIDs(paths), KeyFiles.nowInWholeSeconds()
         )
         tokens = try GuestTokenStore.savedTokens(paths).filter {
             [.active, .expired].contains($0.state(in: removal.roster, isRevoked: revoked.contains, at: now))
@@ -160,7 +160,8 @@ struct ManagerRemovalGuestHandler {
 
     /// Returns notes that describe the outcome. Call this after the manager's root has been retired.
     func outcomeNotes() throws(CommandError) -> [String] {
-        guard !tokens.isEmpty || !guests.isEmpty, let roster = try TrustFiles(paths)?.bundle.roster else {
+        guard !tokens.isEmpty || !guests.isEmpty, let roster = try StoredTrustState(paths)?.bundle.roster
+        else {
             return []
         }
         func shortIDList(_ tokens: [SharedGuestToken]) -> String {

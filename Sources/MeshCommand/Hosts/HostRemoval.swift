@@ -28,7 +28,7 @@ struct HostRemoval {
     init(_ name: String, _ paths: MeshPaths, isForced: Bool) throws(CommandError) {
         self.paths = paths
         self.isForced = isForced
-        _ = try NodeQuery.hosts(paths)
+        _ = try NodeQueryConnection.hosts(paths)
         guard let managers = try DomainManagers(paths) else {
             throw CommandError("unknown host \(name)", fix: "see mesh hosts")
         }
@@ -70,8 +70,10 @@ struct HostRemoval {
             if needsConfirmation, try !mustTakeOver() { return }
             hasTakenOver = true
         }
-        if hasTakenOver || !hasPolicyKey { try IssuerAdminClient.send(.takeOver, paths) }
-        try IssuerAdminClient.send(.remove(host: host.name), paths)
+        if hasTakenOver || !hasPolicyKey {
+            try IssuerAdminClient.sendRetryingConnection(.takeOver, paths: paths)
+        }
+        try IssuerAdminClient.sendRetryingConnection(.remove(host: host.name), paths: paths)
         try DomainManagers.announceTrustBundle(paths)
         managers = try DomainManagers(paths) ?? managers
     }
@@ -82,7 +84,7 @@ struct HostRemoval {
     /// The managers that this host must wait for before taking over as manager, each with the remaining time. The host being
     /// removed is excluded if this host has a policy key with which to revoke it.
     private var managersToWaitFor: [(host: KnownHost, left: MonotonicTime.Duration)] {
-        managers.takeoverDelays(treatingAsRevoked: hasPolicyKey ? [host.issuerKeyID] : [])
+        managers.timeLeftUntilManagerTakeover(treatingAsRevoked: hasPolicyKey ? [host.issuerKeyID] : [])
     }
 
     /// Whether this host takes over as manager without having been a standby. Guest containers then can't verify the takeover,
@@ -178,7 +180,7 @@ struct HostRemoval {
         let stayingKeys = remainingHostKeys
         // Also collect the policy keys that signed the stored policies, because a manager that runs an earlier release doesn't
         // announce its policy key.
-        let signers = try StoredPolicies.allPolicies(paths).map(\.certificate).filter {
+        let signers = try StoredPolicyReader.allPolicies(paths).map(\.certificate).filter {
             roots.contains($0.issuerKeyID)
         }
         var keys = [host.issuerKeyID]
@@ -229,7 +231,8 @@ struct HostRemoval {
                     + "\(Limits.managerKeptMaximum) keys"
             ]
         }
-        try IssuerAdminClient.send(.end(roots: roots, host: host.name, keeping: kept), paths)
+        try IssuerAdminClient.sendRetryingConnection(
+            .end(roots: roots, host: host.name, keeping: kept), paths: paths)
         try DomainManagers.announceTrustBundle(paths)
         guard isManager, let after = try DomainManagers(paths) else { return [] }
         let names = after.roster.managers.map(\.host).joined(separator: ", ")

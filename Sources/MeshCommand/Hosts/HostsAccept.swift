@@ -30,7 +30,7 @@ struct HostsAccept: Command {
         let code = code.lowercased()
         let paths = options.directories.paths
         _ = try RunningNodeClient(options.directories.value)
-        try IssuerAdminClient.send(.confirm(code: code), paths)
+        try IssuerAdminClient.sendRetryingConnection(.confirm(code: code), paths: paths)
         // Reload the node, so that it again offers the manager statements (signed changes to the set of managers) that its
         // neighbours sent.
         _ = try RunningNodeClient(options.directories.value)

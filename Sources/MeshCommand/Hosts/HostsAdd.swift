@@ -58,7 +58,7 @@ struct HostsAdd: Command {
         let hosts: [SSHHost] = try machines.map { try SSHHost($0) }
         // Use a short directory path, because the length of ssh's control socket path is limited.
         var template: [CChar] = Array("/tmp/mesh-add.XXXXXX".utf8CString)
-        guard let made = mkdtemp(&template) else { throw WriteFailure.unwritable("/tmp") }
+        guard let made = mkdtemp(&template) else { throw FileWriteErrors.unwritable("/tmp") }
         let scratch = String(cString: made)
         defer { _ = try? removeTree(scratch) }
         var release = try ReleaseArchive(package: package, scratch: scratch)
@@ -109,8 +109,8 @@ struct HostsAdd: Command {
 
     static func reportMembership(of domain: String) throws {
         let directories = try DirectoryOptions.parse([])
-        guard let files = try TrustFiles(directories.paths), files.bundle.id.description == domain,
-            HostMembership.issuerNeedingRenewal(files) == nil,
+        guard let files = try StoredTrustState(directories.paths), files.bundle.id.description == domain,
+            HostMembership.issuerCertificateNeedingRenewal(files) == nil,
             let name = ImageServerWorkload.localHostName(directories.paths)
         else { return }
         _ = try RunningNodeClient(directories.value)

@@ -102,9 +102,9 @@ struct HostsBackup: Command {
     /// Runs tar with these arguments, and writes its output to the encrypted file. Returns tar's error output.
     @discardableResult
     private func appendArchive(_ words: [String], into sealed: PassphraseEncryptedFile) throws -> String {
-        let run = try UserNamespaceCommands.run(
+        let run = try UserNamespaceRunner.runInUserNamespace(
             ["tar", "--create", "--sparse", "--numeric-owner", "--acls", "--xattrs", "--file", "-"] + words,
-            through: ExternalToolRun.Pipe(STDOUT_FILENO) { (pipe) throws(CommandError) in
+            through: ExternalToolResult.Pipe(STDOUT_FILENO) { (pipe) throws(CommandError) in
                 while case let piece = FileBytes.read(pipe, upTo: PassphraseStreamCipher.pieceBytesMaximum)
                     ?? [],
                     !piece.isEmpty
@@ -135,7 +135,7 @@ struct HostsBackup: Command {
     }
 
     private static func makeBackupHeader(_ paths: MeshPaths) throws(CommandError) -> HostBackupHeader {
-        guard let files = try TrustFiles(paths) else {
+        guard let files = try StoredTrustState(paths) else {
             throw CommandError(
                 "there is no trust domain in \(paths.trustDirectory) yet", fix: "there is nothing to back up")
         }
@@ -145,7 +145,7 @@ struct HostsBackup: Command {
         else {
             throw CommandError("this user can't read the keys of this host", fix: "run this command as root")
         }
-        let own = (try? NodeQuery.hosts(paths))?.first(where: \.isOwn) ?? savedHost(issuer, paths)
+        let own = (try? NodeQueryConnection.hosts(paths))?.first(where: \.isOwn) ?? savedHost(issuer, paths)
         let file = paths.nodeConfigurationFile
         return HostBackupHeader(
             made: KeyFiles.nowInWholeSeconds(),

@@ -48,13 +48,13 @@ struct HostsList: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths: MeshPaths = options.directories.paths
-        if let issuer = try? TrustFiles(paths)?.issuer, issuer.isGuest {
+        if let issuer = try? StoredTrustState(paths)?.issuer, issuer.isGuest {
             throw CommandError(
                 "this is guest \(issuer.hostName ?? ""), which doesn't track the domain's hosts",
                 fix: "run this command on a host")
         }
         var output = try guests ? GuestList.output(paths, isJSON: options.json) : hostListOutput()
-        output.warning += HostMembership.membershipProblem(options.directories.paths)?.warning ?? ""
+        output.warning += HostMembership.exclusionOrExpiryFinding(options.directories.paths)?.warning ?? ""
         return output
     }
 
@@ -73,7 +73,9 @@ struct HostsList: Command {
                 text: clocks.isEmpty
                     ? "no hosts are known yet, including this host; run mesh invite to add a host\n" : clocks)
         }
-        let absences = HostMembership.expiryWarnings(hosts, at: KeyFiles.nowInWholeSeconds()).map {
+        let absences = HostMembership.certificateExpiryWarnings(
+            forHosts: hosts, at: KeyFiles.nowInWholeSeconds()
+        ).map {
             $0 + "\n"
         }.joined()
         return CommandOutput(
@@ -111,7 +113,7 @@ struct HostsPromote: Command {
                     + "its join token was limited with --may-run",
                 fix: "invite it again, or invite another host: mesh invite --managers")
         }
-        try IssuerAdminClient.send(.promote(host: name), paths)
+        try IssuerAdminClient.sendRetryingConnection(.promote(host: name), paths: paths)
         try DomainManagers.announceTrustBundle(paths)
         let isDone =
             try DomainManagers(paths).map { managers in

@@ -46,7 +46,7 @@ struct HostsRestore: Command {
         }
         try checkPreconditions(label, paths)
         let draft = paths.state + "/.restoring"
-        defer { _ = try? UserNamespaceCommands.removeTrees([draft]) }
+        defer { _ = try? UserNamespaceRunner.removeTrees([draft]) }
         try unpack(sealed, into: draft)
         let aside = try installRestoredFiles(from: draft, paths)
         try HostsRestore.recordRestoration(after: label, paths)
@@ -54,19 +54,19 @@ struct HostsRestore: Command {
         notes += try HostsRestore.restoreNodeConfigFile(label, paths)
 
         // Connect to the runner before starting the node. When a runner first starts, it stops the node of the login session.
-        _ = try RunnerClient.connectIfWorkloadsExist(options.directories.value)
+        _ = try RunnerClient.connectOrStartIfWorkloadsExist(options.directories.value)
         DomainParticipation.startParticipating(options.directories)
         let node = try RunningNodeClient(options.directories.value)
         let isAlone = label.nodeFile.isEmpty
-        let isLinked = try isAlone || node.waitForNeighbour(within: 10)
+        let isLinked = try isAlone || node.waitUntilAnotherNodeConnects(within: 10)
         if !isAlone, let advice = MeshNodeServiceUnit(paths).enableAtBoot() { notes.append(advice) }
         if let advice = RunnerBootUnit().enableAtBoot() { notes.append(advice) }
         return makeOutput(for: label, notes: notes, isConnected: isLinked)
     }
 
     private func checkPreconditions(_ label: HostBackupHeader, _ paths: MeshPaths) throws(CommandError) {
-        guard try Instance.all(in: paths).isEmpty, try RunnerClient(paths) == nil,
-            !DomainHosts.canJoinDeployments(paths)
+        guard try Instance.allRunning(in: paths).isEmpty, try RunnerClient(paths) == nil,
+            !DomainHosts.isEligibleForDomainScheduling(paths)
         else {
             throw CommandError(
                 "mesh is in use here; nothing has changed",
@@ -81,7 +81,7 @@ struct HostsRestore: Command {
                     : "\(label.host) had no node shared by all users, but this machine does",
                 fix: "install mesh here in the same way, and restore as the same user")
         }
-        guard let place = try OriginalHostProbe.respondingEndpoint(of: label) else { return }
+        guard let place = try BackupSourceHostProbe.respondingEndpoint(of: label) else { return }
         throw CommandError(
             "\(label.host) is still running at \(place), and two hosts must not share keys; nothing has "
                 + "changed",
@@ -89,14 +89,14 @@ struct HostsRestore: Command {
     }
 
     private func unpack(_ sealed: PassphraseEncryptedFile, into draft: String) throws(CommandError) {
-        if FileStatus(draft) != nil { _ = try UserNamespaceCommands.removeTrees([draft]) }
+        if FileStatus(draft) != nil { _ = try UserNamespaceRunner.removeTrees([draft]) }
         try KeyFiles.makeDirectory(options.directories.paths.state)
         try KeyFiles.makeDirectory(draft)
         let script = """
             tar --extract --numeric-owner --preserve-permissions --acls --xattrs --xattrs-include='*' --ignore-zeros \
                 --no-overwrite-dir --file - --directory "$1" && sync -f "$1"
             """
-        let pipe = ExternalToolRun.Pipe(STDIN_FILENO) { [file] (pipe) throws(CommandError) in
+        let pipe = ExternalToolResult.Pipe(STDIN_FILENO) { [file] (pipe) throws(CommandError) in
             while let piece = sealed.readChunk() {
                 // Stop silently if tar has exited, because tar reports the error itself.
                 guard !piece.isEmpty, FileBytes.write(piece, to: pipe) else { return }
@@ -104,7 +104,7 @@ struct HostsRestore: Command {
             throw CommandError(
                 "\(file) is damaged or truncated; nothing has changed", fix: "use another copy of the backup")
         }
-        let run = try UserNamespaceCommands.run(
+        let run = try UserNamespaceRunner.runInUserNamespace(
             ["--only", draft, "sh", "-c", script, "sh", draft], through: pipe)
         guard run.hasSucceeded else {
             throw CommandError(
@@ -118,7 +118,7 @@ struct HostsRestore: Command {
     {
         // Change the owner, because the node's user may have a different uid on this machine.
         if paths.domain != paths.state, let owner = FileStatus(paths.domain)?.owner {
-            _ = try ExternalToolRun.run(["chown", "-hR", "\(owner):", "--", draft + "/system"])
+            _ = try ExternalToolResult.run(["chown", "-hR", "\(owner):", "--", draft + "/system"])
             guard DurableFileOperations.syncFileSystem(of: draft) else { throw DiskSpace.writeError(draft) }
         }
         TrustDomainSwitch.stopNode(paths)
@@ -142,10 +142,11 @@ struct HostsRestore: Command {
     {
         let issuer = SigningKeyPair(seed: try KeyFiles.readKey(paths.issuerKeyFile))
         let former =
-            OriginalHostProbe.readRestorationRecord(from: paths.restoredFile, issuer: issuer.publicKey)?.time
+            BackupSourceHostProbe.readHostRestorationRecord(
+                from: paths.restoredFile, issuer: issuer.publicKey)?.time
             ?? label.made
         let time = max(WallTime.current(), former + .milliseconds(1))
-        try KeyFiles.replace(
+        try KeyFiles.writeAtomically(
             paths.restoredFile, HostRestoredFromBackupRecord(at: time, signedBy: issuer).encoded)
     }
 

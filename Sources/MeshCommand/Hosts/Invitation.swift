@@ -27,7 +27,7 @@ struct Invitation {
         let patterns = try (managers && !names.contains("*/*") ? ["*/*"] : names).map {
             try IdentityPattern(parsing: $0, namespace: "default", trustDomain: nil)
         }
-        let life = try PolicyGrammar.mappingToUsageError { () throws(ConfigurationError) in
+        let life = try PolicyGrammar.withParseErrorAsUsageError { () throws(ConfigurationError) in
             try PolicyGrammar.parseDuration(ttl)
         }
         do throws(JoinRefusal) {
@@ -87,10 +87,10 @@ struct Invitation {
     private static func register(_ invitation: HostAdminRequest, _ paths: MeshPaths) throws(CommandError)
         -> TrustBundle
     {
-        var before = try TrustFiles(paths)?.bundle
+        var before = try StoredTrustState(paths)?.bundle
         while true {
-            try IssuerAdminClient.send(invitation, paths)
-            guard let bundle = try TrustFiles(paths)?.bundle else {
+            try IssuerAdminClient.sendRetryingConnection(invitation, paths: paths)
+            guard let bundle = try StoredTrustState(paths)?.bundle else {
                 throw CommandError(
                     "there is no trust domain in \(paths.trustDirectory)", fix: "see mesh check")
             }

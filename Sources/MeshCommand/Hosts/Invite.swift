@@ -112,7 +112,7 @@ struct Invite: Command {
     private func cancelJoinTokens() throws -> CommandOutput {
         _ = try RunningNodeClient(options.directories.value)
         let managers: DomainManagers? = try DomainManagers.requireManager(options.directories.paths)
-        try IssuerAdminClient.send(.endInvitations, options.directories.paths)
+        try IssuerAdminClient.sendRetryingConnection(.endInvitations, paths: options.directories.paths)
         let hasGuests: Bool =
             (try? GuestTokenAdministration(options))?.rows.contains { $0.state == .active } == true
         let own: String? = ImageServerWorkload.localHostName(options.directories.paths)

@@ -70,8 +70,8 @@ struct Join: Command {
         if let file { return try joinAsGuest(GuestTokenFile.read(file)) }
         let (code, text) = try JoinTokenInput.read(words)
         if code.isForGuests { return try joinAsGuest([GuestToken(code, line: text)]) }
-        let current = try TrustFiles(options.directories.paths)
-        if !leave, let current, let former = HostMembership.issuerNeedingRenewal(current) {
+        let current = try StoredTrustState(options.directories.paths)
+        if !leave, let current, let former = HostMembership.issuerCertificateNeedingRenewal(current) {
             return try renewCertificate(former, of: current.bundle, using: code)
         }
         // Stop mesh's internal workloads for the current domain. They are started again in the new one.
@@ -97,7 +97,7 @@ struct Join: Command {
         let variable: String? = getenv(MeshPaths.joinFileName).map { String(cString: $0) }
         let isKnownToLaunches: Bool = file != nil && [variable, paths.savedGuestTokenFile].contains(file)
         if !isKnownToLaunches {
-            try KeyFiles.replace(paths.savedGuestTokenFile, tokens.flatMap { ($0.text + "\n").utf8 })
+            try KeyFiles.writeAtomically(paths.savedGuestTokenFile, tokens.flatMap { ($0.text + "\n").utf8 })
         }
         let (name, names): (String, [String]) = (issuer.hostName ?? "", issuer.names.map(\.description))
         if options.json {
@@ -112,7 +112,9 @@ struct Join: Command {
         return CommandOutput(text: isNew || !isKnownToLaunches ? line : "")
     }
 
-    private func joinAsHost(_ code: JoinToken, _ current: TrustFiles?, _ work: inout JoinWorkloadMigration)
+    private func joinAsHost(
+        _ code: JoinToken, _ current: StoredTrustState?, _ work: inout JoinWorkloadMigration
+    )
         throws
         -> CommandOutput
     {
@@ -140,8 +142,8 @@ struct Join: Command {
         try kept.importStates(options.directories)
         try listening.saveToNodeConfig(seeds: [call.address.description])
         let node = try RunningNodeClient(options.directories.value)
-        let isLinked = try node.waitForNeighbour(within: 10)
-        let isReachable = isLinked ? try node.waitForReachabilityResult(within: 4) : nil
+        let isLinked = try node.waitUntilAnotherNodeConnects(within: 10)
+        let isReachable = isLinked ? try node.waitForInviterToConnectBack(within: 4) : nil
         let mayOperate: Bool = isLinked && grant.issuer.names.contains(.everything)
         // Wait longer if the inviter has promised the manager role, because that inviter is sure to sign this host's keys.
         let seconds: Int = isInvited ? Join.managerSeconds : 4
@@ -189,8 +191,8 @@ struct Join: Command {
         try listening.saveToNodeConfig(seeds: [call.address.description])
         TrustDomainSwitch.stopNode(paths)
         let node = try RunningNodeClient(options.directories.value)
-        let isLinked = try node.waitForNeighbour(within: 10)
-        let isReachable = isLinked ? try node.waitForReachabilityResult(within: 4) : nil
+        let isLinked = try node.waitUntilAnotherNodeConnects(within: 10)
+        let isReachable = isLinked ? try node.waitForInviterToConnectBack(within: 4) : nil
         try DomainParticipation.resumeAfterRenewal(options.directories)
         let outcome = JoinReport(
             grant: grant, inviter: inviter, address: call.address, port: listening.port, former: nil,
@@ -203,7 +205,7 @@ struct Join: Command {
 
     /// Performs the checks that are possible before connecting to the inviter.
     private func checkPreconditions(
-        _ code: JoinToken, _ current: TrustFiles?, ignoringWorkloads managed: [WorkloadName],
+        _ code: JoinToken, _ current: StoredTrustState?, ignoringWorkloads managed: [WorkloadName],
         _ paths: MeshPaths
     ) throws(CommandError) {
         guard let current else { return }
@@ -221,7 +223,7 @@ struct Join: Command {
                     + "predates the current managers",
                 fix: "to leave the current domain, run mesh join --leave")
         }
-        let running = try Instance.all(in: paths).map(\.workload).filter {
+        let running = try Instance.allRunning(in: paths).map(\.workload).filter {
             !managed.map(\.description).contains($0)
         }
         guard running.isEmpty else {

@@ -22,7 +22,7 @@ struct JoinWorkloadMigration {
     init(_ directories: DirectoryOptions) throws {
         self.directories = directories
         let works =
-            try RunnerClient.connectIfWorkloadsExist(directories.value).map {
+            try RunnerClient.connectOrStartIfWorkloadsExist(directories.value).map {
                 try DomainHosts(own: $0).placedWorkloads().works
             } ?? []
         managed = works.filter(\.shouldRun).map(\.workload)
@@ -83,7 +83,7 @@ struct JoinWorkloadMigration {
                 "run mesh rm \(name) to remove the local workload; its volumes are kept"
             )
         }
-        if let permitted = try TrustFiles(directories.paths)?.issuer?.contents.names,
+        if let permitted = try StoredTrustState(directories.paths)?.issuer?.contents.names,
             !permitted.contains(where: { $0.matches(name) })
         {
             return (
@@ -91,7 +91,7 @@ struct JoinWorkloadMigration {
                 "join again with a token that permits it: mesh invite --may-run"
             )
         }
-        guard taken == nil, let spec = try own.order(of: name)?.spec, spec.needsHome else {
+        guard taken == nil, let spec = try own.deploymentOrder(of: name)?.spec, spec.needsHome else {
             return nil
         }
         return (

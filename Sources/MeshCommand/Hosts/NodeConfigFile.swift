@@ -55,7 +55,7 @@ enum NodeConfigFile {
     /// Writes the file as world-readable, because it holds no secret, and a node shared by all users runs as a separate user.
     static func write(_ bytes: [UInt8], to file: String) throws(CommandError) {
         try KeyFiles.makeDirectory(String(file[..<(file.lastIndex(of: "/") ?? file.startIndex)]))
-        try KeyFiles.replace(file, bytes)
+        try KeyFiles.writeAtomically(file, bytes)
         guard chmod(file, 0o644) == 0, DurableFileOperations.sync(file) else {
             throw DiskSpace.writeError(file)
         }

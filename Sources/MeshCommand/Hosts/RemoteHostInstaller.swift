@@ -38,7 +38,7 @@ struct RemoteHostInstaller {
         ]
     }
 
-    func closeConnection() { _ = try? ExternalToolRun.run(host.commandLine(options: ["-O", "exit"])) }
+    func closeConnection() { _ = try? ExternalToolResult.run(host.commandLine(options: ["-O", "exit"])) }
 
     func printProgress(_ step: String) {
         if !isQuiet { try? StandardOutput.write(Array((Table.sanitized("\(name): \(step)") + "\n").utf8)) }
@@ -47,12 +47,12 @@ struct RemoteHostInstaller {
     /// Runs a script on the machine, and returns its `NAME=VALUE` output lines. Other lines, which a login may print, are ignored.
     @discardableResult
     private func runScript(
-        _ step: String, _ script: String, _ arguments: [String] = [], input: ExternalToolRun.Pipe? = nil
+        _ step: String, _ script: String, _ arguments: [String] = [], input: ExternalToolResult.Pipe? = nil
     )
         throws(CommandError)
         -> [String: String]
     {
-        let run: ExternalToolRun = try ExternalToolRun.run(
+        let run: ExternalToolResult = try ExternalToolResult.run(
             host.commandLine("\(RemoteHostInstaller.prelude); \(script)", arguments), through: input)
         guard run.hasSucceeded else {
             UserNotices.send(
@@ -90,7 +90,7 @@ struct RemoteHostInstaller {
                 fix: "log in as root, or install mesh there first")
         }
         let file: OpenReleaseFile = try OpenReleaseFile(try release.packedFilePath())
-        let upload = ExternalToolRun.Pipe(STDIN_FILENO) { (pipe) throws(CommandError) in
+        let upload = ExternalToolResult.Pipe(STDIN_FILENO) { (pipe) throws(CommandError) in
             let next: () throws -> [UInt8] = file.chunkReader()
             while let piece = try? next(), !piece.isEmpty, FileBytes.write(piece, to: pipe) {}
         }
@@ -122,7 +122,7 @@ struct RemoteHostInstaller {
 
     /// Returns the machine's host name in this host's domain, or nil if it isn't in this domain.
     func hostNameInDomain(_ paths: MeshPaths) throws -> String? {
-        guard let domain = try TrustFiles(paths)?.bundle.id else { return nil }
+        guard let domain = try StoredTrustState(paths)?.bundle.id else { return nil }
         return try runScript(
             "the domain membership check", "flock lock true; cd; mesh \(HostsAdd.memberSubcommand) \"$1\"",
             ["\(domain)"])["host"]
@@ -130,7 +130,7 @@ struct RemoteHostInstaller {
 
     func joinDomain(token: String, as name: String?) throws {
         printProgress("joining the domain")
-        let input = ExternalToolRun.Pipe(STDIN_FILENO) { (pipe) throws(CommandError) in
+        let input = ExternalToolResult.Pipe(STDIN_FILENO) { (pipe) throws(CommandError) in
             _ = FileBytes.write(Array((token + "\n").utf8), to: pipe)
         }
         try runScript(

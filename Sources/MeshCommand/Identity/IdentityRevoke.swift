@@ -42,10 +42,10 @@ struct IdentityRevoke: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        let running = try Instance.all(in: paths)
-        let guests: [GuestInstance] = GuestInstance.all(in: paths)
+        let running = try Instance.allRunning(in: paths)
+        let guests: [GuestInstance] = GuestInstance.allKnownInstances(paths: paths)
         let given = reason
-        let reason = try PolicyGrammar.mappingToUsageError { () throws(ConfigurationError) in
+        let reason = try PolicyGrammar.withParseErrorAsUsageError { () throws(ConfigurationError) in
             try PolicyGrammar.validatedReason(given)
         }
         var revocations: [PolicyRevocation] = []
@@ -53,7 +53,7 @@ struct IdentityRevoke: Command {
             revocations.append(
                 PolicyRevocation(
                     try IdentityRevoke.revocationSubject(
-                        text, running, guests: guests, TrustFiles.trustDomainName(paths)),
+                        text, running, guests: guests, StoredTrustState.trustDomainName(paths)),
                     reason: reason))
         }
         if !evenIfUnknown {
@@ -86,7 +86,7 @@ struct IdentityRevoke: Command {
     ) throws(CommandError) -> PolicyRevocation.Subject {
         for kind in ["serial", "issuer", "instance", "identity"] where text.hasPrefix("\(kind):") {
             let value = String(text.dropFirst(kind.count + 1))
-            return try PolicyGrammar.mappingToUsageError { () throws(ConfigurationError) in
+            return try PolicyGrammar.withParseErrorAsUsageError { () throws(ConfigurationError) in
                 try PolicyGrammar.parseRevocationSubject(kind: kind, value, trustDomain: domain)
             }
         }
@@ -106,7 +106,7 @@ struct IdentityRevoke: Command {
                 return .instance(id)
             }
         }
-        return try PolicyGrammar.mappingToUsageError { () throws(ConfigurationError) in
+        return try PolicyGrammar.withParseErrorAsUsageError { () throws(ConfigurationError) in
             try PolicyGrammar.parseRevocationSubject(kind: "identity", name, trustDomain: domain)
         }
     }

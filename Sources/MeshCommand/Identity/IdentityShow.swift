@@ -24,7 +24,8 @@ struct IdentityShow: Command {
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let instances =
-            try workload.map { try Instance.instances(matching: $0, in: paths) } ?? Instance.all(in: paths)
+            try workload.map { try Instance.instances(matching: $0, in: paths) }
+            ?? Instance.allRunning(in: paths)
         let identities = SidecarCertificateReport.fetch(instances)
         let failures = identities.compactMap { identity -> String? in
             guard case .failure(let failure) = identity.report else { return nil }

@@ -22,7 +22,9 @@ struct SidecarCertificateReport {
         }
     }
 
-    static func parseResponse(_ answer: Result<AdminAnswer, AdminFailure>) -> Result<JSON, IdentityFailure> {
+    static func parseResponse(_ answer: Result<SidecarAdminResponse, AdminRequestError>) -> Result<
+        JSON, IdentityFailure
+    > {
         switch answer {
         case .failure(let failure): return .failure(IdentityFailure(text: failure.description))
         case .success(let answer):

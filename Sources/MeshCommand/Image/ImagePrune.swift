@@ -19,10 +19,12 @@ struct ImagePrune: Command {
         let paths = options.directories.paths
         let store = ImageStore(paths: paths)
         let needed = Set(
-            StoredOrders.currentAndPreviousSpecs(in: paths).flatMap { $0.readConfiguration()?.images ?? [] }
-                .compactMap {
-                    (try? ContainerImageName(parsing: $0.name))?.fullName
-                })
+            DeploymentOrderDiskReader.currentAndPreviousSpecs(in: paths).flatMap {
+                $0.readConfiguration()?.images ?? []
+            }
+            .compactMap {
+                (try? ContainerImageName(parsing: $0.name))?.fullName
+            })
         let unused = store.images().filter { !needed.contains($0.name) && !store.isRunning($0) }
         var outcomes = ImageOutcomes()
         for image in unused {

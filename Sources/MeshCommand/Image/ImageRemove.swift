@@ -35,7 +35,7 @@ struct ImageRemove: Command {
         let hash = text.hasPrefix("sha256:") ? String(text.dropFirst(7)) : text
         let found = images.filter { hash.utf8.count >= 6 && $0.hash.hasPrefix(hash) }
         guard !found.isEmpty else {
-            let near = Spelling.closestMatch(to: text, in: images.map(\.title))
+            let near = SpellingSuggestions.closestMatch(to: text, in: images.map(\.title))
             throw CommandError(
                 "there is no image \(text) here",
                 fix: near.map { "did you mean \($0)?" } ?? "see mesh image list")

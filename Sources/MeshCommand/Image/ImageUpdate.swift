@@ -35,7 +35,7 @@ struct ImageUpdate: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        guard let runner = try RunnerClient.connectIfWorkloadsExist(options.directories.value) else {
+        guard let runner = try RunnerClient.connectOrStartIfWorkloadsExist(options.directories.value) else {
             throw CommandError("no workload is managed here", fix: "deploy a workload with mesh apply FILE")
         }
         var scopes: [WorkloadName: DomainHosts] = [:]
@@ -56,7 +56,8 @@ struct ImageUpdate: Command {
         var outcomes = WorkloadOutcomes()
         let store = ImageStore(paths: runner.paths)
         try store.withSharedLock {
-            try PrivateDirectory.make(runner.paths.imageUpdatesDirectory, in: runner.paths)
+            try PrivateDirectory.createWithParents(
+                runner.paths.imageUpdatesDirectory, inStateDirectoryOf: runner.paths)
             for hosts in all {
                 var round = WorkloadImageUpdater(hosts: hosts, isOnce: isOnce, options.directories.value)
                 try round.updateWorkloads(names.filter { scopes[$0]?.scope == hosts.scope }, &outcomes)
@@ -85,7 +86,7 @@ private struct WorkloadImageUpdater {
 
     mutating func updateWorkloads(_ names: [WorkloadName], _ outcomes: inout WorkloadOutcomes) throws {
         guard !names.isEmpty else { return }
-        try hosts.waitUntilSynced()
+        try hosts.waitForFirstHostStatuses()
         var fetched: [WorkloadName] = []
         for name in names {
             do throws(CommandError) {
@@ -93,14 +94,14 @@ private struct WorkloadImageUpdater {
                 fetched.append(name)
                 unlink(paths.imageUpdateFailureFile(name))
             } catch {
-                try? KeyFiles.replace(paths.imageUpdateFailureFile(name), Array(error.what.utf8))
+                try? KeyFiles.writeAtomically(paths.imageUpdateFailureFile(name), Array(error.what.utf8))
                 outcomes.addFailure(name, "was not updated: \(error.what)", fix: error.fix)
             }
         }
         // Read the deployment orders only after the fetch, because it may have taken minutes.
         var specs: [WorkloadSpec] = []
         for name in fetched {
-            guard case .run(let old, false, _)? = try hosts.order(of: name)?.subject else {
+            guard case .run(let old, false, _)? = try hosts.deploymentOrder(of: name)?.subject else {
                 outcomes.add(
                     name, OutcomeText("skipped, because the workload is stopped", json: "is stopped"))
                 continue
@@ -126,13 +127,14 @@ private struct WorkloadImageUpdater {
     }
 
     private mutating func fetchLatestImages(for name: WorkloadName) throws(CommandError) {
-        guard hosts.mayOperate(name) else {
+        guard hosts.mayDeployWorkload(name) else {
             throw CommandError(
                 "not authorized to update the image: this host has no operator key for the workload",
-                fix: OperatorRoleChecks.missingKeyAdvice(paths, keyCommand: "mesh trust operator-key"))
+                fix: OperatorRoleDiagnostics.adviceForMissingSigningKey(
+                    paths, keyCommand: "mesh trust operator-key"))
         }
         let store = ImageStore(paths: paths)
-        for image in try hosts.order(of: name)?.spec?.imageNames ?? [] where image.digest == nil {
+        for image in try hosts.deploymentOrder(of: name)?.spec?.imageNames ?? [] where image.digest == nil {
             let result =
                 newest[image]
                 ?? Result { () throws(CommandError) in
@@ -178,8 +180,8 @@ private struct WorkloadImageUpdater {
     }
 
     private func recordUpdate(_ spec: WorkloadSpec) throws {
-        try KeyFiles.replace(triedDigestsFile(spec.workload), Array(spec.images.text.utf8))
-        guard try hosts.order(of: spec.workload)?.spec?.images == spec.images else { return }
+        try KeyFiles.writeAtomically(triedDigestsFile(spec.workload), Array(spec.images.text.utf8))
+        guard try hosts.deploymentOrder(of: spec.workload)?.spec?.images == spec.images else { return }
         for name in spec.imageNames {
             if case .success(let image)? = newest[name] {
                 try ImageStore(paths: paths).assignName(name, to: image)

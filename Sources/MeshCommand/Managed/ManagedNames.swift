@@ -48,7 +48,7 @@ struct ManagedNames: ParsableArguments {
             else { return }
             throw CommandError(guests.what, fix: "control its containers with docker or kubectl")
         }
-        guard let runner = try RunnerClient.connectIfWorkloadsExist(options.directories.value) else {
+        guard let runner = try RunnerClient.connectOrStartIfWorkloadsExist(options.directories.value) else {
             try rejectGuestWorkloads(names)
             throw CommandError("no workload is managed here", fix: "deploy a workload with mesh apply FILE")
         }
@@ -60,13 +60,13 @@ struct ManagedNames: ParsableArguments {
         // If the names aren't all local workloads, wait for the domain's deployment orders, which a runner that has just started
         // may lack.
         if (try? ManagedNames.resolveWorkloads(names, among: sources)) == nil {
-            try? domain?.waitUntilSynced()
+            try? domain?.waitForFirstHostStatuses()
         }
         for work in try domain?.placedWorkloads().works ?? [] where sources[work.workload] == nil {
             sources[work.workload] = work.source
         }
-        for name in try change == .remove ? domain?.orphanedWorkloads() ?? [] : [] where sources[name] == nil
-        {
+        for name in try change == .remove ? domain?.workloadsDeployedByRemovedHosts() ?? [] : []
+        where sources[name] == nil {
             sources[name] = ""
         }
 
@@ -89,7 +89,7 @@ struct ManagedNames: ParsableArguments {
             }
         }
         var executor = PlanExecutor(options.directories.value)
-        executor.outcomes.intruders = ReservedNamespace.userWorkloads(in: sources)
+        executor.outcomes.intruders = ReservedNamespaceChecks.userWorkloadsInNamespace(sourceFiles: sources)
         var lifecycle: LifecycleOptions = lifecycle
         if change == .restart, domain != nil, let project = try? CurrentProjectNames(runner.paths),
             selection.groups.joined().allSatisfy({ $0.namespace == project.namespace })
@@ -117,7 +117,7 @@ struct ManagedNames: ParsableArguments {
             }
             let meant = workloads.isEmpty ? group(name, among: sources) : workloads
             guard !meant.isEmpty else {
-                let near = Spelling.closestMatch(to: name, in: all.map(\.name))
+                let near = SpellingSuggestions.closestMatch(to: name, in: all.map(\.name))
                 throw CommandError(
                     "no workload \"\(name)\" is managed here",
                     fix: near.map { "did you mean \($0)?" } ?? "run mesh ps to list managed workloads")
@@ -135,8 +135,8 @@ struct ManagedNames: ParsableArguments {
 
     /// Returns the workloads selected by a pattern such as `shop/*`, or by a file's path.
     private static func group(_ name: String, among sources: [WorkloadName: String]) -> [WorkloadName] {
-        let intruders = ReservedNamespace.userWorkloads(in: sources)
-        let sources = sources.filter { !$0.key.isHiddenFromListings(except: intruders) }
+        let intruders = ReservedNamespaceChecks.userWorkloadsInNamespace(sourceFiles: sources)
+        let sources = sources.filter { !$0.key.isHiddenSystemWorkload(userWorkloads: intruders) }
         if name.hasSuffix("/*") { return sources.keys.filter { $0.namespace == name.dropLast(2) }.sorted() }
         guard FileStatus(name) != nil else { return [] }
         let file: String = LogicalPath.absolute(name)

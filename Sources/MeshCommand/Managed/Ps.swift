@@ -59,23 +59,23 @@ struct Ps: Command, ServiceCommand {
     }
 
     func makeOutput() throws -> CommandOutput {
-        var answer: CommandOutput = try workloadListOutput().markedFailed(
-            by: HostMembership.membershipProblem(options.directories.paths))
+        var answer: CommandOutput = try workloadListOutput().addingFailure(
+            HostMembership.exclusionOrExpiryFinding(options.directories.paths))
         if !options.json { answer.warning += ProjectFileChecks.lostCheckoutNotes(options.directories.paths) }
         return answer
     }
 
     private func workloadListOutput() throws -> CommandOutput {
-        let runner: RunnerClient? = try RunnerClient.connectIfWorkloadsExist(options.directories.value)
+        let runner: RunnerClient? = try RunnerClient.connectOrStartIfWorkloadsExist(options.directories.value)
         if wide, let runner, let hosts = try DomainHosts(runner) {
-            try hosts.waitUntilSynced()
+            try hosts.waitForFirstHostStatuses()
             runner.enableResponseCache()
             let works = try hosts.placedWorkloads().works
-            let intruders = ReservedNamespace.userWorkloads(among: works)
+            let intruders = ReservedNamespaceChecks.userWorkloadsInNamespace(among: works)
             let list = DomainOverview(
                 hosts: try hosts.allHosts(), waiting: try WaitingWorkload.all(hosts),
                 stopped: works.filter {
-                    !$0.shouldRun && !$0.workload.isHiddenFromListings(except: intruders)
+                    !$0.shouldRun && !$0.workload.isHiddenSystemWorkload(userWorkloads: intruders)
                 }.map(
                     \.workload),
                 intruders: intruders)

@@ -54,7 +54,7 @@ struct Metrics: Command {
 
     /// Returns the metrics of the host and all its instances in Prometheus format, and whether every instance answered.
     static func prometheusText(in paths: MeshPaths) throws(CommandError) -> (text: String, isWhole: Bool) {
-        let instances = try Instance.all(in: paths)
+        let instances = try Instance.allRunning(in: paths)
         let answers = AdminClient.send(instances.map { ($0.socket, .get("/metrics")) })
         var parts: [(labels: [(name: String, value: String)], text: String)] = []
         var isWhole = true

@@ -17,7 +17,7 @@ struct NodeReload: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        guard let client = try NodeQuery(options.directories.paths) else {
+        guard let client = try NodeQueryConnection(options.directories.paths) else {
             return output("no node is running", false)
         }
         client.send(.reload)

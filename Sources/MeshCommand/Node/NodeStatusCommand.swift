@@ -14,7 +14,7 @@ struct NodeStatusCommand: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        guard let client = try NodeQuery(options.directories.paths) else {
+        guard let client = try NodeQueryConnection(options.directories.paths) else {
             return CommandOutput(
                 text: options.json
                     ? "\(JSON.object(["running": .bool(false)]))\n"

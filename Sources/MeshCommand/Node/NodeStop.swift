@@ -16,7 +16,7 @@ struct NodeStop: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        guard let client = try NodeQuery(options.directories.paths) else {
+        guard let client = try NodeQueryConnection(options.directories.paths) else {
             return output("no node was running")
         }
         client.send(.stop)

@@ -45,7 +45,7 @@ struct Page: ParsableCommand {
     }
 
     private func openListener() throws(CommandError) -> (listener: Int32, port: UInt16) {
-        guard let (listener, boundPort) = Socket.listening(onPort: port ?? 0, isLoopback: true) else {
+        guard let (listener, boundPort) = Socket.openTCPListener(onPort: port ?? 0, isLoopback: true) else {
             throw CommandError(
                 "cannot listen on 127.0.0.1:\(port ?? 0): \(errorText(errno))",
                 fix: "choose another --port, or omit it")

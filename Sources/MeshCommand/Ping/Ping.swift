@@ -39,7 +39,7 @@ struct Ping: Command {
         let paths = options.directories.paths
         let instances =
             try from.map { (name) throws(CommandError) in try Instance.instances(matching: name, in: paths) }
-            ?? Instance.all(in: paths)
+            ?? Instance.allRunning(in: paths)
         let askers = instances.compactMap { instance in
             qualifiedTarget(as: instance).flatMap { $0 == instance.workload ? nil : (instance, $0) }
         }

@@ -20,7 +20,7 @@ struct PingReport {
         self.target = target
     }
 
-    mutating func addPingResult(_ result: Result<AdminAnswer, AdminFailure>) {
+    mutating func addPingResult(_ result: Result<SidecarAdminResponse, AdminRequestError>) {
         switch result {
         case .success(let answer) where answer.isOK:
             told = answer.json ?? .null
@@ -34,7 +34,7 @@ struct PingReport {
     }
 
     /// Records the result of the large ping. Errors are ignored, because a sidecar of an earlier release doesn't support the request.
-    mutating func addLargePingResult(_ result: Result<AdminAnswer, AdminFailure>) {
+    mutating func addLargePingResult(_ result: Result<SidecarAdminResponse, AdminRequestError>) {
         guard case .success(let answer) = result, answer.isOK else { return }
         losesLargePackets = answer.json?["answered"].bool == false
     }

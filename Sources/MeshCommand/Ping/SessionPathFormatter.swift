@@ -13,7 +13,7 @@ struct SessionPathFormatter {
 
     /// - Parameter paths: locates the node that is queried for host names. Without a node, a relay is shown by its address.
     init(_ paths: MeshPaths) {
-        let known = (try? NodeQuery.hosts(paths)) ?? []
+        let known = (try? NodeQueryConnection.hosts(paths)) ?? []
         hosts = Dictionary(
             known.flatMap { host in host.endpoints.map { ($0.description, host.name) } },
             uniquingKeysWith: { first, _ in first })

@@ -14,12 +14,13 @@ struct DomainOverview {
     /// The workloads that no responding host runs.
     let waiting: [WaitingWorkload]
     let stopped: [WorkloadName]
-    /// User workloads that are in mesh's reserved namespace, and so aren't hidden from the output. See `ReservedNamespace`.
+    /// User workloads that are in mesh's reserved namespace, and so aren't hidden from the output. See `ReservedNamespaceChecks`.
     var intruders: Set<WorkloadName> = []
 
     var text: String {
         var workloads = Table(["WORKLOAD", "HOST", "STATE"])
-        for (slot, host, claim) in assignments where !slot.workload.isHiddenFromListings(except: intruders) {
+        for (slot, host, claim) in assignments
+        where !slot.workload.isHiddenSystemWorkload(userWorkloads: intruders) {
             workloads.addRow([slot.description, host.hostStatus.host, DomainOverview.stateText(claim, host)])
         }
         for work in unassignedWorkloads {

@@ -12,10 +12,10 @@ import Workloads
 
 enum DomainParticipation {
     static func leave(_ directories: DirectoryOptions) throws(CommandError) {
-        guard let runner = try RunnerClient.connectIfWorkloadsExist(directories.value) else { return }
+        guard let runner = try RunnerClient.connectOrStartIfWorkloadsExist(directories.value) else { return }
         let takesPart = try runner.isInDomain()
         if takesPart {
-            let names = [WorkloadName.domainStore] + (try ImageServerWorkload.managedImageServers(runner))
+            let names = [WorkloadName.domainStore] + (try ImageServerWorkload.managedImageServerNames(runner))
             for name in names { _ = try runner.sendRequest(.forget(name)) }
             try DomainHosts(own: runner).waitUntilInstancesExit(names)
         }
@@ -34,7 +34,7 @@ enum DomainParticipation {
     /// agent process exits with them, because a host outside a domain doesn't need an agent.
     private static func terminateAgentWorkloads(_ paths: MeshPaths) throws(CommandError) {
         for _ in 0..<200 {
-            let carriers = try Instance.all(in: paths).filter {
+            let carriers = try Instance.allRunning(in: paths).filter {
                 HostAgentSocketProvider.isHelperWorkload($0.workload)
             }
             guard !carriers.isEmpty else { return }
@@ -48,7 +48,7 @@ enum DomainParticipation {
     /// After a certificate renewal, restarts the instances that are waiting to be retried. Those instances failed for lack of a
     /// certificate, and would otherwise wait for up to a minute.
     static func resumeAfterRenewal(_ directories: DirectoryOptions) throws(CommandError) {
-        if let runner = try RunnerClient.connectIfWorkloadsExist(directories.value) {
+        if let runner = try RunnerClient.connectOrStartIfWorkloadsExist(directories.value) {
             for row in try runner.listInstances()
             where row.state == .waiting && row.nextRun == nil && !row.lastEnd.isEmpty {
                 _ = try? runner.sendRequest(.restart(row.slot))
@@ -60,7 +60,7 @@ enum DomainParticipation {
     /// Starts participating in the domain, if this host may run other hosts' workloads. A failure is only a warning, because the
     /// host can join without participating.
     static func startParticipating(_ directories: DirectoryOptions) {
-        guard DomainHosts.canJoinDeployments(directories.paths) else { return }
+        guard DomainHosts.isEligibleForDomainScheduling(directories.paths) else { return }
         do {
             let runner = try RunnerClient.connectOrStart(directories.value)
             _ = try runner.sendRequest(.takePart)
@@ -75,7 +75,7 @@ enum DomainParticipation {
 }
 
 extension JoinToken {
-    func isOfSameDomain(_ current: TrustFiles?) -> Bool {
+    func isOfSameDomain(_ current: StoredTrustState?) -> Bool {
         current.map { matchesTrustBundle($0.bundle) } ?? false
     }
 }

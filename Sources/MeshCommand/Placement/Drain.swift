@@ -69,7 +69,9 @@ struct Drain: Command {
 
     func makeOutput() throws -> CommandOutput {
         let hosts = try DomainHosts.connectOrStart(options.directories.value)
-        if try off || HostStatusLookup.isDeclaredOff(host, hosts) { return try declareHostOff(hosts) }
+        if try off || HostStatusLookup.isDeclaredPermanentlyOff(host, hosts) {
+            return try declareHostOff(hosts)
+        }
         let before = try hosts.allHosts().first { $0.hostStatus.host == host }?.hostStatus
         let (found, unchecked) = ContainerLayerData.queryHosts(only: host, options.directories.paths)
         for name in unchecked {
@@ -124,9 +126,9 @@ struct Drain: Command {
         var told: Set<String> = []
         return try hosts.runner.wait(recheckMilliseconds: RunnerClient.clockRecheck) {
             () throws -> [String]? in
-            let left = try HostStatusLookup.remainingWorkloads(on: host, hosts)
+            let left = try HostStatusLookup.workloadsStillRunning(on: host, hosts)
             if left.isEmpty { return [] }
-            let view = try hosts.placerSnapshot()
+            let view = try hosts.schedulerSnapshot()
             func waits(_ name: WorkloadName) -> [BudgetBlockedDisruption] {
                 view.placementReports(for: name).filter { $0.host == host }.flatMap(\.waits)
             }
@@ -185,7 +187,7 @@ struct Drain: Command {
     private func leftBehindDataWarnings(since before: HostStatus, _ hosts: DomainHosts) throws -> [String] {
         let gone = Set(before.assignments.keys.map(\.workload)).subtracting(
             try HostStatusLookup.assignedWorkloads(of: host, hosts))
-        let specs = try gone.sorted().compactMap { try hosts.order(of: $0)?.spec }
+        let specs = try gone.sorted().compactMap { try hosts.deploymentOrder(of: $0)?.spec }
         let paths = hosts.runner.paths
         let lines = specs.flatMap { spec in
             (spec.decodedConfiguration.map { UnprotectedMount.all(of: $0, spec, paths) } ?? []).map { mount in

@@ -50,7 +50,7 @@ enum PlanReport {
         var applied: AppliedFiles = project.files
         try applied.assignMountRoles(project.paths)
         applied.noteIgnoredSettings(
-            isInDomain: DomainHosts.canJoinDeployments(project.paths), project.paths)
+            isInDomain: DomainHosts.isEligibleForDomainScheduling(project.paths), project.paths)
         let refusals = (applied.compose?.refusals ?? []) + (applied.manifests?.refusals ?? [])
         let problems = PlanReport.problems(applied)
         let exitCode: Int32 = refusals.isEmpty && problems.isEmpty ? 0 : 2
@@ -60,7 +60,7 @@ enum PlanReport {
         var text = PlanReport.text(applied)
         guard problems.isEmpty else {
             return CommandOutput(
-                text: SecretCommandRunner.masked(text) + "\n"
+                text: SecretCommandExecutor.masked(text) + "\n"
                     + problems.map { Table.sanitized("\($0.file ?? ""): refused: \($0.error)") + "\n" }
                     .joined(),
                 exitCode: exitCode)
@@ -69,7 +69,7 @@ enum PlanReport {
         let exclusive = places.filter {
             $0.needsHome && !($0.placement.data.takesOver && !$0.volumes.isEmpty)
         }.map(\.workload.description)
-        if !exclusive.isEmpty, DomainHosts.canJoinDeployments(project.paths) {
+        if !exclusive.isEmpty, DomainHosts.isEligibleForDomainScheduling(project.paths) {
             text +=
                 Table.sanitized(
                     "\nnote: \(exclusive.joined(separator: ", ")) must never run twice, and so stays on one host; only mesh hosts drain"
@@ -77,14 +77,14 @@ enum PlanReport {
         }
         let limits =
             HostResourceLimitSupport.unenforcedLimitNotes(for: applied.workloads.map(\.configuration))
-            + TakeoverReport.planNotes(for: places, project.paths) + applied.warnings
+            + TakeoverReport.takeoverNotesForPlan(for: places, project.paths) + applied.warnings
         if !limits.isEmpty { text += "\n" + limits.map { Table.sanitized($0) + "\n" }.joined() }
-        return CommandOutput(text: SecretCommandRunner.masked(text), exitCode: exitCode)
+        return CommandOutput(text: SecretCommandExecutor.masked(text), exitCode: exitCode)
     }
 
     /// Returns problems for workloads in mesh's reserved namespace, and for workloads whose schedule can't be evaluated on this host.
     static func problems(_ applied: AppliedFiles) -> [ConfigurationProblem] {
-        ReservedNamespace.namespaceViolations(in: applied.workloads)
+        ReservedNamespaceChecks.namespaceViolations(in: applied.workloads)
             + applied.workloads.compactMap { workload in
                 ScheduleValidation.timeZoneError(of: workload.configuration).map {
                     ConfigurationProblem(

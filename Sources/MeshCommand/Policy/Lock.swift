@@ -29,14 +29,14 @@ struct Lock: Command {
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let pattern = try PolicyGrammar.patternArgument(identity, paths)
-        let (duration, text) = try PolicyGrammar.mappingToUsageError { () throws(ConfigurationError) in
+        let (duration, text) = try PolicyGrammar.withParseErrorAsUsageError { () throws(ConfigurationError) in
             (try PolicyGrammar.parseDuration(ttl), try PolicyGrammar.validatedReason(reason))
         }
         var draft = try PolicyDraft(following: paths)
         let until = KeyFiles.nowInWholeSeconds() + duration
         draft.document.locks.removeAll { $0.pattern == pattern }
         draft.document.locks.append(PolicyLock(pattern, until: until, reason: text))
-        let known = KnownWorkloadNames(paths, try Instance.all(in: paths))
+        let known = KnownWorkloadNames(paths, try Instance.allRunning(in: paths))
         let rollout = try PolicyRollout(try draft.signed(), paths, within: 10)
         var answer = rollout.makeOutput(
             "blocked all traffic of \(pattern) until \(WallTime.rfc3339(seconds: Int(until.seconds)))",
@@ -85,9 +85,10 @@ struct Unlock: Command {
 extension PolicyGrammar {
     /// Parses an identity pattern from the command line. An unqualified name belongs to the namespace `default`.
     static func patternArgument(_ text: String, _ paths: MeshPaths) throws(CommandError) -> IdentityPattern {
-        try mappingToUsageError { () throws(ConfigurationError) in
+        try withParseErrorAsUsageError { () throws(ConfigurationError) in
             try parseIdentityPattern(
-                text.contains("/") ? text : "default/\(text)", trustDomain: TrustFiles.trustDomainName(paths))
+                text.contains("/") ? text : "default/\(text)",
+                trustDomain: StoredTrustState.trustDomainName(paths))
         }
     }
 }

@@ -67,7 +67,7 @@ extension CompiledPolicyFile {
     mutating func inheritFromCurrentPolicy(_ paths: MeshPaths, replaces: Bool) throws(CommandError)
         -> [String]
     {
-        guard let current = PolicyDocument.mergeConcurrentPolicies(try StoredPolicies.allPolicies(paths))
+        guard let current = PolicyDocument.mergeConcurrentPolicies(try StoredPolicyReader.allPolicies(paths))
         else { return [] }
         guard replaces else { return carryOverEntries(from: current, at: KeyFiles.nowInWholeSeconds()) }
         let now: WallTime = KeyFiles.nowInWholeSeconds()

@@ -37,7 +37,7 @@ struct PolicyBeacon: ParsableCommand {
 
     func run() throws {
         let paths = options.directories.paths
-        guard let files = try TrustFiles(paths) else {
+        guard let files = try StoredTrustState(paths) else {
             throw CommandError(
                 "there is no trust domain in \(paths.trustDirectory) yet", fix: "the first launch creates one"
             )
@@ -45,14 +45,14 @@ struct PolicyBeacon: ParsableCommand {
         let signer = SigningKeyPair(seed: try KeyFiles.readKey(key ?? paths.policyKeyFile))
         try requireKeyInPolicy(signer.publicKey, paths)
         var sent: UInt64 = 0
-        var link = try PolicyUploader(paths)
+        var link = try NodePolicyUploader(paths)
         while true {
             let beacon = FreshnessBeacon.signedBeaconBytes(
                 of: files.bundle.id, at: WallTime.current(), by: signer)
-            var isTaken = try link?.send(beacon: beacon) ?? false
+            var isTaken = try link?.sendFreshnessBeacon(beacon) ?? false
             if !isTaken {
-                link = try PolicyUploader(paths)
-                isTaken = try link?.send(beacon: beacon) ?? false
+                link = try NodePolicyUploader(paths)
+                isTaken = try link?.sendFreshnessBeacon(beacon) ?? false
             }
             // If no node accepted the beacon, keep looping. The node may have exited, and the node that replaces it needs beacons too.
             if isTaken { sent += 1 }
@@ -64,7 +64,7 @@ struct PolicyBeacon: ParsableCommand {
 
     /// Throws if the current policy doesn't list `key` under `freshness`, because its beacons would have no effect.
     private func requireKeyInPolicy(_ key: SigningPublicKey, _ paths: MeshPaths) throws(CommandError) {
-        guard let policy = try StoredPolicies.currentPolicy(paths) else { return }
+        guard let policy = try StoredPolicyReader.currentPolicy(paths) else { return }
         guard policy.document.freshnessKeys.contains(key) else {
             throw CommandError(
                 "the current policy doesn't list the key \(key.keyID.hex) in freshness, "

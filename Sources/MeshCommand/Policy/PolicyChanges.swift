@@ -39,10 +39,10 @@ struct PolicyChanges {
     init(
         to given: CompiledPolicyFile, _ paths: MeshPaths, replaces: Bool = false
     ) throws(CommandError) {
-        let current = try StoredPolicies.currentPolicy(paths)
+        let current = try StoredPolicyReader.currentPolicy(paths)
         var file = given
         _ = try file.inheritFromCurrentPolicy(paths, replaces: replaces)
-        let domain = try TrustFiles(paths)?.bundle.id ?? PolicyChanges.placeholderDomainID
+        let domain = try StoredTrustState(paths)?.bundle.id ?? PolicyChanges.placeholderDomainID
         try self.init(
             from: current,
             to: file.document(
@@ -59,7 +59,7 @@ struct PolicyChanges {
     ) throws(CommandError) {
         self.current = current
         self.next = next
-        let instances = try Instance.all(in: paths)
+        let instances = try Instance.allRunning(in: paths)
         subjects = PolicySubjects(instances)
         configurations = AdminClient.send(instances.map { ($0.socket, .get("/config")) }).compactMap {
             answer in

@@ -89,7 +89,7 @@ struct PolicyCompiler {
         _ bytes: [UInt8], file: String, trustDomain: String? = nil, ownKey: SigningPublicKey? = nil,
         at now: WallTime
     ) throws(ConfigurationFailure) -> CompiledPolicyFile {
-        try TextFileNormalizer.retryingWithPlainSpaces(bytes) { (bytes) throws(ConfigurationFailure) in
+        try TextFileNormalizer.parseRetryingWithASCIISpaces(bytes) { (bytes) throws(ConfigurationFailure) in
             var compiler = PolicyCompiler(trustDomain: trustDomain, ownKey: ownKey, now: now)
             compiler.collectingErrors { (compiler) throws(ConfigurationProblem) in
                 try compiler.parseFile(bytes)

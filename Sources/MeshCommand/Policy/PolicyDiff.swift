@@ -24,7 +24,7 @@ struct PolicyDiff: Command {
         if let file {
             changes = try PolicyChanges(to: try PolicyFileArgument.compile(file, paths), paths)
         } else {
-            guard let current = try StoredPolicies.currentPolicy(paths) else {
+            guard let current = try StoredPolicyReader.currentPolicy(paths) else {
                 throw CommandError("there is no signed policy yet", fix: "specify a file to compare with")
             }
             changes = try PolicyChanges(of: current, paths)

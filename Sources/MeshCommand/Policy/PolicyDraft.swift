@@ -20,7 +20,7 @@ struct PolicyDraft {
     /// leaves the decisions to the workloads' configs.
     init(following paths: MeshPaths) throws(CommandError) {
         key = try PolicyKey.loadInstalled(paths)
-        held = try StoredPolicies.allPolicies(paths)
+        held = try StoredPolicyReader.allPolicies(paths)
         document =
             PolicyDocument.mergeConcurrentPolicies(held)
             ?? PolicyDocument(
@@ -34,7 +34,7 @@ struct PolicyDraft {
     /// Starts from a policy file, which replaces the current policy's content.
     init(_ file: CompiledPolicyFile, following paths: MeshPaths) throws(CommandError) {
         key = try PolicyKey.loadInstalled(paths)
-        held = try StoredPolicies.allPolicies(paths)
+        held = try StoredPolicyReader.allPolicies(paths)
         let epoch = held.first?.head.epoch ?? 0
         document = file.document(of: key.bundle.id, epoch: epoch, at: KeyFiles.nowInWholeSeconds())
         updateIssueTime()

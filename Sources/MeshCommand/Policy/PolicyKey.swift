@@ -15,12 +15,12 @@ struct PolicyKey {
 
     /// Loads this host's policy key, and verifies its certificate against the domain's trust bundle.
     static func loadInstalled(_ paths: MeshPaths) throws(CommandError) -> PolicyKey {
-        guard let files = try TrustFiles(paths) else {
+        guard let files = try StoredTrustState(paths) else {
             throw CommandError(
                 "there is no trust domain in \(paths.trustDirectory) yet", fix: "the first launch creates one"
             )
         }
-        let revoked = StoredPolicies.revokedKeyIDs(paths)
+        let revoked = StoredPolicyReader.revokedKeyIDs(paths)
         var problem: String?
         for directory in paths.keyDirectories {
             do throws(CommandError) { return try PolicyKey(directory, files, revoked) } catch {
@@ -38,11 +38,12 @@ struct PolicyKey {
             problem ?? "this host has no policy key",
             fix: files.hasRootKey
                 ? "create one with \(subcommand)"
-                : OperatorRoleChecks.missingKeyAdvice(paths, keyCommand: subcommand)
+                : OperatorRoleDiagnostics.adviceForMissingSigningKey(paths, keyCommand: subcommand)
         )
     }
 
-    private init(_ directory: String, _ files: TrustFiles, _ revoked: Set<[UInt8]>) throws(CommandError) {
+    private init(_ directory: String, _ files: StoredTrustState, _ revoked: Set<[UInt8]>) throws(CommandError)
+    {
         let keyFile = directory + "/policy.key"
         let certificateFile = directory + "/policy.cert"
         guard FileStatus(keyFile) != nil else {

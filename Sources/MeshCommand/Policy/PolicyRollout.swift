@@ -34,16 +34,16 @@ struct PolicyRollout {
     init(_ policy: SignedPolicy, _ paths: MeshPaths, within seconds: Int) throws {
         self.policy = policy
         let start = MonotonicTime.millisecondsExcludingSuspend()
-        waitsOnDisk = try !PolicyUploader.send(policy, paths)
+        waitsOnDisk = try !NodePolicyUploader.send(policy, paths)
         // Check that the policy is on disk. A node writes a policy before confirming it, so a missing policy means that the write
         // failed.
-        if try !StoredPolicies.allPolicies(paths).contains(where: {
+        if try !StoredPolicyReader.allPolicies(paths).contains(where: {
             $0.head == policy.head || $0.head.epoch > policy.head.epoch
         }) {
             unwritten = paths.policyFile
         }
         while true {
-            let instances = try Instance.all(in: paths)
+            let instances = try Instance.allRunning(in: paths)
             places = instances.map { progress($0) }
             milliseconds = MonotonicTime.millisecondsExcludingSuspend() - start
             if places.allSatisfy(\.isDone) || milliseconds >= seconds * 1000 {

@@ -20,7 +20,7 @@ struct PolicyShow: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        let all = try StoredPolicies.allPolicies(paths)
+        let all = try StoredPolicyReader.allPolicies(paths)
         let held = all.validPolicies
         guard let policy = held.first, let document = PolicyDocument.mergeConcurrentPolicies(held) else {
             return CommandOutput(
@@ -29,7 +29,7 @@ struct PolicyShow: Command {
                     : "There is no signed policy yet: only each workload's own configuration applies.\n",
                 exitCode: 1)
         }
-        let others = try Instance.all(in: paths).filter { $0.policyHead != all.first?.head }
+        let others = try Instance.allRunning(in: paths).filter { $0.policyHead != all.first?.head }
         let exitCode: Int32 = others.isEmpty ? 0 : 1
         if options.json {
             return CommandOutput(text: "\(json(policy, document, others))\n", exitCode: exitCode)

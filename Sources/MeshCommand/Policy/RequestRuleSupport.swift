@@ -19,7 +19,7 @@ enum RequestRuleSupport {
         let isWide: Bool = rules.contains { $0.requests?.contains(where: \.needsExtendedHTTPSyntax) == true }
         let needsOrigins: Bool = isWide || restrictsProxiedClients(rules)
         let feature: RequestRuleFeature = needsOrigins ? .origins : .policyRules
-        let local: [Instance] = if let instances { instances } else { try Instance.all(in: paths) }
+        let local: [Instance] = if let instances { instances } else { try Instance.allRunning(in: paths) }
         let names: [String] = Set(
             try feature.hostsLackingFeature(paths) + feature.sidecarsLackingFeature(local)
         ).sorted()

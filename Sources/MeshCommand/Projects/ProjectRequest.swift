@@ -31,7 +31,7 @@ struct ProjectRequest {
 
     var paths: MeshPaths { directories.paths }
     var isJSON: Bool { has(.json) }
-    var trustDomain: String? { givenTrustDomain ?? TrustFiles.trustDomainName(.current()) }
+    var trustDomain: String? { givenTrustDomain ?? StoredTrustState.trustDomainName(.current()) }
     /// Whether the remote host installs the sent files in the project's permanent directory.
     var installsFiles: Bool { verb == .apply && !has(.diff) || verb == .run }
     /// Whether the command needs the project's secrets and build contexts.

@@ -98,13 +98,13 @@ struct RemoteCommand {
                 words, variables: variables,
                 options: [exec.tty ? "-tt" : "-T"] + (exec.interactive ? [] : ["-n"]))
         }
-        var ssh = PeekedInputSSHSession(offer)
+        var ssh = SSHSessionWithPeekedStdin(offer)
         let code: Int32 = try SSHHost.withoutLoginOutput {
             SSHHost.exitCode(
                 ofWaitStatus: try ssh.runSSH(
                     sshArguments(words, variables: variables + [ssh.variable], options: ["-T"])))
         }
-        if !ssh.isSupported, code != SSHHost.failureCode { offer.warnOfUndeliveredInput(on: host.name) }
+        if !ssh.isSupported, code != SSHHost.failureCode { offer.warnThatHostDropsStandardInput(host.name) }
         exit(code)
     }
 
@@ -161,7 +161,7 @@ struct RemoteCommand {
     }
 
     private static func freePort() throws(CommandError) -> UInt16 {
-        guard let (listener, port) = Socket.listening(onPort: 0, isLoopback: true) else {
+        guard let (listener, port) = Socket.openTCPListener(onPort: 0, isLoopback: true) else {
             throw CommandError(
                 "cannot listen on any port: \(errorText(errno))", fix: "specify a port with --port")
         }

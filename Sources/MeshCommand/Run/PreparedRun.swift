@@ -121,7 +121,9 @@ struct PreparedRun {
         var configuration: WorkloadConfiguration = PreparedRun.oneOffRunConfiguration(from: given)
         configuration.hasInit = spec.hasInit
         if isSent { try writeEmbeddedFiles(of: spec) }
-        let mounts: [Mount] = (isSent ? spec : StoredOrders.spec(of: run.name, in: paths) ?? spec).mounts
+        let mounts: [Mount] =
+            (isSent ? spec : DeploymentOrderDiskReader.readWorkloadSpec(of: run.name, in: paths) ?? spec)
+            .mounts
         if let variable = localBindMounts(of: configuration, in: mounts).environmentEntry {
             putenv(strdup(variable))
         }

@@ -115,7 +115,8 @@ final class RunPreparation: ProjectSource {
         // Resolve the image's digest and each mount's role if the run may take place on another host, because that host needs both.
         if let name = files.service(called: service)?.spec.workload,
             project.received != nil || DomainHosts.connectIfRunning(paths) != nil
-                || StoredOrders.order(PlacementOrder.storeKey(of: name), .domain, in: paths)?.spec != nil
+                || DeploymentOrderDiskReader.readDeploymentOrder(
+                    forKey: PlacementOrder.storeKey(of: name), scope: .domain, in: paths)?.spec != nil
         {
             try files.resolveImages(in: paths, pulling: [name])
             try files.assignMountRoles(paths)
@@ -132,12 +133,12 @@ final class RunPreparation: ProjectSource {
             CommandError(what, fix: fix, exitCode: ExecSession.ownFailure)
         }
         let text: String = try CurrentProjectNames(paths)?.qualifiedWorkloadName(for: service) ?? service
-        guard let runner = try RunnerClient.connectIfWorkloadsExist(request.directories) else {
+        guard let runner = try RunnerClient.connectOrStartIfWorkloadsExist(request.directories) else {
             throw runError(
                 "no compose file here has a service \"\(text)\", and no managed workload has that name",
                 fix: "specify the file with -f")
         }
-        let specs: [WorkloadName: WorkloadSpec] = StoredOrders.specs(in: runner.paths)
+        let specs: [WorkloadName: WorkloadSpec] = DeploymentOrderDiskReader.specs(in: runner.paths)
         let name: WorkloadName = try ManagedNames.resolveWorkloads([text], among: specs.mapValues(\.source))[
             0]
         guard let spec = specs[name], !spec.isOutline else {

@@ -15,7 +15,7 @@ struct UnmanagedLaunch {
 
     init(_ paths: MeshPaths) { self.paths = paths }
 
-    var directory: String { OneOffRunRecords(paths).directory }
+    var directory: String { OneOffRunRegistry(paths).directory }
 
     /// Writes the config to a file, and executes the launcher.
     ///
@@ -42,7 +42,7 @@ struct UnmanagedLaunch {
         let name: WorkloadName = configuration.workload
         let file: String = "\(directory)/\(name.namespace).\(name.name).\(kind).\(getpid()).yaml"
         try write(Array(ConfigYAMLWriter.configFileText(configuration).utf8), to: file)
-        if let run { try write(run.json.bytes, to: OneOffRunRecords.recordPath(forConfigFile: file)) }
+        if let run { try write(run.json.bytes, to: OneOffRunRegistry.recordPath(forConfigFile: file)) }
         // Pass on the runtime and state directories, which command-line options may have changed.
         setenv("MESH_RUNTIME_DIR", paths.runtime, 1)
         setenv("MESH_STATE_DIR", paths.state, 1)
@@ -53,7 +53,7 @@ struct UnmanagedLaunch {
     }
 
     func write(_ bytes: [UInt8], to path: String) throws {
-        try PrivateDirectory.make(FilePath.directory(of: path), in: paths)
+        try PrivateDirectory.createWithParents(FilePath.directory(of: path), inStateDirectoryOf: paths)
         do throws(FileError) { try FileBytes.replace(path, with: bytes, isDurable: false) } catch {
             throw CommandError(
                 "cannot write \(path): \(errorText(error.code))", fix: "check its directory")

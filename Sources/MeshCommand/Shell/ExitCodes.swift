@@ -41,7 +41,7 @@ enum ExitCodes {
 
     /// Prints an error with secrets masked and control characters escaped, because it may quote an invalid value.
     private static func printError(_ text: String) {
-        let cells: [Substring] = SecretCommandRunner.masked(text).split(
+        let cells: [Substring] = SecretCommandExecutor.masked(text).split(
             separator: "\t", omittingEmptySubsequences: false)
         StandardError.write(cells.map { Table.sanitizedLines(String($0)) }.joined(separator: "\t") + "\n")
     }

@@ -13,7 +13,7 @@ struct KnownWorkloadNames {
     /// Collects the workloads that run here or in guests, the local workloads' peers, and the workloads that have flow records here.
     init(_ paths: MeshPaths, _ instances: [Instance]) {
         var names = Set(FlowRecordFile.all(in: paths).map(\.workload))
-        names.formUnion(GuestInstance.all(in: paths).map(\.workload.description))
+        names.formUnion(GuestInstance.allKnownInstances(paths: paths).map(\.workload.description))
         for instance in instances {
             names.insert(instance.workload)
             for call in instance.report["calls"].list {
@@ -48,7 +48,8 @@ struct KnownWorkloadNames {
         // Drop the default namespace, so that it doesn't make names look similar.
         func short(_ name: String) -> String { name.hasPrefix("default/") ? String(name.dropFirst(8)) : name }
         let wanted = short(name)
-        let near = Spelling.closestMatch(to: wanted, in: names.map(short).filter { $0 != wanted }.sorted())
+        let near = SpellingSuggestions.closestMatch(
+            to: wanted, in: names.map(short).filter { $0 != wanted }.sorted())
         return near.map { "did you mean \($0)?" }
     }
 }

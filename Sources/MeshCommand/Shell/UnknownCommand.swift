@@ -40,7 +40,7 @@ enum UnknownCommand {
             return "did you mean \(others.map(commandName).joined(separator: ", or "))?"
         }
         let moved = path.isEmpty ? CommandList.olderSpellings.map { $0._commandName } : []
-        if let near = Spelling.closestMatch(to: word, in: siblings + moved) {
+        if let near = SpellingSuggestions.closestMatch(to: word, in: siblings + moved) {
             let words = moved.contains(near) ? commands.first { $0.last == near } : nil
             return "did you mean \(commandName(words ?? path + [near]))?"
         }

@@ -23,7 +23,7 @@ struct SiteList: Command {
 
     func makeOutput() throws -> CommandOutput {
         SiteList.makeOutput(
-            for: try RunnerClient.connectIfWorkloadsExist(options.directories.value).map {
+            for: try RunnerClient.connectOrStartIfWorkloadsExist(options.directories.value).map {
                 try SiteReport($0).rows
             } ?? [],
             json: options.json)
@@ -81,7 +81,7 @@ struct SiteRenew: Command {
 
     func makeOutput() throws -> CommandOutput {
         var report = try SiteReport(try RunnerClient.connectOrStart(options.directories.value))
-        guard HostPeer.localHost(options.directories.paths)?.mayRunEverything ?? true else {
+        guard AuthenticatedHost.localHost(options.directories.paths)?.mayRunEverything ?? true else {
             throw CertificateRenewalScheduler.withoutKeys
         }
         let plan = report.plan

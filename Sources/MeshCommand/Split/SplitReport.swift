@@ -23,8 +23,8 @@ struct SplitReport {
 
     init(_ name: WorkloadName, _ paths: MeshPaths) throws {
         self.name = name
-        split = try StoredPolicies.currentPolicy(paths)?.document.splits.first { $0.workload == name }
-        for instance in try Instance.all(in: paths) {
+        split = try StoredPolicyReader.currentPolicy(paths)?.document.splits.first { $0.workload == name }
+        for instance in try Instance.allRunning(in: paths) {
             if instance.workload == name.description, let version = instance.report["version"].text {
                 running.insert(version)
                 isHTTP = isHTTP || !(instance.report["http"].list + instance.report["grpc"].list).isEmpty

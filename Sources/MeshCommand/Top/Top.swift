@@ -44,7 +44,7 @@ struct Top: Command {
         var view = try makeDomainView()
         var own = TopSampler(paths: view.paths, workload: subject.workload)
         let milliseconds = Int(interval * 1_000)
-        let query = HostQuery(
+        let query = HostToHostQuery(
             kind: .top, name: subject.workload, details: .object(["milliseconds": .number(milliseconds)]))
         let calls = try view.startRemoteQuery(query, isLongRunning: true)
         var others: [String: JSON] = [:]
@@ -52,7 +52,7 @@ struct Top: Command {
         while true {
             repeat {
                 guard let calls else { continue }
-                calls.retryFailedCalls { _ in query }
+                calls.retryQueriesToLiveHosts { _ in query }
                 for (host, event) in calls.pollEvents(from: calls.hostsWithOpenCalls) {
                     others[host] =
                         if case .bytes(let bytes) = event { JSON(parsing: bytes) ?? .null } else { .null }

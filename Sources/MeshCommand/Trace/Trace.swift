@@ -60,7 +60,8 @@ struct Trace: Command {
             guard isWanted, let json = JSON(parsing: Array(line)) else { return }
             search.addIfMatching(json, workload: file.workload, instance: file.instance)
         }
-        for (instance, flow) in FlowRecordJSON.openFlows(of: try Instance.all(in: options.directories.paths))
+        for (instance, flow) in FlowRecordJSON.openFlows(
+            of: try Instance.allRunning(in: options.directories.paths))
         {
             search.addIfMatching(flow.json, workload: instance.workload, instance: instance.id, isLive: true)
         }

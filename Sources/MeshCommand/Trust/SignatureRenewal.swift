@@ -24,7 +24,7 @@ enum SignatureRenewal {
     ) throws -> [String] {
         guard FileStatus(paths.managedWorkloadDirectory(SignatureRenewal.state)) != nil,
             let runner = try RunnerClient(paths),
-            let bundle = try TrustFiles(paths)?.bundle
+            let bundle = try StoredTrustState(paths)?.bundle
         else { return [] }
         let key = try OperatorKey.loadOrCreate(paths)
         var left: [String] = []
@@ -49,7 +49,7 @@ enum SignatureRenewal {
                 }
                 continue
             }
-            let renewed = key.orderSignedAgain(order)
+            let renewed = key.signDeploymentOrderAgain(order)
             _ = try runner.sendRequest(isFormer ? .placeFormer(renewed) : .place(renewed))
         }
         return left
@@ -59,9 +59,9 @@ enum SignatureRenewal {
     /// nothing yet. If this host can't take part, returns without the orders.
     static func fetchDomainOrders(_ directories: DirectoryOptions) {
         guard FileStatus(directories.paths.managedWorkloadDirectory(SignatureRenewal.state)) == nil,
-            DomainHosts.canJoinDeployments(directories.paths),
+            DomainHosts.isEligibleForDomainScheduling(directories.paths),
             let runner = try? RunnerClient.connectOrStart(directories.value),
-            let hosts = try? DomainHosts(runner, begins: true), (try? hosts.waitUntilSynced()) != nil
+            let hosts = try? DomainHosts(runner, begins: true), (try? hosts.waitForFirstHostStatuses()) != nil
         else { return }
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 5_000
         runner.wait(deadline: deadline) { (try? hosts.allHosts().count) ?? 0 >= 2 }
@@ -103,7 +103,7 @@ enum SignatureRenewal {
 
     /// Signs the current policy again with this host's key, if the key that signed it is about to become invalid.
     static func signPolicyAgain(_ paths: MeshPaths, where isEnding: (Certificate) -> Bool) throws {
-        guard try StoredPolicies.allPolicies(paths).contains(where: { isEnding($0.certificate) }) else {
+        guard try StoredPolicyReader.allPolicies(paths).contains(where: { isEnding($0.certificate) }) else {
             return
         }
         _ = try PolicyRollout(try PolicyDraft(following: paths).signed(), paths, within: 10)

@@ -18,7 +18,7 @@ enum TrustDomainSwitch {
     }
 
     static func stopNode(_ paths: MeshPaths) {
-        guard let client = try? NodeQuery(paths) else { return }
+        guard let client = try? NodeQueryConnection(paths) else { return }
         client.send(.stop)
         while true {
             switch client.receive(within: 10) {
@@ -30,7 +30,7 @@ enum TrustDomainSwitch {
 
     /// Moves the current domain's files to a new directory, and returns its path. Returns nil if the host has no domain.
     @discardableResult
-    static func moveDomainFilesAside(_ paths: MeshPaths, _ current: TrustFiles?) throws(CommandError)
+    static func moveDomainFilesAside(_ paths: MeshPaths, _ current: StoredTrustState?) throws(CommandError)
         -> String?
     {
         guard let current else { return nil }
@@ -61,15 +61,15 @@ enum TrustDomainSwitch {
     ) throws(CommandError) {
         try KeyFiles.makeDirectory(paths.state)
         try KeyFiles.makeDirectory(paths.issuerDirectory)
-        try KeyFiles.replace(paths.issuerKeyFile, secret.withUnsafeBytes { Array($0) })
-        try KeyFiles.replace(paths.issuerCertificateFile, given.issuer.encoded)
+        try KeyFiles.writeAtomically(paths.issuerKeyFile, secret.withUnsafeBytes { Array($0) })
+        try KeyFiles.writeAtomically(paths.issuerCertificateFile, given.issuer.encoded)
         if FileStatus(paths.trustDirectory) != nil {
-            try KeyFiles.replace(paths.trustBundleFile, given.bundle.encoded)
+            try KeyFiles.writeAtomically(paths.trustBundleFile, given.bundle.encoded)
         } else {
             let fresh = paths.trustDirectory + ".new"
             try KeyFiles.makeDirectory(fresh)
-            try KeyFiles.replace(fresh + "/bundle", given.bundle.encoded)
-            try KeyFiles.replace(fresh + "/discovery.key", given.discoveryKey.bytes)
+            try KeyFiles.writeAtomically(fresh + "/bundle", given.bundle.encoded)
+            try KeyFiles.writeAtomically(fresh + "/discovery.key", given.discoveryKey.bytes)
             guard DurableFileOperations.rename(fresh, to: paths.trustDirectory) else {
                 throw CommandError(
                     "cannot install \(paths.trustDirectory): \(errorText(errno))",

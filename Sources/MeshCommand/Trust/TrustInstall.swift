@@ -41,7 +41,7 @@ struct TrustInstall: Command {
         {
             throw CommandError("cannot install \(grant): \(objection)", fix: "create and sign a new request")
         }
-        let current = try TrustFiles(paths)
+        let current = try StoredTrustState(paths)
         let isSameDomain = current?.bundle.id == given.bundle.id
         if !isSameDomain { try TrustDomainSwitch.requireNoRunningWorkloads(paths) }
         if isSameDomain { return try renewIssuer(given, secret, paths) }
@@ -66,7 +66,7 @@ struct TrustInstall: Command {
     private func renewIssuer(
         _ given: IssuerCertificateGrant, _ secret: SecretBytes, _ paths: MeshPaths
     ) throws(CommandError) -> CommandOutput {
-        let current = try TrustFiles(paths)?.bundle
+        let current = try StoredTrustState(paths)?.bundle
         let bundle = current.map { $0.sequence > given.bundle.sequence ? $0 : given.bundle } ?? given.bundle
         guard bundle.signingRoot(of: given.issuer) != nil else {
             throw CommandError(
@@ -77,7 +77,7 @@ struct TrustInstall: Command {
         // Run the preflight check (dry run) for the new issuer's root only if this host already trusts that root. The check is
         // needed because peers may not have received the root yet.
         let isKnown = current?.roots.contains { $0.signingKey.keyID == given.issuer.issuerKeyID } == true
-        let instances = try Instance.all(in: paths)
+        let instances = try Instance.allRunning(in: paths)
         // If the trust bundle has a single root, accept peers whatever the sequence number of their bundle, because older bundles
         // may contain that root too.
         let since = current.map { $0.roster.founding.count > 1 ? $0.sequence : 0 } ?? 0
@@ -102,7 +102,7 @@ struct TrustInstall: Command {
     private func installTrustBundle(_ bundle: TrustBundle, _ paths: MeshPaths) throws(CommandError)
         -> CommandOutput
     {
-        guard let current = try TrustFiles(paths), current.bundle.id == bundle.id else {
+        guard let current = try StoredTrustState(paths), current.bundle.id == bundle.id else {
             throw CommandError(
                 "\(grant) is a bundle of another trust domain",
                 fix: "join that domain with mesh trust request")
@@ -122,11 +122,11 @@ struct TrustInstall: Command {
                     + "the issuer of this host is signed by a root that is not in \(grant)",
                 fix: "renew the issuer first: mesh trust request, sign and install")
         }
-        let instances = try Instance.all(in: paths)
+        let instances = try Instance.allRunning(in: paths)
         if let answer = try bundlePreflightReport(of: bundle, instances) { return answer }
         let left = try signAgain(under: bundle, paths)
         try TrustLock.withLock(paths) { () throws(CommandError) in
-            try KeyFiles.replace(paths.trustBundleFile, bundle.encoded)
+            try KeyFiles.writeAtomically(paths.trustBundleFile, bundle.encoded)
         }
         var answer = try rehearsal.renewCertificatesAndReport(
             instances, stage: "install", summary: "installed trust bundle version \(bundle.sequence)", bundle)

@@ -29,7 +29,7 @@ struct TrustOperatorKey: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        guard let files = try TrustFiles(paths) else {
+        guard let files = try StoredTrustState(paths) else {
             throw CommandError(
                 "there is no trust domain in \(paths.trustDirectory) yet",
                 fix: "see mesh invite and mesh join")
@@ -41,13 +41,13 @@ struct TrustOperatorKey: Command {
                 throw CommandError(
                     "\(install) isn't a certificate", fix: "create it with mesh trust sign --operator")
             }
-            let revoked = StoredPolicies.revokedKeyIDs(paths)
+            let revoked = StoredPolicyReader.revokedKeyIDs(paths)
             if let objection = OperatorKey.invalidityReason(certificate, key.publicKey, files.bundle, revoked)
             {
                 throw CommandError(
                     "cannot install \(install): \(objection)", fix: "create and sign a new request")
             }
-            try KeyFiles.replace(paths.placementCertificateFile, certificate.encoded)
+            try KeyFiles.writeAtomically(paths.placementCertificateFile, certificate.encoded)
             return output(certificate)
         }
         guard files.hasRootKey else {

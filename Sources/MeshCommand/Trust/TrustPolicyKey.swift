@@ -36,7 +36,7 @@ struct TrustPolicyKey: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        guard let files = try TrustFiles(paths) else {
+        guard let files = try StoredTrustState(paths) else {
             throw CommandError(
                 "there is no trust domain in \(paths.trustDirectory) yet",
                 fix: "launch a workload to create a local domain, or join a domain with mesh trust install")
@@ -44,24 +44,28 @@ struct TrustPolicyKey: Command {
         if let install { return try installCertificate(install, files.bundle, paths) }
         let key = try PolicyKey.loadOrCreateKeyPair(paths)
         guard let root = try rootKey(files, paths) else { return try writeRequest(key, files.bundle, paths) }
-        let certificate = try KeyFiles.certify(
-            .policy, key.publicKey, of: files.bundle, by: root, on: files.issuer?.signingKey.keyID, days: days
+        let certificate = try KeyFiles.issueCertificate(
+            kind: .policy, key: key.publicKey, bundle: files.bundle, signedBy: root,
+            host: files.issuer?.signingKey.keyID, days: days
         )
         return try saveCertificate(certificate, files.bundle, paths)
     }
 
     /// Signs a certificate for this host's policy key, valid for 365 days, with the root key on this host. A new policy key is
     /// created if the old one is missing or was revoked.
-    static func certifyAgain(_ files: TrustFiles, _ paths: MeshPaths) throws {
+    static func certifyAgain(_ files: StoredTrustState, _ paths: MeshPaths) throws {
         let root = SigningKeyPair(seed: try KeyFiles.readKey(paths.rootKeyFile))
-        let certificate = try KeyFiles.certify(
-            .policy, try PolicyKey.loadOrCreateKeyPair(paths).publicKey, of: files.bundle, by: root,
-            on: files.issuer?.signingKey.keyID, days: 365)
-        try KeyFiles.replace(paths.policyCertificateFile, certificate.encoded)
+        let certificate = try KeyFiles.issueCertificate(
+            kind: .policy, key: try PolicyKey.loadOrCreateKeyPair(paths).publicKey, bundle: files.bundle,
+            signedBy: root,
+            host: files.issuer?.signingKey.keyID, days: 365)
+        try KeyFiles.writeAtomically(paths.policyCertificateFile, certificate.encoded)
     }
 
     /// Returns the root's key from `--root` or from this host, or nil if neither has it.
-    private func rootKey(_ files: TrustFiles, _ paths: MeshPaths) throws(CommandError) -> SigningKeyPair? {
+    private func rootKey(_ files: StoredTrustState, _ paths: MeshPaths) throws(CommandError)
+        -> SigningKeyPair?
+    {
         let path: String
         if let directory {
             path = RootKeyDirectory(path: directory).signingKeyFile
@@ -107,7 +111,7 @@ struct TrustPolicyKey: Command {
         do { certificate = try Certificate(canonical: bytes) } catch {
             throw CommandError("\(file) isn't a certificate: \(error)", fix: "create it with mesh trust sign")
         }
-        let revoked = StoredPolicies.revokedKeyIDs(paths)
+        let revoked = StoredPolicyReader.revokedKeyIDs(paths)
         if let objection = PolicyKey.validationError(certificate, key.publicKey, bundle, revoked) {
             throw CommandError("cannot install \(file): \(objection)", fix: "create and sign a new request")
         }
@@ -117,7 +121,7 @@ struct TrustPolicyKey: Command {
     private func saveCertificate(
         _ certificate: Certificate, _ bundle: TrustBundle, _ paths: MeshPaths
     ) throws(CommandError) -> CommandOutput {
-        try KeyFiles.replace(paths.policyCertificateFile, certificate.encoded)
+        try KeyFiles.writeAtomically(paths.policyCertificateFile, certificate.encoded)
         let keyID = certificate.signingKey.keyID.hex
         let end = WallTime.rfc3339(seconds: Int(certificate.notAfter.seconds))
         let facts: JSON = .object([

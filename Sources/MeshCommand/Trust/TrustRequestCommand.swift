@@ -52,9 +52,9 @@ struct TrustRequestCommand: Command {
     /// Returns this host's existing issuer key, or nil if a new key is needed, as for a removed host. Reusing the key lets the
     /// host with the root recognize this host and keep renewing its certificate.
     private static func reusableIssuerKey(_ paths: MeshPaths) throws(CommandError) -> SecretBytes? {
-        guard let files = try TrustFiles(paths), !files.hasRootKey, let issuer = files.issuer,
+        guard let files = try StoredTrustState(paths), !files.hasRootKey, let issuer = files.issuer,
             FileStatus(paths.issuerKeyFile) != nil,
-            !StoredPolicies.revokedKeyIDs(paths).contains(issuer.signingKey.keyID)
+            !StoredPolicyReader.revokedKeyIDs(paths).contains(issuer.signingKey.keyID)
         else { return nil }
         return try KeyFiles.readKey(paths.issuerKeyFile)
     }

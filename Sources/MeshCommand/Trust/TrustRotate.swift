@@ -48,13 +48,13 @@ struct RotationOptions: ParsableArguments {
     /// Checks a stage of a root key rotation against this host's workloads. With `--root DIRECTORY`, no workload is checked,
     /// because the stage then changes only the files in that directory.
     func dryRun(_ stage: String, _ change: RotationDryRun.Change) throws(CommandError) -> CommandOutput? {
-        try rehearsal.preflightReport(stage, change, isLocal ? try Instance.all(in: paths) : [])
+        try rehearsal.preflightReport(stage, change, isLocal ? try Instance.allRunning(in: paths) : [])
     }
 
     /// Signs the policy and the deployment orders again if their signing keys aren't certified by one of `roots`. All other root
     /// certificates will be removed.
     func signAgain(under roots: [Certificate]) throws {
-        guard let files = try TrustFiles(paths) else { return }
+        guard let files = try StoredTrustState(paths) else { return }
         func isEnding(_ certificate: Certificate) -> Bool {
             !roots.contains { certificate.isSigned(by: $0.signingKey) }
         }
@@ -68,7 +68,7 @@ struct RotationOptions: ParsableArguments {
             try TrustPolicyKey.certifyAgain(files, paths)
         }
         try SignatureRenewal.signOrdersAgain(paths, where: isEnding)
-        if try StoredPolicies.allPolicies(paths).contains(where: { isEnding($0.certificate) }),
+        if try StoredPolicyReader.allPolicies(paths).contains(where: { isEnding($0.certificate) }),
             FileStatus(paths.policyCertificateFile) == nil
         {
             try TrustPolicyKey.certifyAgain(files, paths)
@@ -80,7 +80,7 @@ struct RotationOptions: ParsableArguments {
         -> CommandOutput
     {
         try rehearsal.renewCertificatesAndReport(
-            isLocal ? try Instance.all(in: paths) : [], stage: stage, summary: what, bundle)
+            isLocal ? try Instance.allRunning(in: paths) : [], stage: stage, summary: what, bundle)
     }
 }
 
@@ -125,7 +125,7 @@ struct DryRunOptions: ParsableArguments {
     ) throws(CommandError) -> CommandOutput {
         // Contact the node process so that it notices the new trust bundle. On a host without workloads, the node would otherwise
         // notice the bundle only when the next workload starts.
-        if let node = try NodeQuery(paths) {
+        if let node = try NodeQueryConnection(paths) {
             node.send(.status)
             _ = node.receive(within: 5)
         }
@@ -177,6 +177,6 @@ extension RootKeyDirectory {
     /// Replaces the trust bundle. If `hosts` is given, also writes the bundle to that path, for installation on other hosts.
     func replaceBundle(_ bundle: TrustBundle, exportingTo hosts: String?) throws(CommandError) {
         if let hosts { try KeyFiles.create(hosts, bundle.encoded) }
-        try KeyFiles.replace(bundleFile, bundle.encoded)
+        try KeyFiles.writeAtomically(bundleFile, bundle.encoded)
     }
 }

@@ -44,7 +44,7 @@ struct TrustRotateAdd: Command {
                 replacingFoundingRootsWith: bundle.roster.founding + [try contents.signed(by: key)])
         } catch { throw CommandError("cannot create a root certificate: \(error)", fix: "check the clock") }
         // Write the key before the trust bundle, because the rotation couldn't continue if the bundle had a root whose key was lost.
-        try KeyFiles.replace(root.nextKeyFile, secret.withUnsafeBytes { Array($0) })
+        try KeyFiles.writeAtomically(root.nextKeyFile, secret.withUnsafeBytes { Array($0) })
         try replaceTrustBundle(following, root)
         return try options.finishStage(
             "add",
@@ -106,7 +106,7 @@ struct TrustRotateSign: Command {
     }
 
     private func signIssuer(_ key: SigningKeyPair) throws(CommandError) {
-        guard var contents = try TrustFiles(options.paths)?.issuer?.contents else {
+        guard var contents = try StoredTrustState(options.paths)?.issuer?.contents else {
             throw CommandError("this host has no issuer certificate", fix: "the next launch creates one")
         }
         let now = KeyFiles.nowInWholeSeconds()
@@ -115,7 +115,7 @@ struct TrustRotateSign: Command {
         contents.serial = try KeyFiles.randomSerial()
         do {
             let certificate = try contents.signed(by: key)
-            try KeyFiles.replace(options.paths.issuerCertificateFile, certificate.encoded)
+            try KeyFiles.writeAtomically(options.paths.issuerCertificateFile, certificate.encoded)
         } catch let failure as CommandError {
             throw failure
         } catch { throw CommandError("cannot create a certificate: \(error)", fix: "check the clock") }

@@ -18,7 +18,7 @@ struct TrustShow: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        guard let files = try TrustFiles(paths) else {
+        guard let files = try StoredTrustState(paths) else {
             return CommandOutput(
                 text: options.json
                     ? "\(JSON.object(["trust_domain": .null]))\n"
@@ -29,7 +29,7 @@ struct TrustShow: Command {
         return CommandOutput(text: options.json ? "\(TrustShow.json(files))\n" : TrustShow.text(files))
     }
 
-    private static func text(_ files: TrustFiles) -> String {
+    private static func text(_ files: StoredTrustState) -> String {
         var facts = Table(["", ""])
         facts.addRow(["trust domain", files.bundle.trustDomain])
         facts.addRow(["id", files.bundle.id.description])
@@ -65,7 +65,7 @@ struct TrustShow: Command {
         return String(facts.text.dropFirst())
     }
 
-    private static func json(_ files: TrustFiles) -> JSON {
+    private static func json(_ files: StoredTrustState) -> JSON {
         func certificate(_ certificate: Certificate) -> JSON {
             .object([
                 "identity": certificate.identity.map { .text($0.description) } ?? .null,

@@ -95,9 +95,10 @@ struct TrustSign: Command {
         let patterns = try names.map {
             try IdentityPattern(parsing: $0, namespace: "default", trustDomain: bundle.trustDomain)
         }
-        let certificate = try KeyFiles.certify(
-            `operator` ? .placement : .policy, spec.key, of: bundle, by: root, for: patterns,
-            on: spec.host?.keyID, days: days)
+        let certificate = try KeyFiles.issueCertificate(
+            kind: `operator` ? .placement : .policy, key: spec.key, bundle: bundle, signedBy: root,
+            workloads: patterns,
+            host: spec.host?.keyID, days: days)
         try KeyFiles.create(out, certificate.encoded)
         let keyID = spec.key.keyID.hex
         return CommandOutput(

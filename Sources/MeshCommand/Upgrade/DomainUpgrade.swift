@@ -50,7 +50,8 @@ final class DomainUpgrade {
         self.source = source
         self.paths = paths
         own = ImageServerWorkload.localHostName(paths) ?? ownHostName()
-        let members = options.local ? [] : ((try? NodeQuery.hosts(paths)) ?? []).filter { !$0.isOwn }
+        let members =
+            options.local ? [] : ((try? NodeQueryConnection.hosts(paths)) ?? []).filter { !$0.isOwn }
         // Wait until the reachable hosts appear as alive, because a runner may have just restarted.
         _ = waitUntil(seconds: 10) {
             let heard = ((try? DomainHosts.connectIfRunning(paths)?.allHosts()) ?? []).filter(\.isAlive).map(
@@ -172,10 +173,11 @@ final class DomainUpgrade {
             return try UpgradeService(paths: paths).handleRequest(request, nextChunk: pieces, send: take)
         }
         _ = socket.launch.drainStandardError()
-        let link = try HostLink(try socket.dial(host, milliseconds: 60_000, retries: true), to: host, paths)
+        let link = try AuthenticatedHostConnection(
+            try socket.dial(host, milliseconds: 60_000, retries: true), to: host, paths)
         // Disable the liveness check, because heartbeats pause while a runner restarts.
-        link.disablePeerLivenessCheck()
-        try link.send(.query(HostQuery(kind: .upgrade, details: request.json).encoded))
+        link.disablePeerHeartbeatCheck()
+        try link.send(.query(HostToHostQuery(kind: .upgrade, details: request.json).encoded))
         var unsent = request.step == .receive ? request.files.count : 0
         while unsent > 0 {
             let piece = try pieces()

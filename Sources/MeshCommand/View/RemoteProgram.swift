@@ -10,29 +10,30 @@ import SystemIO
 import Workloads
 
 struct RemoteProgram {
-    private let link: HostLink
+    private let link: AuthenticatedHostConnection
     private let terminal: UserTerminal?
     private let signals: Int32
     private var hasInput: Bool
     /// This process's standard input, which is offered to the remote program but consumed only if that program reads it. Nil if
     /// no input is offered, or once the program has read the input.
-    private var offer: PeekedStandardInput?
+    private var offer: NonConsumingStdinReader?
     private var credit = RemoteExecFrameType.window
 
     /// Runs the program on `target`, and exits this process with the program's exit status.
     static func run(
-        _ kind: HostQuery.Kind, _ order: ProgramExecRequest, spec: WorkloadSpec? = nil, isInteractive: Bool,
-        offer given: PeekedStandardInput? = nil,
+        _ kind: HostToHostQuery.Kind, _ order: ProgramExecRequest, spec: WorkloadSpec? = nil,
+        isInteractive: Bool,
+        offer given: NonConsumingStdinReader? = nil,
         at target: RemoteProgramTarget, _ paths: MeshPaths
     ) throws -> Never {
-        if !target.reportsReads { given?.warnOfUndeliveredInput(on: target.host) }
-        let offer: PeekedStandardInput? = target.reportsReads ? given : nil
+        if !target.reportsReads { given?.warnThatHostDropsStandardInput(target.host) }
+        let offer: NonConsumingStdinReader? = target.reportsReads ? given : nil
         let status = try CommandError.withHostPrefix(target.host) {
             let socket = try HostAgentSocketProvider(calling: [target.host], paths)
             defer { withExtendedLifetime(socket) {} }
             let connection = try socket.dial(
-                target.host, milliseconds: ConcurrentHostQueries.timeoutMilliseconds, retries: true)
-            let link = try HostLink(connection, to: target.host, paths)
+                target.host, milliseconds: ConcurrentHostQueryClient.timeoutMilliseconds, retries: true)
+            let link = try AuthenticatedHostConnection(connection, to: target.host, paths)
             let terminal = order.hasTerminal ? UserTerminal(of: nil) : nil
             let size = terminal?.size ?? winsize()
             let details = JSON.object([
@@ -41,7 +42,8 @@ struct RemoteProgram {
                 "interactive": .bool(isInteractive || offer != nil), "offered": .bool(offer != nil),
                 "rows": .number(Int(size.ws_row)), "columns": .number(Int(size.ws_col)),
             ])
-            try link.send(.query(HostQuery(kind: kind, name: target.workload, details: details).encoded))
+            try link.send(
+                .query(HostToHostQuery(kind: kind, name: target.workload, details: details).encoded))
             var program = RemoteProgram(
                 link: link, terminal: terminal,
                 signals: InterceptedSignals.makeSignalDescriptor(
@@ -49,7 +51,7 @@ struct RemoteProgram {
                 hasInput: isInteractive || offer != nil, offer: offer)
             return try program.relayUntilExit()
         }
-        ExecSession.exitLikeProgram(.program(waitStatus: status))
+        ExecSession.exitWithProgramStatus(.program(waitStatus: status))
     }
 
     private mutating func relayUntilExit() throws -> Int32 {
@@ -66,7 +68,7 @@ struct RemoteProgram {
             }
             if polled[0].isReady {
                 if let status = try handleFrame(
-                    try link.receiveBytesResponse(within: HostLink.silenceSeconds))
+                    try link.receiveBytesResponse(within: AuthenticatedHostConnection.silenceSeconds))
                 {
                     return status
                 }
@@ -87,7 +89,7 @@ struct RemoteProgram {
         case .error?: _ = FileBytes.write(Array(frame.dropFirst()), to: STDERR_FILENO)
         case .taken?: credit += 1
         case .read?:
-            offer?.consumeOfferedBytes()
+            offer?.consumePeekedBytes()
             offer = nil
         case .end?: return Int32(RemoteExecFrameType.payloadNumber(at: 0, in: frame))
         default: break

@@ -14,7 +14,7 @@ struct RemoteProgramTarget {
     let workload: String
     /// The instance's name, in the form that `mesh exec` accepts on that host.
     let instance: String
-    /// Whether the remote host reports when the program reads its standard input. `PeekedStandardInput` requires these reports.
+    /// Whether the remote host reports when the program reads its standard input. `NonConsumingStdinReader` requires these reports.
     var reportsReads: Bool = false
 }
 
@@ -38,7 +38,7 @@ extension RemoteProgramTarget {
             // No managed workload has this name, so query the other hosts. The instance may have been started manually, or `name`
             // may be an instance id.
             view.chooseHostsToQuery(for: [])
-            let reports = try view.gatherRemoteReports(HostQuery(kind: .status, name: name))
+            let reports = try view.gatherRemoteReports(HostToHostQuery(kind: .status, name: name))
             guard let (host, report) = reports.first(where: { !$0.report["instances"].list.isEmpty }) else {
                 try RemoteProgramTarget.rejectLocalFallback(view, name: name)
                 return nil
@@ -55,7 +55,7 @@ extension RemoteProgramTarget {
                 (slot: $0, host: host)
             }
         }
-        let version: UInt64? = try view.domain?.placerSnapshot().specs[workload]?.version
+        let version: UInt64? = try view.domain?.schedulerSnapshot().specs[workload]?.version
         func preferenceRank(_ place: (slot: Slot, host: DomainHosts.Host)) -> (Int, Slot, Int) {
             let isNewest: Bool = place.host.hostStatus.assignments[place.slot]?.version == version
             return (place.host.isAlive ? 0 : 1, place.slot, isNewest ? 0 : 1)
@@ -79,10 +79,11 @@ extension RemoteProgramTarget {
         guard let workload = local.first.flatMap({ try? WorkloadName(argument: $0.workload) }),
             [workload.name, workload.description].contains(
                 MeshDNSNames.replacingUnderscores(InstanceName(name).workload)),
-            let order = StoredOrders.order(PlacementOrder.storeKey(of: workload), .domain, in: paths),
+            let order = DeploymentOrderDiskReader.readDeploymentOrder(
+                forKey: PlacementOrder.storeKey(of: workload), scope: .domain, in: paths),
             let placement = order.spec?.placement, placement.home.isEmpty, case .number = placement.count,
-            let domain = DomainHosts.connectIfRunning(paths), domain.mayOperate(workload),
-            let view = try? domain.placerSnapshot()
+            let domain = DomainHosts.connectIfRunning(paths), domain.mayDeployWorkload(workload),
+            let view = try? domain.schedulerSnapshot()
         else { return false }
         let newest: [PlacedInstance] = view.instancesOfNewestVersion(of: workload)
         let own: [Slot] = view.hostStatus.assignments.keys.filter { $0.workload == workload }
@@ -103,11 +104,12 @@ extension RemoteProgramTarget {
             throw CommandError(
                 "\(subject) \(name), which runs an earlier release", fix: "run this command on \(name)")
         }
-        guard view.domain?.mayOperate(workload) == true else {
+        guard view.domain?.mayDeployWorkload(workload) == true else {
             throw CommandError(
                 "\(subject) \(name), and this host has no operator key for it",
                 fix: "run this command on \(name), or "
-                    + OperatorRoleChecks.missingKeyAdvice(view.paths, keyCommand: "mesh trust operator-key"))
+                    + OperatorRoleDiagnostics.adviceForMissingSigningKey(
+                        view.paths, keyCommand: "mesh trust operator-key"))
         }
     }
 

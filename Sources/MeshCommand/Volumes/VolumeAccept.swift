@@ -32,7 +32,7 @@ struct VolumeAccept: Command {
 
     func makeOutput() throws -> CommandOutput {
         let domain = try DomainHosts.connectOrStart(options.directories.value)
-        if let host, let split = try domain.homeConflict(of: volume) {
+        if let host, let split = try domain.homeHostConflict(forVolume: volume) {
             return try resolveSplit(split, on: host, domain)
         }
         let own = DomainHosts(own: domain.runner)
@@ -44,7 +44,7 @@ struct VolumeAccept: Command {
                     + "\(volume) has only one home host, which isn't \(host)",
                 fix: "use mesh volume move to move it")
         }
-        guard let held = try BlockedVolume(among: group.volumes, home: group.home, hosts) else {
+        guard let held = try BlockedVolumeDiagnosis(among: group.volumes, home: group.home, hosts) else {
             throw CommandError(
                 "no volume of \(group.title) is blocked on a reachable host "
                     + "by missing or outdated data, so there is nothing to accept", fix: "see mesh ps")

@@ -46,7 +46,7 @@ struct VolumeBackup: Command {
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         if !ManagedVolume.all(in: paths).contains(where: { $0.qualifiedName == self.volume }),
-            let home = try VolumeGroup.localAndDomainGroups(paths).first(where: {
+            let home = try VolumeGroup.localAndDomainVolumeGroups(in: paths).first(where: {
                 $0.volumes.contains(self.volume)
             })?.home,
             !home.isEmpty, home != ImageServerWorkload.localHostName(paths)
@@ -84,7 +84,7 @@ struct VolumeBackup: Command {
 
     private func runConfiguredBackup(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> CommandOutput {
         let own = ImageServerWorkload.localHostName(paths)
-        let group = try VolumeGroup.localAndDomainGroups(paths).first {
+        let group = try VolumeGroup.localAndDomainVolumeGroups(in: paths).first {
             $0.volumes.contains(volume.qualifiedName) && ($0.home.isEmpty || $0.home == own)
         }
         guard let backup = group.flatMap({ ScheduledBackup($0, paths) }) else {
@@ -106,7 +106,7 @@ struct VolumeBackup: Command {
         let packing =
             ["gz": "--gzip", "tgz": "--gzip", "zst": "--zstd", "xz": "--xz"]
             .first { file.hasSuffix("." + $0.key) }.map { [$0.value] } ?? []
-        let run = try UserNamespaceCommands.run(
+        let run = try UserNamespaceRunner.runInUserNamespace(
             [
                 "tar", "--create", "--sparse", "--numeric-owner", "--acls", "--xattrs",
                 "--xattrs-exclude=user.mesh.volume",

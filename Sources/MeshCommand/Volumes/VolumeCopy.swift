@@ -30,7 +30,7 @@ struct VolumeCopy: Command {
                 "no other host can keep a copy of \(group.title)'s data", fix: "add a host with mesh invite")
         }
         let link = try CommandError.withHostPrefix(group.home) {
-            try HostLink(to: group.home, options.directories.paths)
+            try AuthenticatedHostConnection(to: group.home, options.directories.paths)
         }
         guard
             case .renewed(let holders, _, let pause) = try link.requestCopyUpdate(
@@ -55,11 +55,12 @@ struct VolumeCopy: Command {
     ///
     /// - Returns: an error message if `host` isn't ready to run the group.
     private func prefetchImages(_ host: String, for group: VolumeGroup, _ hosts: DomainHosts) -> String? {
-        guard group.fixedMount == nil, hosts.mayOperate(group) else {
+        guard group.fixedMount == nil, hosts.mayOperateAllServices(in: group) else {
             return nil
         }
         do {
-            try HostLink(to: host, options.directories.paths).request(.prepare(volume: group.volumes[0]))
+            try AuthenticatedHostConnection(to: host, options.directories.paths).request(
+                .prepare(volume: group.volumes[0]))
             return nil
         } catch {
             let risk: String = "\(host) has the copy, but may be unable to start \(group.title)"

@@ -38,13 +38,13 @@ struct VolumeList: Command {
         let warning = OrphanedLayerCleanup.cleanUpOrphanedLayers(paths).map {
             Table.sanitized("mesh: \($0)") + "\n"
         }.joined()
-        let domain = DomainHosts.connectIfSynced(paths)
+        let domain = DomainHosts.connectIfDomainStateReceived(paths)
         let hosts = try domain?.allHosts() ?? []
         let groups = try domain?.volumeGroups() ?? []
         let own = ImageServerWorkload.localHostName(paths) ?? ""
         // Read this host's volume records directly, because they are newer than its host status.
         let held: [(host: String, record: VolumeRecord)] =
-            VolumeRecords(paths: paths).all.map { (own, $0) }
+            VolumeRecordStore(paths: paths).all.map { (own, $0) }
             + hosts.filter { $0.hostStatus.host != own }.flatMap { host in
                 host.hostStatus.details.volumeRecords.map { (host.hostStatus.host, $0) }
             }
@@ -106,7 +106,9 @@ struct VolumeList: Command {
         let paths = options.directories.paths
         let kept = try RunnerClient(paths)?.listInstances() ?? []
         var rows = ManagedVolume.all(in: paths).map { volume in
-            let run = try? UserNamespaceCommands.run(["timeout", "10", "du", "-sbD", "--", volume.directory])
+            let run = try? UserNamespaceRunner.runInUserNamespace([
+                "timeout", "10", "du", "-sbD", "--", volume.directory,
+            ])
             return Row(
                 volume: volume.qualifiedName, host: own,
                 users: volume.workloadsUsingVolume(kept, in: paths).map(\.workload.description),

@@ -42,7 +42,7 @@ struct Why: Command {
             report.view.printWarning()
             throw CommandError(
                 "the name \"\(workload)\" is unknown on this host",
-                fix: KnownWorkloadNames(paths, try Instance.all(in: paths)).suggestion(for: workload)
+                fix: KnownWorkloadNames(paths, try Instance.allRunning(in: paths)).suggestion(for: workload)
                     ?? "run mesh why without a name")
         }
         return try report.commandOutput(last: last, isJSON: options.json)

@@ -30,7 +30,7 @@ final class HostAgent {
     private var host = ""
     /// The listener for other hosts; nil until the domain has a second host.
     private var socket: HostAgentSocketProvider?
-    private let caller = SharedHostDialer(.current())
+    private let caller = AgentOutboundDialer(.current())
     private var schedule = JobSchedule<AgentJob.Key>()
     /// The time of the last reconciliation, on the schedule's clock.
     private var scheduledAt = MonotonicTime.current()
@@ -78,7 +78,7 @@ final class HostAgent {
             (reconciledAt, scheduledAt) = (MonotonicTime.millisecondsExcludingSuspend(), .current())
             if watch?.isOpen != true { watch = RunnerStateWatcher(paths) }
             _ = socket?.launch.drainStandardError()
-            caller.releaseWorkloadIfStale()
+            caller.releaseSharedWorkloadIfStale()
             // Exit if the host has left its domain.
             if socket != nil, ImageServerWorkload.localHostName(paths) != host { return }
             do { try reconcileJobs() } catch {
@@ -117,7 +117,7 @@ final class HostAgent {
         ChildProcess.fork(parentDeathSignal: SIGKILL) {
             for descriptor in descriptors + jobs.values.map(\.pidfd) { close(descriptor) }
             watch = nil
-            caller.prepareForkedJob()
+            caller.useSharedWorkloadAfterFork()
             do { try body() } catch {
                 HostAgent.logError(subject, error)
                 return 1
@@ -163,7 +163,7 @@ final class HostAgent {
         let ownName = ImageServerWorkload.localHostName(paths)
         // Connect to the domain only once, and reuse the result. If a first lookup found no domain and a second did, the
         // snapshots of the domain's volume groups would seem unused.
-        let domain: DomainHosts? = ownName == nil ? nil : DomainHosts.connectIfSynced(paths)
+        let domain: DomainHosts? = ownName == nil ? nil : DomainHosts.connectIfDomainStateReceived(paths)
         let groups: [VolumeGroup] = try VolumeGroup.localGroups(paths) + (domain?.volumeGroups() ?? [])
         let hasSites = SiteAgent.isNeeded(paths)
         if hasSites { startIfDue("sites", retry: .seconds(0)) { try SiteAgent(paths).run() } }
@@ -171,7 +171,7 @@ final class HostAgent {
         if !hasSites, DomainHosts.connectIfRunning(paths) == nil, groups.allSatisfy(\.backups.isEmpty) {
             exit(0)
         }
-        let view: DomainVolumeView? = try domain?.volumeView()
+        let view: DomainVolumeView? = try domain?.fetchDomainVolumeView()
         for job in volumes.desiredJobs(for: groups, domain, view) { startIfDue(job) }
         host = ownName ?? ""
         guard let domain, let ownName, let hosts = view?.hosts else { return }
@@ -181,7 +181,7 @@ final class HostAgent {
         hasher.combine(try domain.placedWorkloads().works.map(\.version))
         hasher.combine(hosts.map { Set($0.hostStatus.assignments.keys) })
         startIfDue("orders of earlier releases (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
-            if let domain = DomainHosts.connectIfSynced(paths) {
+            if let domain = DomainHosts.connectIfDomainStateReceived(paths) {
                 try EmbeddedFileOrderRepair.repairOrders(domain)
             }
             try EmbeddedFileOrderRepair.setAsideFrozenDirectories(paths)
@@ -201,7 +201,7 @@ final class HostAgent {
     }
 
     private func fetchStandbyImages() {
-        let copies: [VolumeRecord] = VolumeRecords(paths: paths).all.filter(\.isCopy)
+        let copies: [VolumeRecord] = VolumeRecordStore(paths: paths).all.filter(\.isCopy)
         let namespaces: Set<String> = StandbyImages.namespaces(of: copies)
         guard !namespaces.isEmpty else { return }
         startIfDue("the images of \(namespaces.sorted().joined(separator: ", "))") { [paths] in

@@ -45,7 +45,7 @@ package struct VolumeJobs {
 
     /// Returns the jobs that finish or remove interrupted transfers, and that remove the snapshots that no group needs.
     private mutating func cleanupJobs(keeping groups: [VolumeGroup]) -> [AgentJob] {
-        let copies: [VolumeRecord] = VolumeRecords(paths: paths).all.filter(\.isCopy)
+        let copies: [VolumeRecord] = VolumeRecordStore(paths: paths).all.filter(\.isCopy)
         var jobs: [AgentJob] = copies.filter { StoredVolumeCopy.hasUnfinishedTransfer($0, paths) }.map {
             record in
             AgentJob("the copy of \(record.volumes[0])") { [paths] in
@@ -70,15 +70,15 @@ package struct VolumeJobs {
     private func localState(of groups: [VolumeGroup], _ domain: DomainHosts?) -> VolumeController.LocalState {
         let own: String? = ImageServerWorkload.localHostName(paths)
         var local = VolumeController.LocalState()
-        local.records = VolumeRecords(paths: paths).all
-        local.lineages = LineageRecords(paths: paths).all
+        local.records = VolumeRecordStore(paths: paths).all
+        local.lineages = VolumeLineageStore(paths: paths).all
         for group in groups {
             let localVolumes: [String] = group.volumes.filter {
                 FileStatus(ManagedVolume($0, in: paths).directory) != nil
             }
             local.present.formUnion(localVolumes)
             local.operated.formUnion(
-                group.members.map(\.spec.workload).filter { domain?.mayOperate($0) == true })
+                group.members.map(\.spec.workload).filter { domain?.mayDeployWorkload($0) == true })
             guard group.home.isEmpty || group.home == own else {
                 if !localVolumes.isEmpty, !VolumeWriters(of: localVolumes, in: paths).launches.isEmpty {
                     local.written.formUnion(localVolumes)

@@ -150,7 +150,8 @@ struct DockerProject {
         // A service that the requesting workload may not call has no address.
         container.address = addresses?.address(of: name).map { "\(IPAddress(v4: $0))" } ?? ""
         let order = DeploymentOrderScope.allCases.lazy.compactMap {
-            StoredOrders.order(PlacementOrder.storeKey(of: name), $0, in: paths)
+            DeploymentOrderDiskReader.readDeploymentOrder(
+                forKey: PlacementOrder.storeKey(of: name), scope: $0, in: paths)
         }.first { $0.spec != nil }
         container.created = order.map { Int($0.issuedAt.seconds) } ?? container.since
         if container.since == 0 { container.since = container.created }

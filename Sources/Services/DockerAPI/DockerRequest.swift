@@ -3,7 +3,7 @@
 import HostSupport
 import Primitives
 
-struct DockerRequest: ParsedRequest, Equatable {
+struct DockerRequest: SandboxParsableRequest, Equatable {
     let method: String
     /// The path's segments, without the API version prefix.
     private(set) var path: [String]

@@ -13,7 +13,7 @@ struct RemoteUsageCache {
     /// The default maximum age of the cached response, in milliseconds.
     static let usualAge = 5_000
 
-    private let last = CrossProcessBuffer()
+    private let last = LockedSharedBuffer()
 
     /// Returns the usage of a workload's instances on `host`.
     ///
@@ -39,7 +39,7 @@ struct RemoteUsageCache {
     private static func queryUsageFromHosts() throws -> JSON {
         var view = try DomainQuerySession(HostSelection(), .current())
         return .list(
-            try view.gatherRemoteReports(HostQuery(kind: .top)).flatMap { host, report in
+            try view.gatherRemoteReports(HostToHostQuery(kind: .top)).flatMap { host, report in
                 report["instances"].list.map { $0.taggedWithHost(host) }
             })
     }

@@ -14,7 +14,7 @@ import SystemIO
 
 package enum BlobServer {
     package static func run(_ directory: String) -> Never {
-        guard let (listener, _) = Socket.listening(onPort: ImageServerWorkload.port) else {
+        guard let (listener, _) = Socket.openTCPListener(onPort: ImageServerWorkload.port) else {
             StandardError.write("cannot listen on port \(ImageServerWorkload.port): \(errorText(errno))\n")
             exit(1)
         }
@@ -25,8 +25,9 @@ package enum BlobServer {
 
     static func serveConnection(_ connection: Int32, _ directory: String) {
         Socket.setTimeouts(milliseconds: 30_000, on: connection)
-        let item: CBOR? = SandboxedRequestParser.readHead(
-            from: connection, atMost: BlobRequest.bytesMaximum, seconds: 30, BlobRequest.parseToCBOR(_:))
+        let item: CBOR? = SandboxedRequestParser.parseHeadInSandbox(
+            from: connection, maximumBytes: BlobRequest.bytesMaximum, timeoutSeconds: 30,
+            BlobRequest.parseToCBOR(_:))
         guard let item, item != .null else { return }
         do throws(BlobRequest.Refusal) {
             let request = try BlobRequest(item: item)

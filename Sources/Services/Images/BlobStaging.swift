@@ -20,12 +20,12 @@ struct BlobStaging {
     func stageAndCommit(_ copy: () throws(CommandError) -> Void) throws(CommandError) {
         for directory in [shared, layout + "/blobs", own] where mkdir(directory, 0o755) < 0 && errno != EEXIST
         {
-            throw WriteFailure.unwritable(directory)
+            throw FileWriteErrors.unwritable(directory)
         }
         shareDownloadedLayers()
         for name in layerBlobNames(in: shared)
         where symlink("../../../../blobs/sha256/\(name)", "\(own)/\(name)") < 0 {
-            throw WriteFailure.unwritable(own)
+            throw FileWriteErrors.unwritable(own)
         }
         do {
             try copy()
@@ -37,18 +37,18 @@ struct BlobStaging {
             let path = "\(own)/\(name)"
             let isKnown = FileStatus(path, followsLink: false)?.isLink == true
             guard isKnown || DurableFileOperations.sync(path) && rename(path, "\(shared)/\(name)") == 0 else {
-                throw WriteFailure.unwritable(shared)
+                throw FileWriteErrors.unwritable(shared)
             }
             // Unlink even after a successful rename(2). If another pull has already hard-linked this file to the destination,
             // rename(2) leaves both names.
             unlink(path)
         }
-        guard rmdir(own) == 0, rmdir(layout + "/blobs") == 0 else { throw WriteFailure.unwritable(layout) }
+        guard rmdir(own) == 0, rmdir(layout + "/blobs") == 0 else { throw FileWriteErrors.unwritable(layout) }
         try linkSharedBlobDirectory()
     }
 
     func linkSharedBlobDirectory() throws(CommandError) {
-        guard symlink("../../blobs", layout + "/blobs") == 0 else { throw WriteFailure.unwritable(layout) }
+        guard symlink("../../blobs", layout + "/blobs") == 0 else { throw FileWriteErrors.unwritable(layout) }
     }
 
     /// Hard-links downloaded layers into the shared directory, including layers from skopeo runs that were killed or are still

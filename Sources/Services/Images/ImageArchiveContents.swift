@@ -60,7 +60,7 @@ package struct ImageArchiveContents {
         var buffer = [UInt8](repeating: 0, count: 1 << 20)
         while file >= 0, case let count = read(STDIN_FILENO, &buffer, buffer.count), count > 0 {
             guard FileBytes.write(Array(buffer[..<count]), to: file) else {
-                throw WriteFailure.diskFull("standard input")
+                throw FileWriteErrors.diskFull("standard input")
             }
         }
     }
@@ -72,7 +72,7 @@ package struct ImageArchiveContents {
         guard let status = FileStatus(link), !status.isDirectory else {
             return try findImagesInDirectory(title)
         }
-        let list = try ExternalToolRun.run(["tar", "-tf", link])
+        let list = try ExternalToolResult.run(["tar", "-tf", link])
         let names = String(decoding: list.output, as: UTF8.self).split(separator: "\n").map(String.init)
         guard list.hasSucceeded, !names.isEmpty else {
             throw CommandError(
@@ -111,7 +111,7 @@ package struct ImageArchiveContents {
     }
 
     private func extractJSONFile(_ name: String) throws(CommandError) -> JSON {
-        JSON(parsing: try ExternalToolRun.run(["tar", "-xOf", link, name]).output) ?? .null
+        JSON(parsing: try ExternalToolResult.run(["tar", "-xOf", link, name]).output) ?? .null
     }
 
     private static func imagesInOCIIndex(_ index: JSON, _ location: String, _ source: (String) -> ImageSource)

@@ -62,16 +62,19 @@ extension ImageStore {
     /// Looks up the image's registry origin in the stored deployment orders. The image itself can't be used for this, because an
     /// image that came from another host has no local record of its origin.
     package func origin(of digest: String, named name: ContainerImageName) -> MultiPlatformImageInfo? {
-        StoredOrders.currentAndPreviousSpecs(in: paths).lazy.filter { $0.images[name] == digest }.compactMap {
-            $0.imageOrigins[name.fullName]
-        }.first
+        DeploymentOrderDiskReader.currentAndPreviousSpecs(in: paths).lazy.filter { $0.images[name] == digest }
+            .compactMap {
+                $0.imageOrigins[name.fullName]
+            }.first
     }
 }
 
 extension PeerImageFetcher {
     /// Returns the digest that a stored deployment uses for the image `name`, or nil if no deployment uses that image.
     static func deployedDigest(_ name: ContainerImageName, _ paths: MeshPaths) -> String? {
-        StoredOrders.specs(in: paths).sorted { $0.key < $1.key }.lazy.compactMap { $0.value.images[name] }
-            .first
+        DeploymentOrderDiskReader.specs(in: paths).sorted { $0.key < $1.key }.lazy.compactMap {
+            $0.value.images[name]
+        }
+        .first
     }
 }

@@ -52,7 +52,7 @@ package struct ImageSource {
     )? {
         guard domain == nil, registry != nil else { return nil }
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeout * 1_000
-        let run: ExternalToolRun = try runSkopeo(["inspect", "--raw", "--retry-times", "2", reference]) {
+        let run: ExternalToolResult = try runSkopeo(["inspect", "--raw", "--retry-times", "2", reference]) {
             MonotonicTime.millisecondsExcludingSuspend() > deadline
         }
         guard run.hasSucceeded else { throw ImageToolErrors.translateError(run.errorOutput, self) }
@@ -82,11 +82,11 @@ package struct ImageSource {
     ///   - hasStalled: called every second; returning true aborts a request to a registry.
     private func runSkopeo(
         _ words: [String], optionPrefix: String = "", isShown: Bool = false, hasStalled: @escaping () -> Bool
-    ) throws(CommandError) -> ExternalToolRun {
+    ) throws(CommandError) -> ExternalToolResult {
         let isHidden = ImageSource.skipSystemLogins()
         defer { if isHidden { unsetenv("XDG_RUNTIME_DIR") } }
         // The login file exists only during this call, so that the programs that unpack the image don't inherit it.
-        let loginFile: InheritedFile? = try login?.makeAuthFile(for: registry ?? "")
+        let loginFile: InheritedMemoryFile? = try login?.makeAuthFile(for: registry ?? "")
         defer { withExtendedLifetime(loginFile) {} }
         let access: [String] =
             (loginFile.map { ["--\(optionPrefix)authfile", $0.path] } ?? [])
@@ -94,7 +94,7 @@ package struct ImageSource {
         let subcommand: [String] = [words[0]] + access + words.dropFirst()
         var isGivenUp: Bool = false
         // Override the architecture, because skopeo defaults to the one that it was built for, while mesh uses the kernel's.
-        let run = try ExternalToolRun.run(
+        let run = try ExternalToolResult.run(
             ImageSource.toolPrefix + ["skopeo", "--override-arch", ImageArchitecture.own] + policyOptions
                 + subcommand,
             isShown: isShown
@@ -119,7 +119,7 @@ package struct ImageSource {
         var since = MonotonicTime.millisecondsExcludingSuspend()
         let words: [String] =
             ["copy", "--retry-times", "2"] + options + [reference, "oci:\(layout):image"]
-        let run: ExternalToolRun = try runSkopeo(words, optionPrefix: "src-", isShown: isShown) {
+        let run: ExternalToolResult = try runSkopeo(words, optionPrefix: "src-", isShown: isShown) {
             let now = ImageSource.progressFingerprint(in: layout)
             if now != last {
                 last = now
@@ -163,7 +163,7 @@ package struct ImageSource {
     func originalConfiguration() throws(CommandError) -> JSON {
         guard domain == nil else { return .null }
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeout * 1_000
-        let run: ExternalToolRun = try runSkopeo(["inspect", "--config", "--raw", reference]) {
+        let run: ExternalToolResult = try runSkopeo(["inspect", "--config", "--raw", reference]) {
             MonotonicTime.millisecondsExcludingSuspend() > deadline
         }
         // Throw if a registry rejects this request, because the image would otherwise silently lose its health check.

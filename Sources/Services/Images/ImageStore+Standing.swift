@@ -23,19 +23,21 @@ extension ImageStore {
         throws(CommandError)
     {
         let digests: [String] =
-            isChosen ? StoredOrders.specs(in: paths).values.compactMap { $0.images[name] } : []
+            isChosen ? DeploymentOrderDiskReader.specs(in: paths).values.compactMap { $0.images[name] } : []
         let (path, text): (String, String) = (
             replacedDigestsFile(name), Set(digests).sorted().joined(separator: "\n")
         )
         if isChosen { unlink(dockerImportsFile(name)) }
-        try KeyFiles.replace(path, Array(text.utf8))
+        try KeyFiles.writeAtomically(path, Array(text.utf8))
     }
 
     /// Returns the digest that the workload's deployment order pins for the image `name`, if this host should switch to that
     /// image. Returns nil if the domain has no such order, or if the local image is the same version or is meant to replace the
     /// deployed one.
     package func digestToAdopt(for name: ContainerImageName, in workload: WorkloadName) -> String? {
-        guard let order = StoredOrders.order(PlacementOrder.storeKey(of: workload), .domain, in: paths),
+        guard
+            let order = DeploymentOrderDiskReader.readDeploymentOrder(
+                forKey: PlacementOrder.storeKey(of: workload), scope: .domain, in: paths),
             let digest = order.spec?.images[name]
         else { return nil }
         guard let own = image(name) else { return digest }
@@ -93,7 +95,7 @@ extension ImageStore {
     /// Returns an image's health check. The host that pulled or imported the image has the check in its `StoredImage`. Other
     /// hosts find the check in the specs of deployment orders.
     ///
-    /// - Parameter versions: the specs to search; see `StoredOrders.currentAndPreviousSpecs`.
+    /// - Parameter versions: the specs to search; see `DeploymentOrderDiskReader.currentAndPreviousSpecs`.
     package func healthCheck(
         ofImage digest: String, named name: ContainerImageName, fallbackSpecs versions: [WorkloadSpec]
     )

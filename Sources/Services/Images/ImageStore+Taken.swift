@@ -36,6 +36,6 @@ extension ImageStore {
             $1
         }
         let lines: [String] = digests.map { "\($0) \($1)\n" }.sorted()
-        try KeyFiles.replace(dockerImportsFile(name), Array(lines.joined().utf8))
+        try KeyFiles.writeAtomically(dockerImportsFile(name), Array(lines.joined().utf8))
     }
 }

@@ -106,9 +106,9 @@ package struct ImageStore {
             "\(paths.incomingImagesDirectory)/\(getpid())-\(MonotonicTime.millisecondsExcludingSuspend())"
         let tree = layout + ".tree"
         defer {
-            _ = try? UserNamespaceCommands.removeTrees([layout, tree, layout + ".gzip", tree + ".link"])
+            _ = try? UserNamespaceRunner.removeTrees([layout, tree, layout + ".gzip", tree + ".link"])
         }
-        try PrivateDirectory.make(layout, in: paths)
+        try PrivateDirectory.createWithParents(layout, inStateDirectoryOf: paths)
         var source = source
         source.login = login
         let version = try source.resolveTagToDigest(name)
@@ -166,7 +166,9 @@ package struct ImageStore {
 
     /// Returns the number of user IDs that can own the files of images.
     private func mappedUserIDCount() throws(CommandError) -> Int {
-        Int(String(decoding: try UserNamespaceCommands.run([]).output, as: UTF8.self).filter(\.isNumber)) ?? 1
+        Int(
+            String(decoding: try UserNamespaceRunner.runInUserNamespace([]).output, as: UTF8.self).filter(
+                \.isNumber)) ?? 1
     }
 
     private func unpack(
@@ -199,7 +201,7 @@ package struct ImageStore {
             sync -f "$draft" && exec mv -T -- "$draft" "$place"
             """
         let mesh = ProgramSearch.findMeshProgram("mesh") ?? "mesh"
-        let run = try UserNamespaceCommands.runUnpackScript(
+        let run = try UserNamespaceRunner.runUnpackScript(
             script,
             [layout, draft, location, image.hasOneOwner ? "--rootless" : "", mesh]
                 + treesSharingLayers(with: document, image),
@@ -210,10 +212,10 @@ package struct ImageStore {
             throw CommandError(
                 "images need umoci, which isn't installed", fix: "as root: apt install skopeo umoci")
         }
-        _ = try? UserNamespaceCommands.removeTrees([draft])
+        _ = try? UserNamespaceRunner.removeTrees([draft])
         let blobs = ImageMetadata.blobDigests(in: layout).map { ImageMetadata.blobPath($0, in: layout) }
-        if UserNamespaceCommands.lacksDiskSpace(for: blobs, at: paths.imagesDirectory) {
-            throw WriteFailure.diskFull(image.title)
+        if UserNamespaceRunner.lacksDiskSpace(for: blobs, at: paths.imagesDirectory) {
+            throw FileWriteErrors.diskFull(image.title)
         }
         throw CommandError(
             "cannot unpack \(image.title): \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
@@ -244,12 +246,12 @@ package struct ImageStore {
         // Tolerate an existing directory, because another pull may have finished first with the same blobs.
         guard ["index.json", "oci-layout"].allSatisfy({ DurableFileOperations.sync("\(layout)/\($0)") }),
             DurableFileOperations.rename(layout, to: location) || errno == EEXIST || errno == ENOTEMPTY
-        else { throw WriteFailure.unwritable(location) }
+        else { throw FileWriteErrors.unwritable(location) }
     }
 
     private func write(_ image: StoredImage, to path: String) throws(CommandError) {
         do { try FileBytes.replace(path, with: image.encoded()) } catch {
-            throw WriteFailure.unwritable(path, code: error.code)
+            throw FileWriteErrors.unwritable(path, code: error.code)
         }
     }
 
@@ -265,7 +267,7 @@ package struct ImageStore {
         guard let name = try? ContainerImageName(parsing: image.name),
             unlink(paths.imageMetadataFile(name)) == 0
         else {
-            throw WriteFailure.unwritable(image.name)
+            throw FileWriteErrors.unwritable(image.name)
         }
         unlink(originSymlinkPath(name))
         unlink(replacedDigestsFile(name))
@@ -314,7 +316,7 @@ package struct ImageStore {
             unlink("\(blobs)/\(blob)")
         }
         guard !over.isEmpty else { return }
-        _ = try UserNamespaceCommands.removeTrees(over)
+        _ = try UserNamespaceRunner.removeTrees(over)
     }
 
     /// Renames a directory before its removal, so that a pull doesn't mistake the remains of an interrupted removal for a
@@ -329,7 +331,7 @@ package struct ImageStore {
         let files: [String] = FileBytes.entryNames(inDirectory: paths.pinnedImagesDirectory).filter {
             !$0.contains(".")
         }
-        let ordered = files.isEmpty ? [] : StoredOrders.referencedImages(in: paths)
+        let ordered = files.isEmpty ? [] : DeploymentOrderDiskReader.referencedImages(in: paths)
         return files.map { "\(paths.pinnedImagesDirectory)/\($0)" }.compactMap { path in
             guard let image = image(at: path), let name = try? ContainerImageName(parsing: image.name) else {
                 return nil
@@ -351,7 +353,7 @@ package struct ImageStore {
     private func acquireStoreLock(_ kind: Int32) throws(CommandError) -> Int32 {
         let path = paths.imagesDirectory + "/lock"
         let file = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
-        guard file >= 0 else { throw WriteFailure.unwritable(path) }
+        guard file >= 0 else { throw FileWriteErrors.unwritable(path) }
         if flock(file, kind) == 0 { return file }
         close(file)
         return -1

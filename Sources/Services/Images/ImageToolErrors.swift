@@ -11,7 +11,9 @@ package enum ImageToolErrors {
             .filter { !$0.contains("://") }.joined(separator: " ")
         let registry = source.registry ?? "the source"
         func mentionsAny(_ words: String...) -> Bool { words.contains { lower.contains($0) } }
-        if mentionsAny("no space left", "disk quota exceeded") { return WriteFailure.diskFull(source.title) }
+        if mentionsAny("no space left", "disk quota exceeded") {
+            return FileWriteErrors.diskFull(source.title)
+        }
         if mentionsAny("no image found in manifest list", "no image found in image index") {
             return CommandError(
                 "there is no \(source.title) for this host's architecture",

@@ -34,7 +34,9 @@ package struct PeerImageFetcher {
             try? HostStatus(canonical: $0.hostStatus).host
         }
         // Include hosts that were declared off but are connected again, because one may be the only host with an imported image.
-        let returned: [String] = (try? DomainHosts.connectIfSynced(paths)?.volumeView().returnedHosts) ?? []
+        let returned: [String] =
+            (try? DomainHosts.connectIfDomainStateReceived(paths)?.fetchDomainVolumeView().returnedHosts)
+            ?? []
         hosts = (living + returned).filter { $0 != own }
         guard !hosts.isEmpty else { return nil }
         self.digest = digest
@@ -102,7 +104,7 @@ package struct PeerImageFetcher {
 
 /// A client that downloads image blobs from one other host of the domain.
 package struct HostImageClient {
-    private let launch: HelperLauncherProcess
+    private let launch: ChildLauncherProcess
     private let path: String
 
     init(_ host: String, by path: String, _ paths: MeshPaths) throws(CommandError) {
@@ -115,7 +117,7 @@ package struct HostImageClient {
         }
         self.path = path
         let listener = try HostImageClient.listen(path)
-        launch = try HelperLauncherProcess(as: name, calling: [port], in: paths)
+        launch = try ChildLauncherProcess(as: name, calling: [port], in: paths)
         do throws(CommandError) {
             try launch.waitUntilReady()
             try launch.sendListener(ForwardedPortListener(port, listener: listener))
@@ -200,7 +202,7 @@ package struct HostImageClient {
         while true {
             guard piece.count <= left, FileBytes.write(piece, to: file) else {
                 throw errno == ENOSPC || errno == EDQUOT
-                    ? WriteFailure.diskFull("the image")
+                    ? FileWriteErrors.diskFull("the image")
                     : CommandError("cannot save the image: \(errorText(errno))", fix: "")
             }
             left -= piece.count

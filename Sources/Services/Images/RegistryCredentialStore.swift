@@ -39,7 +39,9 @@ package struct RegistryCredentialStore {
     /// The image repositories that managed workloads watch for automatic updates (`update:`).
     private var followedRepositories: Set<String> {
         Set(
-            StoredOrders.specs(in: paths).values.filter(\.placement.update.isSet).flatMap(\.imageNames).map(
+            DeploymentOrderDiskReader.specs(in: paths).values.filter(\.placement.update.isSet).flatMap(
+                \.imageNames
+            ).map(
                 RegistryCredentialStore.repositoryKey))
     }
 
@@ -108,7 +110,7 @@ package struct RegistryCredentialStore {
             guard !entries.isEmpty else { return }
             // Check the lock before reading the deployment orders, so that the orders include those of a `mesh apply` that has
             // just finished.
-            let lock: SnapshotFile? = try? SnapshotFile(paths.registryAccessLockFile, O_RDONLY)
+            let lock: OpenSnapshotFile? = try? OpenSnapshotFile(paths.registryAccessLockFile, O_RDONLY)
             let isSuspended: Bool = lock.map { flock($0.descriptor, LOCK_EX | LOCK_NB) != 0 } ?? false
             let swept: [String] =
                 isSuspended
@@ -119,8 +121,8 @@ package struct RegistryCredentialStore {
     }
 
     private func updateEntries(_ body: (inout [String: [String: String]]) -> Void) throws(CommandError) {
-        guard let lock = try? SnapshotFile(paths.imagesDirectory, O_RDONLY) else {
-            throw WriteFailure.unwritable(paths.registryAccessFile)
+        guard let lock = try? OpenSnapshotFile(paths.imagesDirectory, O_RDONLY) else {
+            throw FileWriteErrors.unwritable(paths.registryAccessFile)
         }
         flock(lock.descriptor, LOCK_EX)
         defer { flock(lock.descriptor, LOCK_UN) }
@@ -131,6 +133,6 @@ package struct RegistryCredentialStore {
         body(&changed)
         guard changed != former else { return }
         let item: CBOR = .textKeyedMap(changed) { .textKeyedMap($0, as: CBOR.text) }
-        try KeyFiles.replace(paths.registryAccessFile, item.encoded())
+        try KeyFiles.writeAtomically(paths.registryAccessFile, item.encoded())
     }
 }

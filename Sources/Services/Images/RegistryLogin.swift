@@ -22,12 +22,12 @@ package struct RegistryLogin {
     }
 
     /// Returns an in-memory file with the login, in the format of Docker's config file.
-    func makeAuthFile(for registry: String) throws(CommandError) -> InheritedFile {
+    func makeAuthFile(for registry: String) throws(CommandError) -> InheritedMemoryFile {
         let entry = JSON.object(["auth": .text(encoded)])
         let content = JSON.object([
             "auths": .object([JSON.Member(key: registry, value: entry)])
         ])
-        return try InheritedFile(Array("\(content)".utf8))
+        return try InheritedMemoryFile(Array("\(content)".utf8))
     }
 }
 
@@ -91,9 +91,9 @@ extension RegistryLogin {
     private static func queryCredentialHelper(_ helper: String?, for server: String) -> RegistryLogin? {
         guard let helper, !helper.isEmpty, !helper.contains("/") else { return nil }
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 30_000
-        let input = ExternalToolRun.Pipe(STDIN_FILENO) { _ = FileBytes.write(Array(server.utf8), to: $0) }
+        let input = ExternalToolResult.Pipe(STDIN_FILENO) { _ = FileBytes.write(Array(server.utf8), to: $0) }
         guard
-            let run = try? ExternalToolRun.run(
+            let run = try? ExternalToolResult.run(
                 ["docker-credential-\(helper)", "get"], through: input,
                 hasStalled: { MonotonicTime.millisecondsExcludingSuspend() > deadline }),
             run.hasSucceeded, let answer = JSON(parsing: run.output), let user = answer["Username"].text,

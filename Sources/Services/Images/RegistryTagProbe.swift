@@ -87,14 +87,16 @@ package enum RegistryTagProbe {
 
     /// Runs curl, and returns its output. The header fields are passed in an in-memory file, because they may contain a password.
     private static func runCurl(_ words: [String], _ fields: [String]) -> [UInt8]? {
-        guard let file = try? InheritedFile(Array(fields.map { $0 + "\n" }.joined().utf8)) else { return nil }
+        guard let file = try? InheritedMemoryFile(Array(fields.map { $0 + "\n" }.joined().utf8)) else {
+            return nil
+        }
         defer { withExtendedLifetime(file) {} }
         let options: [String] = [
             "curl", "--disable", "--silent", "--globoff", "--suppress-connect-headers", "--connect-timeout",
             "5", "--max-time", "20",
             "--header", "@" + file.path,
         ]
-        return (try? ExternalToolRun.run(options + words)).flatMap { $0.hasSucceeded ? $0.output : nil }
+        return (try? ExternalToolResult.run(options + words)).flatMap { $0.hasSucceeded ? $0.output : nil }
     }
 
     /// Returns whether the host's `registries.conf` mentions the registry, in which case skopeo may use a mirror instead.

@@ -38,7 +38,11 @@ package final class SiteAgent {
 
     /// Returns whether any sites are deployed, or the Caddy workload of former sites still exists.
     package static func isNeeded(_ paths: MeshPaths) -> Bool {
-        if StoredOrders.order(PlacementOrder.storeKey(of: .sites), .host, in: paths) != nil { return true }
+        if DeploymentOrderDiskReader.readDeploymentOrder(
+            forKey: PlacementOrder.storeKey(of: .sites), scope: .host, in: paths) != nil
+        {
+            return true
+        }
         guard let runner = try? RunnerClient(paths) else { return false }
         return (try? SitePlan.currentRoutes(runner).routes.isEmpty) == false
     }
@@ -109,11 +113,13 @@ package final class SiteAgent {
         )
         .sorted()
         host.name = ImageServerWorkload.localHostName(paths) ?? ""
-        host.status.hasKeys = HostPeer.localHost(paths)?.mayRunEverything ?? true
+        host.status.hasKeys = AuthenticatedHost.localHost(paths)?.mayRunEverything ?? true
         let keys = FileBytes.entryNames(inDirectory: paths.deploymentOrdersDirectory(.domain)).filter {
             $0.hasPrefix(PlacementOrder.keyPrefix + "host")
         }
-        for order in keys.compactMap({ StoredOrders.order($0, .domain, in: paths) }) {
+        for order in keys.compactMap({
+            DeploymentOrderDiskReader.readDeploymentOrder(forKey: $0, scope: .domain, in: paths)
+        }) {
             guard case .host(_, PlacementOrder.removedDuty, _) = order.subject else { continue }
             renewal.lastRemoval = max(renewal.lastRemoval, Int(order.issuedAt.milliseconds / 1_000))
         }

@@ -26,7 +26,7 @@ enum SiteAlerts {
                     "Caddy rejected the site; run mesh site list for details")
             )
         }
-        StoredAlerts.writeConditions(troubles, to: paths.siteTroublesFile, paths)
+        StoredAlerts.writeAlertConditions(troubles, to: paths.siteTroublesFile, paths)
     }
 
     private static func certificateAlert(

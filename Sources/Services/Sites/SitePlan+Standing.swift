@@ -12,8 +12,8 @@ import Workloads
 extension SitePlan {
     init(_ runner: RunnerClient) throws {
         let (routes, isWanted) = try SitePlan.currentRoutes(runner)
-        let own = HostPeer.localHost(runner.paths)
-        self.init(routes) { own?.mayRun([$0.description]) ?? true }
+        let own = AuthenticatedHost.localHost(runner.paths)
+        self.init(routes) { own?.mayRunAll([$0.description]) ?? true }
         self.isWanted = isWanted
     }
 
@@ -25,7 +25,9 @@ extension SitePlan {
         for hosts in [try DomainHosts(runner), DomainHosts(own: runner)].compactMap({ $0 }) {
             for work in try hosts.placedWorkloads().works where !work.placement.sites.isEmpty {
                 routes += Route.routes(of: work.workload, work.placement, in: hosts.scope)
-                if try !isWanted && (work.shouldRun || hosts.order(of: work.workload)?.isPause == true) {
+                if try !isWanted
+                    && (work.shouldRun || hosts.deploymentOrder(of: work.workload)?.isPause == true)
+                {
                     isWanted = true
                 }
             }
@@ -38,7 +40,7 @@ extension MeshPaths {
     var sitesDirectory: String { state + "/sites" }
 }
 
-extension HostPeer {
+extension AuthenticatedHost {
     /// Whether the host may run all workloads. Such a host may also hold the keys that are valid for every site name.
     package var mayRunEverything: Bool { runs.contains(.everything) }
 }

@@ -196,23 +196,23 @@ package struct SiteReport {
     }
 
     /// Returns the findings about sites that `mesh check` prints.
-    package static func findings(_ paths: MeshPaths) -> [Finding] {
+    package static func findings(_ paths: MeshPaths) -> [CheckFinding] {
         guard let report = SiteReport(paths) else { return [] }
-        var findings: [Finding] = groupedByState(report.rows).compactMap { state, rows in
+        var findings: [CheckFinding] = groupedByState(report.rows).compactMap { state, rows in
             switch state {
             case .served: .ok("sites", "\(addressSummary(rows)): served")
             case .stopped: nil
             case .waiting:
                 .note("sites", "\(addressSummary(rows)): not served yet", fix: "see mesh site list")
             case .endangered(let why), .failed(let why):
-                .bad("sites", "\(addressSummary(rows)): \(why.what)", fix: why.fix)
+                .error("sites", "\(addressSummary(rows)): \(why.what)", fix: why.fix)
             }
         }
         findings += report.plan.conflicts.map {
-            .bad("sites", "\($0.workload): \($0.failure.what)", fix: $0.failure.fix)
+            .error("sites", "\($0.workload): \($0.failure.what)", fix: $0.failure.fix)
         }
         for name in Set(report.plan.routes.filter(\.site.hasAccessControl).map(\.workload)).sorted() {
-            guard let spec = StoredOrders.spec(of: name, in: paths) else { continue }
+            guard let spec = DeploymentOrderDiskReader.readWorkloadSpec(of: name, in: paths) else { continue }
             findings += spec.errorsForPortsBypassingSiteAccess(
                 in: spec.published + (spec.decodedConfiguration?.publish ?? [])
             ).map {

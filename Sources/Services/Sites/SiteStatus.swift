@@ -79,7 +79,7 @@ package struct SiteStatus: Equatable {
             "signing_problem": encodeError(signingProblem), "blocked": encodeErrorList(blocked),
             "refused": encodeErrorList(refused), "others": encodeErrorList(others),
         ])
-        try PrivateDirectory.make(paths.sitesDirectory, in: paths)
-        try KeyFiles.replace(SiteStatus.statusFilePath(paths), Array(whole.description.utf8))
+        try PrivateDirectory.createWithParents(paths.sitesDirectory, inStateDirectoryOf: paths)
+        try KeyFiles.writeAtomically(SiteStatus.statusFilePath(paths), Array(whole.description.utf8))
     }
 }

@@ -17,7 +17,7 @@ package struct StatusPageAuthenticator {
     /// The secret first component of every URL path except the login link's.
     let directory: String
     private let cookie: String
-    private let word = CrossProcessBuffer()
+    private let word = LockedSharedBuffer()
     private let announce: (_ word: String, _ isFirst: Bool) -> Void
 
     private static let secretBytes = 16

@@ -53,9 +53,9 @@ enum StatusPageReport {
         switch self {
         case .ps:
             answer = try PsReport.commandOutput(
-                try RunnerClient.connectIfWorkloadsExist(directories), paths, hosts: all, isJSON: true)
+                try RunnerClient.connectOrStartIfWorkloadsExist(directories), paths, hosts: all, isJSON: true)
         case .status:
-            let instances: JSON = StatusReport.json(try Instance.all(in: paths), HostMetrics(paths))
+            let instances: JSON = StatusReport.json(try Instance.allRunning(in: paths), HostMetrics(paths))
             answer.text = "\(JSON.object(["instances": instances]))\n"
         case .hosts: answer.text = "\(try HostsReport(paths).json)\n"
         case .edges: answer = try EdgesReport.makeOutput(about: nil, hosts: all, as: .json, paths)
@@ -64,7 +64,7 @@ enum StatusPageReport {
                 last: 100, isJSON: true)
         case .requests: answer = try RequestsReport.commandOutput(hosts: all, paths)
         case .check:
-            let findings: [Finding] = VolumeChecks.protectionFindings(paths)
+            let findings: [CheckFinding] = VolumeChecks.protectionFindings(paths)
             let facts = JSON.object([
                 "findings": .list(findings.map(\.json)),
                 "forecast": .list(try HostLossReport(paths).rows.map(\.json)),

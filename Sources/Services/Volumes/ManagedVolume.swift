@@ -42,7 +42,7 @@ package struct ManagedVolume {
         let all = all(in: paths)
         let found = all.filter { $0.qualifiedName == text || $0.name == text }
         guard let volume = found.first else {
-            let near = Spelling.closestMatch(to: text, in: all.map(\.qualifiedName))
+            let near = SpellingSuggestions.closestMatch(to: text, in: all.map(\.qualifiedName))
             throw CommandError(
                 "there is no volume \"\(text)\"",
                 fix: near.map { "did you mean \($0)?" } ?? "see mesh volume list")
@@ -69,7 +69,7 @@ package struct ManagedVolume {
     }
 
     package func requireNotRunning(_ directories: MeshDirectories) throws(CommandError) {
-        guard let runner = try RunnerClient.connectIfWorkloadsExist(directories) else { return }
+        guard let runner = try RunnerClient.connectOrStartIfWorkloadsExist(directories) else { return }
         let running = workloadsUsingVolume(try runner.listInstances(), in: directories.paths).filter {
             $0.process != 0
         }.map(

@@ -10,8 +10,9 @@ import SystemIO
 import Workloads
 
 package enum VolumeChecks {
-    package static func findings(_ paths: MeshPaths) -> [Finding] {
-        let hostStatuses = ((try? DomainHosts.connectIfSynced(paths)?.allHosts()) ?? []).map(\.hostStatus)
+    package static func findings(_ paths: MeshPaths) -> [CheckFinding] {
+        let hostStatuses = ((try? DomainHosts.connectIfDomainStateReceived(paths)?.allHosts()) ?? []).map(
+            \.hostStatus)
         return setAsideVolumeFindings(hostStatuses, paths) + blockedVolumeFindings(paths)
             + pausedServiceFindings(paths) + homeHostFindings(paths)
             + returnedHostFindings(paths)
@@ -22,13 +23,15 @@ package enum VolumeChecks {
     }
 
     /// Returns the findings about copies, takeovers and backups, with their ages. Unlike `findings`, this has no side effects.
-    package static func protectionFindings(_ paths: MeshPaths) -> [Finding] {
-        let hosts: [HostStatusAndLiveness] = (try? DomainHosts.connectIfSynced(paths)?.allHosts()) ?? []
+    package static func protectionFindings(_ paths: MeshPaths) -> [CheckFinding] {
+        let hosts: [HostStatusAndLiveness] =
+            (try? DomainHosts.connectIfDomainStateReceived(paths)?.allHosts()) ?? []
         let own = ImageServerWorkload.localHostName(paths)
-        return ((try? VolumeGroup.localAndDomainGroups(paths)) ?? []).flatMap { group -> [Finding] in
+        return ((try? VolumeGroup.localAndDomainVolumeGroups(in: paths)) ?? []).flatMap {
+            group -> [CheckFinding] in
             func recordAtHome(of volume: String) -> VolumeRecord? {
                 group.home.isEmpty || group.home == own
-                    ? VolumeRecords(paths: paths).record(of: volume)
+                    ? VolumeRecordStore(paths: paths).record(of: volume)
                     : hosts.first { $0.hostStatus.host == group.home }?.hostStatus.details.volumeRecord(
                         of: volume)
             }
@@ -41,18 +44,18 @@ package enum VolumeChecks {
 
     /// Reports volumes that have several home hosts, and protected volumes (with copies, backups or takeover) that have no home
     /// host. A rollback in release 0.3.0 could cause this.
-    private static func homeHostFindings(_ paths: MeshPaths) -> [Finding] {
+    private static func homeHostFindings(_ paths: MeshPaths) -> [CheckFinding] {
         let works: [DeployedWorkloadList.PlacedWorkload] =
-            (try? DomainHosts.connectIfSynced(paths)?.placedWorkloads().works) ?? []
+            (try? DomainHosts.connectIfDomainStateReceived(paths)?.placedWorkloads().works) ?? []
         let homeless: [DeployedWorkloadList.PlacedWorkload] = works.filter {
             $0.homeHost.isEmpty && !$0.volumes.isEmpty && $0.placement.count != .eachHost
                 && ($0.placement.isExclusive || $0.placement.data.isProtected)
         }
         return VolumeHomeConflict.conflicts(in: works).map {
-            .bad("volumes", $0.error.what, fix: $0.error.fix)
+            .error("volumes", $0.error.what, fix: $0.error.fix)
         }
             + homeless.map {
-                .bad(
+                .error(
                     "volumes",
                     "\($0.workload) has no host assigned for its data, "
                         + "so \($0.volumes.joined(separator: ", ")) is neither "
@@ -61,53 +64,60 @@ package enum VolumeChecks {
             }
     }
 
-    private static func returnedHostFindings(_ paths: MeshPaths) -> [Finding] {
-        ((try? DomainHosts.connectIfSynced(paths)?.volumeView().returnedHosts) ?? []).map {
-            .note(
-                "volumes",
-                "\($0) was declared off and is connected again, but its volumes and workloads are ignored",
-                fix: "run mesh hosts uncordon \($0)")
-        }
+    private static func returnedHostFindings(_ paths: MeshPaths) -> [CheckFinding] {
+        ((try? DomainHosts.connectIfDomainStateReceived(paths)?.fetchDomainVolumeView().returnedHosts) ?? [])
+            .map {
+                .note(
+                    "volumes",
+                    "\($0) was declared off and is connected again, but its volumes and workloads are ignored",
+                    fix: "run mesh hosts uncordon \($0)")
+            }
     }
 
     /// Reports services that an interrupted restore or eject may have left stopped. Within the first minute this is only a note,
     /// because a move also pauses services for a few seconds.
-    private static func pausedServiceFindings(_ paths: MeshPaths) -> [Finding] {
+    private static func pausedServiceFindings(_ paths: MeshPaths) -> [CheckFinding] {
         guard let runner = try? RunnerClient(paths) else { return [] }
-        return [DomainHosts(own: runner), DomainHosts.connectIfSynced(paths)].compactMap { $0 }.flatMap {
-            hosts in
-            ((try? hosts.placedWorkloads().works) ?? []).filter { !$0.shouldRun }.compactMap {
-                work -> Finding? in
-                guard let order = try? hosts.fetchAcceptedOrder(.order(work.workload)), order.isPause else {
-                    return nil
+        return [DomainHosts(own: runner), DomainHosts.connectIfDomainStateReceived(paths)].compactMap { $0 }
+            .flatMap {
+                hosts in
+                ((try? hosts.placedWorkloads().works) ?? []).filter { !$0.shouldRun }.compactMap {
+                    work -> CheckFinding? in
+                    guard let order = try? hosts.fetchDeploymentOrderFromRunner(.order(work.workload)),
+                        order.isPause
+                    else {
+                        return nil
+                    }
+                    let seconds: Int = max(0, WallTime.currentSeconds() - Int(order.issuedAt.seconds))
+                    let text: String =
+                        "\(work.workload) was stopped \(HumanReadable.duration(seconds: seconds)) ago for a restore, move or eject"
+                    let fix: String = "if that command was interrupted, run it again"
+                    return seconds < 60 ? .note("volumes", text, fix: fix) : .error("volumes", text, fix: fix)
                 }
-                let seconds: Int = max(0, WallTime.currentSeconds() - Int(order.issuedAt.seconds))
-                let text: String =
-                    "\(work.workload) was stopped \(HumanReadable.duration(seconds: seconds)) ago for a restore, move or eject"
-                let fix: String = "if that command was interrupted, run it again"
-                return seconds < 60 ? .note("volumes", text, fix: fix) : .bad("volumes", text, fix: fix)
             }
-        }
     }
 
-    private static func blockedVolumeFindings(_ paths: MeshPaths) -> [Finding] {
+    private static func blockedVolumeFindings(_ paths: MeshPaths) -> [CheckFinding] {
         guard let runner = try? RunnerClient(paths) else { return [] }
-        return [DomainHosts(own: runner), DomainHosts.connectIfSynced(paths)].compactMap { $0 }.flatMap {
-            hosts in
-            ((try? hosts.volumeGroups()) ?? []).compactMap { group -> Finding? in
-                guard let held = try? BlockedVolume(among: group.volumes, home: group.home, hosts) else {
-                    return nil
+        return [DomainHosts(own: runner), DomainHosts.connectIfDomainStateReceived(paths)].compactMap { $0 }
+            .flatMap {
+                hosts in
+                ((try? hosts.volumeGroups()) ?? []).compactMap { group -> CheckFinding? in
+                    guard
+                        let held = try? BlockedVolumeDiagnosis(among: group.volumes, home: group.home, hosts)
+                    else {
+                        return nil
+                    }
+                    return .error(
+                        "volumes", "\(group.title) waits: \(held.reason)",
+                        fix: held.advice.joined(separator: "; "))
                 }
-                return .bad(
-                    "volumes", "\(group.title) waits: \(held.reason)",
-                    fix: held.advice.joined(separator: "; "))
             }
-        }
     }
 
-    private static func setAsideVolumeFindings(_ hosts: [HostStatus], _ paths: MeshPaths) -> [Finding] {
+    private static func setAsideVolumeFindings(_ hosts: [HostStatus], _ paths: MeshPaths) -> [CheckFinding] {
         let failures = OrphanedLayerCleanup.cleanUpOrphanedLayers(paths).map {
-            Finding.bad("volumes", $0.what, fix: $0.fix)
+            CheckFinding.error("volumes", $0.what, fix: $0.fix)
         }
         let own: String? = ImageServerWorkload.localHostName(paths)
         func isVersion(_ title: String) -> Bool {
@@ -119,7 +129,7 @@ package enum VolumeChecks {
                 host.volumes.filter(isVersion).sorted().map { "\($0) on \(host.host)" }
             }
         guard let first = names.first else { return failures }
-        let later: [Finding] =
+        let later: [CheckFinding] =
             (ManagedVolume.all(in: paths).map(\.qualifiedName)
             + hosts.filter { $0.host != own }.flatMap(\.volumes))
             .sorted().compactMap { title in
@@ -136,19 +146,20 @@ package enum VolumeChecks {
         ]
     }
 
-    private static func takeoverFindings(_ group: VolumeGroup, _ paths: MeshPaths) -> [Finding] {
-        guard group.takesOver, let report = try? TakeoverReport(group, DomainHosts.connectIfSynced(paths))
+    private static func takeoverFindings(_ group: VolumeGroup, _ paths: MeshPaths) -> [CheckFinding] {
+        guard group.takesOver,
+            let report = try? TakeoverReport(group, DomainHosts.connectIfDomainStateReceived(paths))
         else {
             return []
         }
         let text = "\(group.title): \(report.text)"
-        return [report.isReady ? .ok("takeover", text) : .bad("takeover", text, fix: report.fix)]
+        return [report.isReady ? .ok("takeover", text) : .error("takeover", text, fix: report.fix)]
     }
 
     private static func copiesFinding(
         _ group: VolumeGroup, _ hosts: [HostStatusAndLiveness], _ trouble: String
     )
-        -> Finding
+        -> CheckFinding
     {
         let held: [(host: HostStatusAndLiveness, record: VolumeRecord)] = hosts.flatMap { host in
             host.hostStatus.details.volumeCopies(containingAnyOf: group.volumes).map { (host, $0) }
@@ -159,7 +170,7 @@ package enum VolumeChecks {
                 + ($0.record.trouble.isEmpty ? "" : ", and unusable")
         }
         let text = "\(group.title): " + (ages.isEmpty ? "none yet" : ages.joined(separator: "; "))
-        if !trouble.isEmpty { return .bad("copies", text, fix: trouble) }
+        if !trouble.isEmpty { return .error("copies", text, fix: trouble) }
         let usable: [VolumeRecord] = held.filter { $0.host.isAlive && $0.record.trouble.isEmpty }.map(
             \.record)
         // A copy is stale after five copy intervals. The interval grows with the `pause:` setting, because between snapshots a
@@ -170,13 +181,13 @@ package enum VolumeChecks {
             return .ok("copies", text)
         }
         if usable.count + 1 >= group.copies {
-            return .bad(
+            return .error(
                 "copies", text,
                 fix: "the copies are not being updated; try mesh volume copy \(group.volumes[0])")
         }
         let isPossible: Bool =
             hosts.count { $0.isAlive && group.meetsConditions($0.hostStatus) } >= group.copies
-        return .bad(
+        return .error(
             "copies", text,
             fix: isPossible
                 ? "the next copy is pending" : "the copies need more hosts that may run the service")
@@ -185,7 +196,7 @@ package enum VolumeChecks {
     private static func backupsFinding(
         _ group: VolumeGroup, _ record: (String) -> VolumeRecord?, _ paths: MeshPaths
     )
-        -> Finding
+        -> CheckFinding
     {
         let settings = group.backups.first ?? BackupSettings()
         let state = (record(group.volumes[0])?.backups ?? .init()).resetUnlessMatching(settings)
@@ -205,11 +216,11 @@ package enum VolumeChecks {
             FileStatus(settings.repository + "/config") == nil,
             let loss = try? BackupDestination(settings, of: group, paths).lostRepositoryError(nil)
         {
-            return .bad("backups", text, fix: loss.description)
+            return .error("backups", text, fix: loss.description)
         }
-        if !state.trouble.isEmpty { return .bad("backups", text, fix: state.trouble) }
+        if !state.trouble.isEmpty { return .error("backups", text, fix: state.trouble) }
         if state.time != 0, let lacking = group.volumesWithoutBackup(record).first {
-            return .bad("backups", text, fix: "the backup lacks \(lacking); the next backup is pending")
+            return .error("backups", text, fix: "the backup lacks \(lacking); the next backup is pending")
         }
         if settings.host == group.home {
             return .note(

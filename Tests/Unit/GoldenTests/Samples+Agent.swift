@@ -21,13 +21,15 @@ extension Samples {
         try add(
             "volume-offer", given.volumeRecords.map { HostMessage.offer($0, digest: [1], processor: "amd64") }
         )
-        let kinds: [HostQuery.Kind] = [
+        let kinds: [HostToHostQuery.Kind] = [
             .flows, .endedFlows, .refusals, .edges, .status, .ends, .logs, .watch, .top, .exec, .run,
             .upgrade,
         ]
-        let query = HostQuery(kind: .top, name: "shop/web", details: .object(["milliseconds": .number(500)]))
+        let query = HostToHostQuery(
+            kind: .top, name: "shop/web", details: .object(["milliseconds": .number(500)]))
         try add(
-            "host-query", [query] + kinds.map { HostQuery(kind: $0) }, write: \.encoded, read: HostQuery.init)
+            "host-query", [query] + kinds.map { HostToHostQuery(kind: $0) }, write: \.encoded,
+            read: HostToHostQuery.init)
         try addTransfers()
     }
 

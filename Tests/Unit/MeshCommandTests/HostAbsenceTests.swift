@@ -10,10 +10,12 @@ struct HostAbsenceTests {
         let seen = WallTime(seconds: 1_800_000_000)
         var host = KnownHost(name: "c", issuerKeyID: [], at: seen)
         let half = seen + .seconds(45 * 86_400)
-        #expect(HostMembership.expiryWarnings([host], at: half - .milliseconds(1)).isEmpty)
         #expect(
-            HostMembership.expiryWarnings([host], at: half).first?.hasSuffix("mesh join TOKEN on c") == true)
+            HostMembership.certificateExpiryWarnings(forHosts: [host], at: half - .milliseconds(1)).isEmpty)
+        #expect(
+            HostMembership.certificateExpiryWarnings(forHosts: [host], at: half).first?.hasSuffix(
+                "mesh join TOKEN on c") == true)
         host.isHere = true
-        #expect(HostMembership.expiryWarnings([host], at: half).isEmpty)
+        #expect(HostMembership.certificateExpiryWarnings(forHosts: [host], at: half).isEmpty)
     }
 }

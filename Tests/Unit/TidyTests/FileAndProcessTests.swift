@@ -38,7 +38,7 @@ struct FileAndProcessTests {
         expectNone(
             #""rm", "-r|\brm -rf -- "#, use: "removeTree or UserNamespaceCommands.removeTrees",
             except: [
-                "UserNamespaceCommands": "files of subordinate ids",
+                "UserNamespaceRunner": "files of subordinate ids",
                 "SnapshotUnpacking": "a step of a script that runs with those ids",
                 "ArchiveRestore": "steps of a script that runs with those ids",
                 "OrphanedLayerCleanup": "steps of a script that runs with those ids",

@@ -207,7 +207,7 @@ struct HeldCopyTests {
                 try link.send(index.encoded())
                 guard case .blocks(let files) = try link.awaitResponse() else { throw HostMessage.unexpected }
                 for file in files {
-                    let content = try SnapshotFile(
+                    let content = try OpenSnapshotFile(
                         SnapshotStore.contentFilePath(ofNode: file[0], in: directory), O_RDONLY)
                     for block in file.dropFirst() {
                         let size = SnapshotIndex.blockBytes

@@ -16,7 +16,9 @@ private final class Cluster {
     let live: LivePostgresCluster
     var directory: String { scene.volume + "/pg" }
     var log: StoredPostgresLog { get throws { try StoredPostgresLog(of: ["shop/data"], scene.paths) } }
-    var told: UInt64 { VolumeRecords(paths: scene.paths).copyRecords(containing: ["shop/data"])[0].time }
+    var told: UInt64 {
+        VolumeRecordStore(paths: scene.paths).recordsOfCopies(containing: ["shop/data"])[0].time
+    }
 
     init() throws {
         scene = try CopyScene()
@@ -49,7 +51,7 @@ private final class Cluster {
     func write(_ pages: ClosedRange<Int>, filled: Int = 100) throws {
         for position in pages.map({ $0 * PostgresLog.pageBytes }) {
             let head = [UInt8](repeating: 1, count: 8) + withUnsafeBytes(of: position) { Array($0) }
-            let file = try SnapshotFile(segment(position / Cluster.segmentBytes), O_RDWR | O_CREAT)
+            let file = try OpenSnapshotFile(segment(position / Cluster.segmentBytes), O_RDWR | O_CREAT)
             try file.resize(Cluster.segmentBytes)
             try file.write(head + [UInt8](repeating: 9, count: filled), at: position % Cluster.segmentBytes)
         }

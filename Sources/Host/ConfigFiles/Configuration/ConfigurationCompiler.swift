@@ -38,7 +38,7 @@ package struct ConfigurationCompiler {
     package static func compile(
         _ bytes: [UInt8], file: String, trustDomain: String? = nil
     ) throws(ConfigurationFailure) -> CompiledConfiguration {
-        try TextFileNormalizer.retryingWithPlainSpaces(bytes) { (bytes) throws(ConfigurationFailure) in
+        try TextFileNormalizer.parseRetryingWithASCIISpaces(bytes) { (bytes) throws(ConfigurationFailure) in
             var compiler = ConfigurationCompiler(trustDomain: trustDomain)
             let configuration = compiler.parseConfiguration(bytes)
             guard let configuration, compiler.problems.isEmpty else {
@@ -74,7 +74,7 @@ package struct ConfigurationCompiler {
     private mutating func parseConfiguration(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int
     ) throws(ConfigurationProblem) -> WorkloadConfiguration? {
-        if ConfigurationKind(pairs) == .node {
+        if ConfigurationFileKind(pairs) == .node {
             throw ConfigurationProblem(
                 line: line, "the file has no workload key, and looks like a node config",
                 fix: "use it with mesh-node, or add \"workload: NAME\" and remove seeds")
@@ -86,7 +86,7 @@ package struct ConfigurationCompiler {
         }
         var values = try valuesByKey(
             pairs, knownKeys: ConfigurationKey.all.map(\.name), context: "a config file")
-        try ConfigurationCompiler.checkSchemaVersion(pairs.first, line: line)
+        try ConfigurationCompiler.checkSchemaVersion(firstEntry: pairs.first, line: line)
         named = Set(values.keys)
         values["mesh"] = nil
         if let value = values.removeValue(forKey: "namespace") {
@@ -138,7 +138,7 @@ package struct ConfigurationCompiler {
     }
 
     package static func checkSchemaVersion(
-        _ first: (key: YAMLValue, value: YAMLValue)?, line: Int
+        firstEntry first: (key: YAMLValue, value: YAMLValue)?, line: Int
     ) throws(ConfigurationProblem) {
         guard let first, case .text("mesh", _) = first.key.content else {
             throw ConfigurationProblem(
@@ -263,12 +263,12 @@ package struct ConfigurationCompiler {
         case (.callers, .mapping(let pairs)) where !item.isNameAndPort:
             configuration.accepts.append(try parseAcceptsEntry(pairs, line: item.line, names))
         case (.channels, .mapping(let pairs)):
-            let text = try channelsString(pairs, key, line: item.line)
+            let text = try channelEntryString(pairs, key, line: item.line)
             try item.attachingLineToErrors { () throws(ConfigurationError) in
                 try key.read(text, names, &configuration)
             }
         case (.sites, .mapping(let pairs)):
-            let text = try siteString(pairs)
+            let text = try siteEntryString(pairs)
             try item.attachingLineToErrors { () throws(ConfigurationError) in
                 try key.read(text, names, &configuration)
             }
@@ -369,7 +369,7 @@ extension ConfigurationCompiler {
 
     private mutating func parseCommandWords(_ value: YAMLValue, _ key: String) -> [String] {
         if case .text(let text, _) = value.content, !value.isNull {
-            let words = Spelling.splitCommandLine(text).map(ConfigYAMLWriter.scalarText)
+            let words = SpellingSuggestions.splitCommandLine(text).map(ConfigYAMLWriter.scalarText)
             problems.append(
                 ConfigurationProblem(
                     line: value.line, "\(key) must be a list, not the string \"\(text.prefix(80))\"",

@@ -55,7 +55,7 @@ extension ConfigurationCompiler {
     }
 
     /// Converts an entry such as `{channels: orders.*, to: billing}` to its string form.
-    static func channelsString(
+    static func channelEntryString(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], _ key: ConfigurationKey, line: Int
     ) throws(ConfigurationProblem) -> String {
         let end = key.name == "publishes" ? "to" : "from"
@@ -104,7 +104,7 @@ extension ConfigurationCompiler {
     }
 
     /// Converts a site entry such as `{name: [example.com, www.example.com], port: 8080}` to the equivalent string form.
-    static func siteString(_ pairs: [(key: YAMLValue, value: YAMLValue)]) throws(ConfigurationProblem)
+    static func siteEntryString(_ pairs: [(key: YAMLValue, value: YAMLValue)]) throws(ConfigurationProblem)
         -> String
     {
         var fields: [(key: String, text: String)] = []
@@ -193,8 +193,8 @@ extension ConfigurationCompiler {
                 // Suggest no spelling correction for a node config's key, so that `seeds` isn't taken for a typo of `needs`.
                 let isNodes = NodeConfigurationKey.all.contains { $0.name == key.text }
                 let near = (isNodes ? nil : key.text).flatMap { word in
-                    Spelling.closestMatch(to: word, in: known)
-                        ?? Spelling.foreign[word].flatMap { known.contains($0) ? $0 : nil }
+                    SpellingSuggestions.closestMatch(to: word, in: known)
+                        ?? SpellingSuggestions.foreign[word].flatMap { known.contains($0) ? $0 : nil }
                 }
                 throw ConfigurationProblem(
                     line: key.line, "\(what) has no key \(key.errorDescription)",
@@ -243,7 +243,7 @@ extension YAMLValue {
     /// Whether the value is a mapping such as `client: 8080`, where the string `client:8080` was meant.
     var isNameAndPort: Bool {
         guard let (name, port) = nameAndValue, UInt16(port) != nil else { return false }
-        return Spelling.closestMatch(to: name, in: ["from", "ports"]) == nil
+        return SpellingSuggestions.closestMatch(to: name, in: ["from", "ports"]) == nil
     }
 
     /// The name and value of a mapping such as `db: 5432` or `{host: db, port: 5432}`; nil for any other value.

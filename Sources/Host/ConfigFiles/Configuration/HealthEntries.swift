@@ -52,7 +52,7 @@ extension ConfigurationCompiler {
                 line: test.line, "test can't be a mapping", fix: "use a URL or a command")
         }
         guard var check = try parseHealthCheck(test) else { return nil }
-        func readDuration(
+        func parseDurationSetting(
             _ name: String, _ place: WritableKeyPath<HealthCheck, MonotonicTime.Duration>
         ) throws(ConfigurationProblem) {
             guard let value = values[name] else { return }
@@ -61,10 +61,10 @@ extension ConfigurationCompiler {
                 try ConfigurationGrammar.parseDuration(text)
             }
         }
-        try readDuration("interval", \.interval)
-        try readDuration("timeout", \.timeout)
-        try readDuration("start-period", \.startPeriod)
-        try readDuration("start-interval", \.startInterval)
+        try parseDurationSetting("interval", \.interval)
+        try parseDurationSetting("timeout", \.timeout)
+        try parseDurationSetting("start-period", \.startPeriod)
+        try parseDurationSetting("start-interval", \.startInterval)
         if let value = values["retries"] {
             let text = try requireString(value, "retries")
             guard let retries = UInt32(text) else {

@@ -18,7 +18,7 @@ package struct NodeConfigurationCompiler {
     package static func compile(
         _ bytes: [UInt8], file: String
     ) throws(ConfigurationFailure) -> NodeConfiguration {
-        try TextFileNormalizer.retryingWithPlainSpaces(bytes) { (bytes) throws(ConfigurationFailure) in
+        try TextFileNormalizer.parseRetryingWithASCIISpaces(bytes) { (bytes) throws(ConfigurationFailure) in
             var compiler = NodeConfigurationCompiler()
             var configuration = NodeConfiguration()
             do throws(ConfigurationProblem) {
@@ -46,7 +46,7 @@ package struct NodeConfigurationCompiler {
         }
         let values = try ConfigurationCompiler.valuesByUniqueKey(
             pairs, knownKeys: NodeConfigurationCompiler.keys, context: "a node's config file")
-        try ConfigurationCompiler.checkSchemaVersion(pairs.first, line: root.line)
+        try ConfigurationCompiler.checkSchemaVersion(firstEntry: pairs.first, line: root.line)
         var configuration = NodeConfiguration()
         for key in NodeConfigurationKey.all {
             guard let value = values[key.name] else { continue }

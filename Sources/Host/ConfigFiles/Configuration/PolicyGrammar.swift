@@ -90,7 +90,7 @@ package enum PolicyGrammar {
     }
 
     /// Runs `body`, and converts a parse error into a command error with the usage exit code.
-    package static func mappingToUsageError<Value>(
+    package static func withParseErrorAsUsageError<Value>(
         _ body: () throws(ConfigurationError) -> Value
     ) throws(CommandError) -> Value {
         do throws(ConfigurationError) { return try body() } catch {
@@ -109,7 +109,7 @@ extension PolicyGrammar {
         let text = try ConfigurationCompiler.requireString(value, key)
         guard let choice = choices.first(where: { $0[keyPath: name] == text.lowercased() }) else {
             let names = choices.map { $0[keyPath: name] }
-            let near = Spelling.closestMatch(to: text, in: names)
+            let near = SpellingSuggestions.closestMatch(to: text, in: names)
             throw ConfigurationProblem(
                 line: value.line, "unknown \(key) value \"\(text.prefix(80))\"",
                 fix: near.map { "did you mean \"\($0)\"?" } ?? "use \(names.joined(separator: " or "))")

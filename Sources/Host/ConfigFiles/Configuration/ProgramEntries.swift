@@ -27,7 +27,7 @@ extension ConfigurationCompiler {
         var program = WorkloadProgram(name: checked, command: [])
         if let given = values["command"] { program.command = try parseProgramCommand(given, of: checked) }
         try readImageSettings(values, of: value, into: &program)
-        for item in values["needs"].map(listItems) ?? [] {
+        for item in values["needs"].map(listItemsOrSingleValue) ?? [] {
             let text = try requireString(item, "needs")
             program.needs.append(
                 try item.attachingLineToErrors { () throws(ConfigurationError) in
@@ -55,7 +55,7 @@ extension ConfigurationCompiler {
     }
 
     /// Returns the entries of a list, or a single value as a list of one.
-    private static func listItems(_ value: YAMLValue) -> [YAMLValue] {
+    private static func listItemsOrSingleValue(_ value: YAMLValue) -> [YAMLValue] {
         if case .list(let items) = value.content { items } else { [value] }
     }
 
@@ -73,7 +73,7 @@ extension ConfigurationCompiler {
                     line: value.line, "\(name) requires the program to have its own image",
                     fix: "add image: NAME to the program, or remove \(name)")
             }
-            for item in listItems(value) {
+            for item in listItemsOrSingleValue(value) {
                 let text = try requireString(item, name, allowsEmpty: name == "entrypoint")
                 try item.attachingLineToErrors { () throws(ConfigurationError) in
                     try key.read(text, names, &own)

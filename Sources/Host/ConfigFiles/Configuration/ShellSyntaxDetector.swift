@@ -33,8 +33,9 @@ enum ShellSyntaxDetector {
         let program = first.word.split(separator: "/").last.map(String.init) ?? ""
         var notes: [ConfigurationProblem] = []
         if first.word.contains(" "), command.count == 1 {
-            let words = Spelling.splitCommandLine(first.word).map(ConfigYAMLWriter.scalarText).joined(
-                separator: ", ")
+            let words = SpellingSuggestions.splitCommandLine(first.word).map(ConfigYAMLWriter.scalarText)
+                .joined(
+                    separator: ", ")
             notes.append(
                 ConfigurationProblem(
                     line: first.line,

@@ -89,7 +89,7 @@ package enum TextFileNormalizer {
     }
 
     /// Runs `body` on a file's bytes. If that fails and the file has non-ASCII spaces next to YAML syntax, retries with plain spaces.
-    package static func retryingWithPlainSpaces<Compiled>(
+    package static func parseRetryingWithASCIISpaces<Compiled>(
         _ bytes: [UInt8], _ body: ([UInt8]) throws(ConfigurationFailure) -> Compiled
     ) throws(ConfigurationFailure) -> Compiled {
         do {

@@ -13,7 +13,7 @@ package struct CDIDeviceCatalog {
     /// Errors of unreadable files. They matter only if a device isn't found.
     private var problems: [String] = []
 
-    package static func printEditsAndExit(_ names: [String]) -> Never {
+    package static func printContainerEditsAndExit(forDevices names: [String]) -> Never {
         let edits = CDIDeviceCatalog(MeshPaths.current().deviceDirectories).containerEdits(forDevices: names)
         exit((try? StandardOutput.write(edits.encoded())) == nil ? 1 : 0)
     }
@@ -40,7 +40,7 @@ package struct CDIDeviceCatalog {
         var chosen: [Int: [String]] = [:]
         for text in names {
             let found = devices(matching: text)
-            guard !found.isEmpty else { return CDIContainerEdits(failure: notFoundMessage(of: text)) }
+            guard !found.isEmpty else { return CDIContainerEdits(failure: deviceNotFoundMessage(for: text)) }
             for (name, file) in found { chosen[file, default: []].append(name) }
         }
         for (index, names) in chosen.sorted(by: { $0.key < $1.key }) {
@@ -49,13 +49,13 @@ package struct CDIDeviceCatalog {
             }
         }
         edits.links += CDIDeviceCatalog.sonameSymlinks(for: edits.readOnlyMounts)
-        CDIDeviceCatalog.linkSystemLibraries(&edits)
+        CDIDeviceCatalog.replaceSystemLibraryPathsWithLinks(&edits)
         return edits
     }
 
     /// Replaces the system library directories in LD_LIBRARY_PATH with one directory of symlinks to the driver's files, because a
     /// system directory would take precedence over a program's own libraries.
-    private static func linkSystemLibraries(_ edits: inout CDIContainerEdits) {
+    private static func replaceSystemLibraryPathsWithLinks(_ edits: inout CDIContainerEdits) {
         let linked = "/usr/lib/mesh-devices"
         let systems: [String] = edits.libraryDirectories.filter {
             $0.hasSuffix("-linux-gnu") || ["/lib", "/lib64", "/usr/lib", "/usr/lib64"].contains($0)
@@ -83,7 +83,7 @@ package struct CDIDeviceCatalog {
         }
     }
 
-    private func notFoundMessage(of text: String) -> String {
+    private func deviceNotFoundMessage(for text: String) -> String {
         let known = Set(files.flatMap { file in file.content.names.map { "\(file.content.kind)=\($0)" } })
         let fix =
             if let problem = problems.first {

@@ -70,12 +70,12 @@ struct CDISpecFile {
 
     private static func add(hook: YAMLValue, to edits: inout CDIContainerEdits) {
         let words = hook.strings(forKey: "args")
-        func values(of flag: String) -> [String] {
+        func argumentValues(of flag: String) -> [String] {
             zip(words, words.dropFirst()).filter { $0.0 == flag }.map(\.1)
                 + words.filter { $0.hasPrefix(flag + "=") }.map { String($0.dropFirst(flag.count + 1)) }
         }
         if words.contains("create-symlinks") {
-            for link in values(of: "--link") {
+            for link in argumentValues(of: "--link") {
                 let parts = link.split(separator: "::").map(String.init)
                 guard parts.count == 2, let place = try? ConfigurationGrammar.parseMountTarget(parts[1])
                 else {
@@ -84,7 +84,7 @@ struct CDISpecFile {
                 edits.links.append(.init(parts[0], at: place))
             }
         } else if words.contains("update-ldcache") {
-            edits.libraryDirectories += values(of: "--folder")
+            edits.libraryDirectories += argumentValues(of: "--folder")
         } else if !words.contains(where: needless.contains) {
             edits.notes.append("the device's hook \(hook["path"]?.text ?? "without a path") isn't run")
         }

@@ -15,7 +15,7 @@ package final class HostAgentSocketProvider {
     private static let prefix = "agent-"
     package static let caller = "mesh/host-call"
 
-    package let launch: HelperLauncherProcess
+    package let launch: ChildLauncherProcess
     /// The listening socket; -1 if this object only makes outgoing calls.
     package private(set) var descriptor: Int32 = -1
 
@@ -78,7 +78,7 @@ package final class HostAgentSocketProvider {
     }
 
     /// Starts the helper workload for calls to `hosts`, without waiting until it is ready.
-    static func launchDialingHelper(for hosts: [String], _ paths: MeshPaths) throws -> HelperLauncherProcess {
+    static func launchDialingHelper(for hosts: [String], _ paths: MeshPaths) throws -> ChildLauncherProcess {
         try launchHelperWorkload(
             caller, hosts.flatMap { ["--call", "mesh/\(prefix)\($0):\(port)"] }, ["call"], paths)
     }
@@ -86,17 +86,17 @@ package final class HostAgentSocketProvider {
     private static func launchHelperWorkload(
         _ name: String, _ options: [String], _ words: [String], _ paths: MeshPaths
     )
-        throws -> HelperLauncherProcess
+        throws -> ChildLauncherProcess
     {
         let command = ["--", try ProgramSearch.requireMeshProgram(), subcommand] + words
-        return try HelperLauncherProcess(["--name", name, "--join"] + options + command, in: paths)
+        return try ChildLauncherProcess(["--name", name, "--join"] + options + command, in: paths)
     }
 
-    private static func startAndWaitUntilReady(_ start: () throws -> HelperLauncherProcess)
+    private static func startAndWaitUntilReady(_ start: () throws -> ChildLauncherProcess)
         throws
-        -> HelperLauncherProcess
+        -> ChildLauncherProcess
     {
-        let launch: HelperLauncherProcess = try start()
+        let launch: ChildLauncherProcess = try start()
         do { try launch.waitUntilReady() } catch {
             launch.stop()
             close(launch.errorOutput)
@@ -114,7 +114,7 @@ package final class HostAgentSocketProvider {
     /// The helper workload's program: creates sockets, and passes them to its parent over standard input.
     package static func runHelperProgram(isCaller: Bool) -> Never {
         mesh_send(STDIN_FILENO, [1] as [UInt8], 1, nil, 0)
-        if !isCaller { sendSocket(Socket.listening(onPort: port)?.socket, to: STDIN_FILENO) }
+        if !isCaller { sendSocket(Socket.openTCPListener(onPort: port)?.socket, to: STDIN_FILENO) }
         signal(SIGCHLD, SIG_IGN)
         var request = [UInt8](repeating: 0, count: 128)
         var reply = Int32(-1)

@@ -1,11 +1,11 @@
-// The messages between hosts on a `HostLink`. A request about a volume covers all volumes that share a service with it.
+// The messages between hosts on a `AuthenticatedHostConnection`. A request about a volume covers all volumes that share a service with it.
 
 import HostSupport
 import Placement
 import Primitives
 
 package enum HostMessage: Equatable {
-    package enum AcceptedVolumeScope: UInt64 {
+    package enum VolumeAcceptanceScope: UInt64 {
         /// Accept only the volumes on which mesh has blocked programs from starting.
         case held = 0
         /// Accept all volumes. Used on a host that is about to become their home host.
@@ -44,7 +44,7 @@ package enum HostMessage: Equatable {
     case findPaths([String])
     /// Asks the home host to accept whatever its volume directories now contain as the valid data of `volume` and the other
     /// volumes in its group.
-    case accept(volume: String, AcceptedVolumeScope)
+    case accept(volume: String, VolumeAcceptanceScope)
     /// Asks a host to replace the user's bind-mounted directories with the volumes' data. The request goes to the host on which
     /// the bind mounts originated. The response is `bytes` with a message for the user.
     case returnToOrigin(volume: String)
@@ -69,7 +69,7 @@ package enum HostMessage: Equatable {
     /// Offers an archive of project files for these workloads. The peer responds with `more` to receive it as `bytes`, or with
     /// `done` if it has the archive.
     case offerFiles(digest: String, workloads: [String])
-    /// Carries a `HostQuery`. The responses are `bytes` messages, followed by `done`.
+    /// Carries a `HostToHostQuery`. The responses are `bytes` messages, followed by `done`.
     case query([UInt8])
 
     case done
@@ -104,7 +104,7 @@ package enum HostMessage: Equatable {
             case .unchanged(let record, let digest): [.unsigned(134), record.item, .bytes(digest)]
             case .renew(let volume, let host, let isLast, let wantsNotices, let workloads):
                 [.unsigned(2), .text(volume), .text(host), .bool(isLast)]
-                    + HostMessage.renewalOptions(wantsNotices: wantsNotices, workloads: workloads)
+                    + HostMessage.encodeOptionalRenewFields(wantsNotices: wantsNotices, workloads: workloads)
             case .prepare(let volume): [.unsigned(3), .text(volume)]
             case .adopt(let volume, let time, let isLoss):
                 [.unsigned(4), .text(volume), .unsigned(time), .bool(isLoss)]
@@ -144,7 +144,7 @@ package enum HostMessage: Equatable {
         return CBOR.array(parts).encoded()
     }
 
-    private static func renewalOptions(wantsNotices: Bool, workloads: [String]) -> [CBOR] {
+    private static func encodeOptionalRenewFields(wantsNotices: Bool, workloads: [String]) -> [CBOR] {
         guard workloads.isEmpty else { return [.bool(wantsNotices), .texts(workloads)] }
         return wantsNotices ? [.bool(true)] : []
     }

@@ -21,15 +21,15 @@ package struct ExecSession {
         case workload
     }
 
-    private let socket: LauncherCommandSocket
+    private let socket: LauncherCommandConnection
     private let terminal: UserTerminal?
     private let signals: Int32
     private var input: StreamRelay?
     private var outputs: [StreamRelay] = []
 
     package init(
-        _ order: ProgramExecRequest, isInteractive: Bool, offer: PeekedStandardInput? = nil,
-        at socket: LauncherCommandSocket
+        _ order: ProgramExecRequest, isInteractive: Bool, offer: NonConsumingStdinReader? = nil,
+        at socket: LauncherCommandConnection
     )
         throws(CommandError)
     {
@@ -41,7 +41,7 @@ package struct ExecSession {
         var streams = try ProgramStreams(owner: socket.owner)
         if order.hasTerminal {
             let pseudo = try PseudoTerminal(owner: socket.owner)
-            streams.useTerminal(pseudo, isInteractive: isInteractive)
+            streams.connectStreamsToTerminal(pseudo, isInteractive: isInteractive)
             terminal = UserTerminal(of: pseudo)
         } else {
             try streams.usePipes(isInteractive: isInteractive, offer: offer)
@@ -74,8 +74,8 @@ package struct ExecSession {
             for index in outputs.indices where polled[2 + index].isReady { outputs[index].transferBytes() }
             if polled[(2 + outputs.count)...].contains(where: { $0.isReady }) { input?.transferBytes() }
             if polled[1].isReady, let end = try receiveExitReport() {
-                for index in outputs.indices { outputs[index].drain() }
-                input?.consumePeekedInputIfRead()
+                for index in outputs.indices { outputs[index].copyRemainingBytes() }
+                input?.consumeStdinIfProgramReadIt()
                 try throwIfOutputFailed()
                 return end
             }
@@ -125,7 +125,7 @@ package struct ExecSession {
     // MARK: Exiting
 
     /// Terminates this process with the program's exit code or signal.
-    package static func exitLikeProgram(_ end: ExitReason) -> Never {
+    package static func exitWithProgramStatus(_ end: ExitReason) -> Never {
         switch end {
         case .workload:
             UserNotices.send("mesh: the program was terminated because the workload exited\n")

@@ -25,22 +25,22 @@ package struct ProgramStreams {
         made = [null]
     }
 
-    mutating func useTerminal(_ terminal: PseudoTerminal, isInteractive: Bool) {
+    mutating func connectStreamsToTerminal(_ terminal: PseudoTerminal, isInteractive: Bool) {
         program = [terminal.programs, terminal.programs, terminal.programs]
         made.append(terminal.programs)
         if isInteractive { input = StreamRelay(from: STDIN_FILENO, to: terminal.own, endsSink: false) }
         outputs = [StreamRelay(from: terminal.own, to: STDOUT_FILENO, endsSink: false)]
     }
 
-    mutating func usePipes(isInteractive: Bool, offer: PeekedStandardInput?) throws(CommandError) {
+    mutating func usePipes(isInteractive: Bool, offer: NonConsumingStdinReader?) throws(CommandError) {
         if let offer {
             // This process keeps the read end too, so that a program that closes its input causes no SIGPIPE.
             let (reading, writing) = try ProgramStreams.makePipe(owner: owner)
             program[0] = reading
-            input = StreamRelay(offering: offer, to: writing, watch: FirstReadDetector(writing))
+            input = StreamRelay(offering: offer, to: writing, watch: FirstPipeReadDetector(writing))
         } else if isInteractive {
             program[0] = STDIN_FILENO
-            if !ProgramStreams.isPassedDirectly(STDIN_FILENO) {
+            if !ProgramStreams.isSafeToPassToProgram(descriptor: STDIN_FILENO) {
                 let (reading, writing) = try ProgramStreams.makePipe(owner: owner)
                 program[0] = reading
                 made.append(reading)
@@ -50,7 +50,7 @@ package struct ProgramStreams {
         }
         for stream in [STDOUT_FILENO, STDERR_FILENO] {
             program[Int(stream)] = stream
-            guard !ProgramStreams.isPassedDirectly(stream) else { continue }
+            guard !ProgramStreams.isSafeToPassToProgram(descriptor: stream) else { continue }
             let (reading, writing) = try ProgramStreams.makePipe(owner: owner)
             program[Int(stream)] = writing
             made.append(writing)
@@ -64,7 +64,7 @@ package struct ProgramStreams {
 
     /// Returns whether a stream is passed to the program directly. That is safe for pipes and for regular files outside procfs,
     /// sysfs and nsfs, because they give access to nothing else.
-    private static func isPassedDirectly(_ stream: Int32) -> Bool {
+    private static func isSafeToPassToProgram(descriptor stream: Int32) -> Bool {
         var status = stat()
         guard fstat(stream, &status) == 0 else { return false }
         switch status.st_mode & S_IFMT {

@@ -12,7 +12,7 @@ package enum RemoteExecFrameType: UInt8 {
     case taken
     /// The program has exited. The payload is its wait(2) status, in two bytes.
     case end
-    /// The program has read from its standard input. Until then, `PeekedStandardInput` offered the input without consuming it.
+    /// The program has read from its standard input. Until then, `NonConsumingStdinReader` offered the input without consuming it.
     case read
 
     /// The maximum size of an input frame, and the maximum number of unacknowledged frames. That much data fits into the

@@ -11,8 +11,8 @@ struct StreamRelay {
     private var hasEnded = false
     /// The standard input that has been peeked at and passed to the program, but not yet consumed. Nil once the program has read
     /// from it, and in relays of other streams.
-    private var offer: PeekedStandardInput?
-    private var watch: FirstReadDetector?
+    private var offer: NonConsumingStdinReader?
+    private var watch: FirstPipeReadDetector?
     /// The error of the write that ended the relay, if any.
     private(set) var writeError: Int32?
 
@@ -24,8 +24,8 @@ struct StreamRelay {
 
     /// Creates a relay from standard input to `sink`. The peeked bytes in `offer` are consumed only once the program reads.
     ///
-    /// - Parameter watch: detects the program's first read. If nil, the caller must detect that read and call `consumePeekedInput`.
-    init(offering offer: PeekedStandardInput, to sink: Int32, watch: FirstReadDetector?) {
+    /// - Parameter watch: detects the program's first read. If nil, the caller must detect that read and call `consumePeekedStdin`.
+    init(offering offer: NonConsumingStdinReader, to sink: Int32, watch: FirstPipeReadDetector?) {
         self.init(from: STDIN_FILENO, to: sink, endsSink: true)
         (self.offer, self.watch) = (offer, watch)
         _ = fcntl(sink, F_SETFL, O_NONBLOCK)
@@ -45,31 +45,33 @@ struct StreamRelay {
 
     /// Consumes the offered input if the program has read from it. Also call this when the program exits, because a partial read
     /// doesn't make the pipe writable.
-    mutating func consumePeekedInputIfRead() {
-        if awaitsRead, watch?.detectRead(bytesWritten: offer?.offered ?? 0) == true { consumePeekedInput() }
+    mutating func consumeStdinIfProgramReadIt() {
+        if awaitsRead, watch?.restorePipeSizeIfProgramHasRead(bytesWritten: offer?.offered ?? 0) == true {
+            consumePeekedStdin()
+        }
     }
 
-    mutating func consumePeekedInput() {
-        offer?.consumeOfferedBytes()
+    mutating func consumePeekedStdin() {
+        offer?.consumePeekedBytes()
         offer = nil
     }
 
     mutating func transferBytes() {
-        if awaitsRead { return consumePeekedInputIfRead() }
+        if awaitsRead { return consumeStdinIfProgramReadIt() }
         if waiting.isEmpty, !readFromSource() { return }
-        flush()
+        writePendingBytesToSink()
     }
 
     /// Copies the remaining bytes, once no more will be written.
-    mutating func drain() {
-        while !hasEnded, readFromSource() { flush() }
+    mutating func copyRemainingBytes() {
+        while !hasEnded, readFromSource() { writePendingBytesToSink() }
     }
 
     /// Reads from the source into `waiting`. Returns false if nothing was read.
     private mutating func readFromSource() -> Bool {
         if let offer {
             guard let first = offer.peek() else { return false }
-            if first.isEmpty { finishRelaying() }
+            if first.isEmpty { endRelay() }
             waiting = first[...]
             return !first.isEmpty
         }
@@ -77,27 +79,27 @@ struct StreamRelay {
         let count = Glibc.read(source, &buffer, buffer.count)
         if count < 0, errno == EAGAIN || errno == EINTR { return false }
         guard count > 0 else {
-            finishRelaying()
+            endRelay()
             return false
         }
         waiting = buffer[..<count]
         return true
     }
 
-    private mutating func flush() {
+    private mutating func writePendingBytesToSink() {
         while !waiting.isEmpty {
             let count = waiting.withUnsafeBytes { write(sink, $0.baseAddress, $0.count) }
             if count < 0, errno == EINTR { continue }
             if count < 0, errno == EAGAIN { return }
             guard count > 0 else {
                 (waiting, writeError) = ([], errno)
-                return finishRelaying()
+                return endRelay()
             }
             waiting = waiting.dropFirst(count)
         }
     }
 
-    private mutating func finishRelaying() {
+    private mutating func endRelay() {
         hasEnded = true
         if endsSink { close(sink) }
     }

@@ -14,10 +14,10 @@ package struct GuestInstance {
     package static func knownGuests(_ paths: MeshPaths, includingStranded: Bool = false) -> [KnownGuest] {
         // Query only if some host is known to accept guests, because a node of an earlier release would let the query time out.
         guard KnownHosts.savedHostsOrEmpty(paths).values.contains(where: \.acceptsGuests) else { return [] }
-        return (try? NodeQuery.guests(paths, includingStranded: includingStranded).guests) ?? []
+        return (try? NodeQueryConnection.guests(paths, includingStranded: includingStranded).guests) ?? []
     }
 
-    package static func all(in paths: MeshPaths) -> [GuestInstance] {
+    package static func allKnownInstances(paths: MeshPaths) -> [GuestInstance] {
         // Skip the query to the node if the domain has no guest tokens.
         guard FileStatus(paths.sharedGuestTokensFile) != nil else { return [] }
         return knownGuests(paths).flatMap { guest in
@@ -30,7 +30,7 @@ package struct GuestInstance {
     /// - Parameter text: `NAME`, `NAMESPACE/NAME`, or a prefix of an instance's ID with at least four digits.
     package static func instances(matching text: String, in paths: MeshPaths) -> [GuestInstance] {
         let name: String = MeshDNSNames.replacingUnderscores(text)
-        return all(in: paths).filter {
+        return allKnownInstances(paths: paths).filter {
             [$0.workload.description, $0.workload.name].contains(name)
                 || name.count >= 4 && $0.id.bytes.hex.hasPrefix(name.lowercased())
         }
@@ -97,6 +97,6 @@ extension GuestTokenStore {
                 "the list of guest tokens in \(file) is damaged",
                 fix: "remove the file, and run mesh node stop; the other hosts send the tokens again")
         }
-        return try TrustFiles(paths)?.bundle.id == store.domain ? store.tokens : []
+        return try StoredTrustState(paths)?.bundle.id == store.domain ? store.tokens : []
     }
 }

@@ -9,19 +9,19 @@ import SystemIO
 import Workloads
 
 package struct DomainManagers {
-    package let files: TrustFiles
+    package let files: StoredTrustState
     package let hosts: [KnownHost]
-    /// The reason why this host can't run workloads, if any. See `HostMembership.membershipProblem`.
-    let problem: Finding?
+    /// The reason why this host can't run workloads, if any. See `HostMembership.exclusionOrExpiryFinding`.
+    let problem: CheckFinding?
     let revoked: Set<[UInt8]>
 
     /// Returns nil if there is no trust domain yet. `hosts` is empty if the node can't be queried.
     package init?(_ paths: MeshPaths) throws(CommandError) {
-        guard let files = try TrustFiles(paths) else { return nil }
+        guard let files = try StoredTrustState(paths) else { return nil }
         self.files = files
-        hosts = (try? NodeQuery.hosts(paths)) ?? []
-        revoked = StoredPolicies.revokedKeyIDs(paths)
-        problem = HostMembership.membershipProblem(paths)
+        hosts = (try? NodeQueryConnection.hosts(paths)) ?? []
+        revoked = StoredPolicyReader.revokedKeyIDs(paths)
+        problem = HostMembership.exclusionOrExpiryFinding(paths)
     }
 
     package var roster: ManagerRoster { files.bundle.roster }
@@ -46,21 +46,21 @@ package struct DomainManagers {
         host.isOwn ? isManager : roster.managers.contains { $0.hostKeyID == host.issuerKeyID }
     }
 
-    package func mayTakeOver(_ host: KnownHost) -> Bool {
+    package func isStandbyHost(_ host: KnownHost) -> Bool {
         roster.standbys.contains { $0.hostKeyID == host.issuerKeyID }
     }
 
     /// Returns a host's role as `mesh hosts` prints it.
     package func role(of host: KnownHost) -> String {
         if isManagerHost(host) { return "manager" }
-        let roles = (host.mayOperate ? ["operator"] : []) + (mayTakeOver(host) ? ["standby"] : [])
+        let roles = (host.mayOperate ? ["operator"] : []) + (isStandbyHost(host) ? ["standby"] : [])
         return roles.isEmpty ? "-" : roles.joined(separator: ", ")
     }
 
     /// Returns the managers that have responded within the last ten minutes, each with the time left until a takeover is allowed.
     ///
     /// - Parameter ending: the key IDs of issuers to treat as revoked.
-    package func takeoverDelays(treatingAsRevoked ending: [[UInt8]] = []) -> [(
+    package func timeLeftUntilManagerTakeover(treatingAsRevoked ending: [[UInt8]] = []) -> [(
         host: KnownHost, left: MonotonicTime.Duration
     )] {
         let silence = Limits.takeoverSilence.applyingShorterOverride(
@@ -90,7 +90,7 @@ package struct DomainManagers {
         }
         let reason = "if \(lost) is permanently lost, take over"
         if isStandby { return "\(reason) here: mesh hosts remove \(lost)" }
-        if let other = hosts.first(where: { $0.isHere && mayTakeOver($0) }) {
+        if let other = hosts.first(where: { $0.isHere && isStandbyHost($0) }) {
             return "\(reason) on \(other.name): mesh hosts remove \(lost)"
         }
         return "\(reason) here: mesh hosts remove \(lost) --take-over"
@@ -123,7 +123,7 @@ package struct DomainManagers {
 
     /// Makes the node reload the trust bundle that its issuer has written, and announce it to its neighbours.
     package static func announceTrustBundle(_ paths: MeshPaths) throws(CommandError) {
-        guard let node = try NodeQuery(paths) else { return }
+        guard let node = try NodeQueryConnection(paths) else { return }
         node.send(.status)
         _ = node.receive(within: 5)
     }
@@ -134,7 +134,7 @@ package struct DomainManagers {
     {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
         repeat {
-            if let files = try? TrustFiles(paths), isDone(files.bundle.roster) { return true }
+            if let files = try? StoredTrustState(paths), isDone(files.bundle.roster) { return true }
             usleep(10_000)
         } while MonotonicTime.millisecondsExcludingSuspend() < deadline
         return false

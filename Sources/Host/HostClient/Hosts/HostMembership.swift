@@ -11,35 +11,37 @@ import Workloads
 
 package enum HostMembership {
     package static func exclusionReason(_ paths: MeshPaths) -> HostExclusionReason? {
-        guard let files = try? TrustFiles(paths), let issuer = files.issuer else { return nil }
-        if OriginalHostProbe.readRestorationRecord(from: paths.replacedFile, issuer: issuer.signingKey) != nil
+        guard let files = try? StoredTrustState(paths), let issuer = files.issuer else { return nil }
+        if BackupSourceHostProbe.readHostRestorationRecord(
+            from: paths.replacedFile, issuer: issuer.signingKey) != nil
         {
             return .replaced
         }
         let trust = DeploymentOrderVerifier(
-            bundle: files.bundle, revoked: StoredPolicies.revokedKeyIDs(paths))
+            bundle: files.bundle, revoked: StoredPolicyReader.revokedKeyIDs(paths))
         let cloned = FileBytes.read(paths.cloneFile, limit: 16, followsLink: false)
         return HostExclusionReason(of: issuer, trust, cloned: cloned, paths)
     }
 
     /// Returns a finding if this host is excluded from the domain, or if its certificate is invalid and must be renewed with a
     /// join token. Otherwise returns nil.
-    package static func membershipProblem(_ paths: MeshPaths) -> Finding? {
+    package static func exclusionOrExpiryFinding(_ paths: MeshPaths) -> CheckFinding? {
         if let dismissal = exclusionReason(paths) {
-            return .bad("host", dismissal.problemDescription, fix: dismissal.fix)
+            return .error("host", dismissal.problemDescription, fix: dismissal.fix)
         }
-        guard let files = try? TrustFiles(paths), let issuer = issuerNeedingRenewal(files) else { return nil }
+        guard let files = try? StoredTrustState(paths), let issuer = issuerCertificateNeedingRenewal(files)
+        else { return nil }
         let fault: String =
             issuer.notAfter <= KeyFiles.nowInWholeSeconds()
             ? "expired at \(issuer.notAfter.rfc3339)" : "is not valid until \(issuer.notBefore.rfc3339)"
-        return .bad(
+        return .error(
             "host", "this host's certificate \(fault), so nothing starts here",
             fix: "if the clock is right, renew it: mesh invite on a manager, and mesh join TOKEN here")
     }
 
     /// Returns this host's issuer certificate if it isn't valid now and must be renewed with a join token. Returns nil on a
     /// manager, which renews its own certificate, and in a domain with an offline root, which uses `mesh trust sign`.
-    package static func issuerNeedingRenewal(_ files: TrustFiles) -> Certificate? {
+    package static func issuerCertificateNeedingRenewal(_ files: StoredTrustState) -> Certificate? {
         guard let issuer = files.issuer, case let now = KeyFiles.nowInWholeSeconds(),
             issuer.notAfter <= now || now + Limits.peerClockSkew < issuer.notBefore, files.bundle.isLocal,
             !files.hasRootKey,
@@ -49,7 +51,7 @@ package enum HostMembership {
     }
 
     /// Returns warnings about hosts that have been offline for so long that their certificates may have expired. Does no I/O.
-    package static func expiryWarnings(_ hosts: [KnownHost], at now: WallTime) -> [String] {
+    package static func certificateExpiryWarnings(forHosts hosts: [KnownHost], at now: WallTime) -> [String] {
         // The threshold is half the certificate lifetime, because a connected host's certificate is renewed at that age.
         hosts.filter { !$0.isHere && $0.lastSeen + Limits.issuerLifetime / 2 <= now }.map {
             "the certificate of \($0.name) may have expired while it was offline; "
@@ -61,12 +63,12 @@ package enum HostMembership {
 
 extension CommandOutput {
     /// Returns this output with `problem` appended as a warning and exit code 1, or unchanged if `problem` is nil.
-    package func markedFailed(by problem: Finding?) -> CommandOutput {
+    package func addingFailure(_ problem: CheckFinding?) -> CommandOutput {
         guard let problem else { return self }
         return CommandOutput(text: text, exitCode: 1, warning: warning + problem.warning)
     }
 }
 
-extension Finding {
+extension CheckFinding {
     package var warning: String { Table.sanitized("mesh: \(text); \(fix)") + "\n" }
 }

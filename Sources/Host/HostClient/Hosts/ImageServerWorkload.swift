@@ -13,7 +13,8 @@ package enum ImageServerWorkload {
 
     /// Returns the host name in this host's issuer certificate, or nil if there is no such certificate.
     package static func localHostName(_ paths: MeshPaths) -> String? {
-        guard let issuer = ((try? TrustFiles(paths)) ?? nil)?.issuer, case .host(let host)? = issuer.subject
+        guard let issuer = ((try? StoredTrustState(paths)) ?? nil)?.issuer,
+            case .host(let host)? = issuer.subject
         else {
             return nil
         }
@@ -47,7 +48,8 @@ package enum ImageServerWorkload {
     }
 
     /// Returns this host's managed image servers, under its current or any former name.
-    package static func managedImageServers(_ runner: RunnerClient) throws(CommandError) -> [WorkloadName] {
+    package static func managedImageServerNames(_ runner: RunnerClient) throws(CommandError) -> [WorkloadName]
+    {
         try runner.listInstances().map(\.workload).filter {
             $0.namespace == "mesh" && $0.name.hasPrefix(prefix)
         }
@@ -65,6 +67,6 @@ extension MeshPaths {
             imageBlobsDirectory, imageLayoutsDirectory, imageTreesDirectory, imageNamesDirectory,
             incomingImagesDirectory,
             pinnedImagesDirectory,
-        ] { try PrivateDirectory.make(directory, in: self) }
+        ] { try PrivateDirectory.createWithParents(directory, inStateDirectoryOf: self) }
     }
 }

@@ -10,7 +10,9 @@ import Workloads
 package enum IssuerAdminClient {
     /// Sends a request to the issuer. Waits up to 5 s for the issuer's socket, because a new node already accepts connections
     /// while the issuer is still creating the first trust domain.
-    package static func send(_ order: HostAdminRequest, _ paths: MeshPaths) throws(CommandError) {
+    package static func sendRetryingConnection(_ order: HostAdminRequest, paths: MeshPaths)
+        throws(CommandError)
+    {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 5_000
         while MonotonicTime.millisecondsExcludingSuspend() < deadline {
             if let connection = try FrameConnection(

@@ -5,7 +5,7 @@ import HostSupport
 import Workloads
 
 package struct MeshNodeServiceUnit {
-    private let unit = ServiceUnit("mesh-node.service")
+    private let unit = SystemdServiceUnit("mesh-node.service")
     /// Whether the node is the system-wide node. A different systemd unit restarts that node automatically, and starting `unit`
     /// would stop the node.
     private let isShared: Bool
@@ -31,7 +31,7 @@ package struct MeshNodeServiceUnit {
         }
         let target = unit.isRoot ? "multi-user.target" : "default.target"
         let words = ["add-wants", target, unit.name]
-        if !isWanted(by: target), !unit.runSystemctl(["--quiet"] + words) {
+        if !isEnabled(forSystemdTarget: target), !unit.runSystemctl(["--quiet"] + words) {
             let own = unit.isRoot ? "" : " --user"
             return "to start this host's node after a reboot: systemctl\(own) "
                 + words.joined(separator: " ")
@@ -50,7 +50,7 @@ package struct MeshNodeServiceUnit {
         MeshPaths.areOverridden(by: MeshPaths.ownVariables + MeshPaths.sessionVariables)
     }
 
-    private func isWanted(by target: String) -> Bool {
+    private func isEnabled(forSystemdTarget target: String) -> Bool {
         let directory = unit.isRoot ? "/etc/systemd/system" : "\(unit.home)/.config/systemd/user"
         return access("\(directory)/\(target).wants/\(unit.name)", F_OK) == 0
     }

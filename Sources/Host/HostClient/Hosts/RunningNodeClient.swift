@@ -14,13 +14,13 @@ package struct RunningNodeClient {
 
     package init(_ directories: MeshDirectories) throws(CommandError) {
         paths = directories.paths
-        if let client = try NodeQuery(paths) {
+        if let client = try NodeQueryConnection(paths) {
             try RunningNodeClient.reloadConfiguration(client)
             return
         }
         if !MeshNodeServiceUnit(paths).start() { try RunningNodeClient.spawnNode(directories) }
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 10_000
-        while try NodeQuery(paths) == nil {
+        while try NodeQueryConnection(paths) == nil {
             guard MonotonicTime.millisecondsExcludingSuspend() < deadline else {
                 throw CommandError(
                     "mesh-node is not responding at \(paths.topicsSocket)", fix: "see \(paths.nodeLog)")
@@ -29,7 +29,7 @@ package struct RunningNodeClient {
         }
     }
 
-    private static func reloadConfiguration(_ client: borrowing NodeQuery) throws(CommandError) {
+    private static func reloadConfiguration(_ client: borrowing NodeQueryConnection) throws(CommandError) {
         client.send(.reload)
         while true {
             switch client.receive(within: 20) {
@@ -94,8 +94,8 @@ package struct RunningNodeClient {
         case refused(String)
     }
 
-    private func request(_ message: ClientMessage) throws(CommandError) -> Reply {
-        if let client = try NodeQuery(paths) {
+    private func sendAndAwaitReply(_ message: ClientMessage) throws(CommandError) -> Reply {
+        if let client = try NodeQueryConnection(paths) {
             client.send(message)
             while true {
                 switch client.receive(within: 10) {
@@ -111,7 +111,7 @@ package struct RunningNodeClient {
     }
 
     package func status() throws(CommandError) -> NodeStatus {
-        switch try request(.status) {
+        switch try sendAndAwaitReply(.status) {
         case .status(let status): return status
         case .refused(let reason): throw CommandError(refusal: reason)
         }
@@ -124,7 +124,7 @@ package struct RunningNodeClient {
     package func registerInvitation(_ message: ClientMessage) throws(CommandError) {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 10_000
         while true {
-            guard case .refused(let reason) = try request(message) else { return }
+            guard case .refused(let reason) = try sendAndAwaitReply(message) else { return }
             let problem = try status().configurationProblem
             guard problem.isEmpty, MonotonicTime.millisecondsExcludingSuspend() < deadline else {
                 throw problem.isEmpty
@@ -137,7 +137,7 @@ package struct RunningNodeClient {
     }
 
     /// Returns whether the inviting host could connect back to this host, or nil if it hasn't reported that in time.
-    package func waitForReachabilityResult(within seconds: Int) throws(CommandError) -> Bool? {
+    package func waitForInviterToConnectBack(within seconds: Int) throws(CommandError) -> Bool? {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
         while MonotonicTime.millisecondsExcludingSuspend() < deadline {
             if let isReachable = try status().isReachable { return isReachable }
@@ -147,7 +147,7 @@ package struct RunningNodeClient {
     }
 
     /// Waits until another host's node is connected. Returns false on timeout.
-    package func waitForNeighbour(within seconds: Int) throws(CommandError) -> Bool {
+    package func waitUntilAnotherNodeConnects(within seconds: Int) throws(CommandError) -> Bool {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
         while try status().neighbours == 0 {
             guard MonotonicTime.millisecondsExcludingSuspend() < deadline else { return false }

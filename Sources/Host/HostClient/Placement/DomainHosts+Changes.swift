@@ -13,17 +13,17 @@ extension DomainHosts {
     /// Changes the orders of these workloads in one batch.
     ///
     /// - Parameter derive: returns a workload's next order, or nil to leave it as it is.
-    package func changeOrders(
+    package func changeDeploymentOrders(
         _ names: [WorkloadName], at time: WallTime? = nil,
         _ derive: (PlacementOrder) throws -> PlacementOrder.DeploymentAction?
     ) throws {
-        var entries: [BatchEntry] = []
+        var entries: [OrderBatchEntry] = []
         for name in names {
-            guard let last = try fetchAcceptedOrder(.order(name)), last.spec != nil,
+            guard let last = try fetchDeploymentOrderFromRunner(.order(name)), last.spec != nil,
                 let next = try derive(last)
             else { continue }
-            var entry = BatchEntry(
-                next.continuingLease(of: last.spec, at: VolumeRecords.currentMilliseconds),
+            var entry = OrderBatchEntry(
+                next.continuingLease(of: last.spec, at: VolumeRecordStore.currentMilliseconds),
                 expecting: last.subject)
             if next.isStopped { (entry.isPause, entry.isUnstarted) = (last.isPause, last.isUnstarted) }
             entries.append(entry)
@@ -43,15 +43,15 @@ extension DomainHosts {
     ) throws -> OrderedHostSettings {
         // In the local (`.host`) scope, the stored settings omit the host's name, so that they survive a rename of the host.
         let subjectName: String = scope == .host ? "" : name
-        let last: PlacementOrder? = StoredOrders.order(
-            PlacementOrder.storeKey(ofHost: subjectName), scope, in: runner.paths)
-        let view: DomainVolumeView = try volumeView()
+        let last: PlacementOrder? = DeploymentOrderDiskReader.readDeploymentOrder(
+            forKey: PlacementOrder.storeKey(ofHost: subjectName), scope: scope, in: runner.paths)
+        let view: DomainVolumeView = try fetchDomainVolumeView()
         guard keyID != nil || last?.hostKeyID == nil || view.status(of: name) != nil else {
             throw CommandError("\(name) was removed from the domain", fix: "see mesh hosts")
         }
         var settings = OrderedHostSettings(of: name, after: last, view)
         try derive(&settings)
-        var entry = BatchEntry(
+        var entry = OrderBatchEntry(
             .host(subjectName, duty: settings.duty, labels: settings.labels), expecting: last?.subject)
         entry.hostKeyID = keyID
         if settings.duty == PlacementOrder.removedDuty { entry.hostRun = view.lastRunnerStart(of: name) }

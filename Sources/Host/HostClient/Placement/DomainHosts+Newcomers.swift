@@ -52,7 +52,8 @@ extension DomainHosts {
             // only `*/*`.
             let names = known[host]?.names ?? []
             return !givenUp.contains(host)
-                && (names.allSatisfy { $0 == .everything } || DomainHosts.canJoinDeployments(running: names))
+                && (names.allSatisfy { $0 == .everything }
+                    || DomainHosts.isEligibleForDomainScheduling(permittedNames: names))
         }
     }
 

@@ -15,7 +15,7 @@ extension DomainHosts {
     }
 
     /// Returns whether this host may deploy the workload: its operator key covers the name, or the scope is local.
-    package func mayOperate(_ name: WorkloadName) -> Bool {
+    package func mayDeployWorkload(_ name: WorkloadName) -> Bool {
         key?.certificate.contents.names.contains { $0.matches(name) } ?? (scope == .host)
     }
 

@@ -36,31 +36,34 @@ extension DomainHosts {
         let begin = MonotonicTime.millisecondsExcludingSuspend()
         var version = version
         var isTold = false
-        var retirement: ReplacedInstanceWait?
+        var retirement: ReplacedInstanceExitWaiter?
         return try runner.wait(recheckMilliseconds: RunnerClient.clockRecheck) {
             () throws(CommandError) -> DeploymentOutcome? in
-            let view = try placerSnapshot()
+            let view = try schedulerSnapshot()
             version = version ?? view.specs[name]?.version
-            guard view.specs[name]?.version == version else { return try supersededOutcome(name, version) }
+            guard view.specs[name]?.version == version else {
+                return try outcomeOfSupersededDeployment(of: name, version: version)
+            }
             let progress = view.rolloutProgress(
                 of: name, in: scope, requiresStableInstance: isChange, requiresReadiness: awaitsHealth)
             if progress.state == .done {
-                return try rolloutOutcome(
-                    of: name, running: progress.running, view, &retirement, deadline: deadline)
+                return try rolloutOutcomeAfterOldInstancesExit(
+                    of: name, running: progress.running, placer: view, wait: &retirement, deadline: deadline)
             }
             if awaitsOnlyLaunch, let found = try launchedInstances(name, view), found.count >= progress.wanted
             {
                 // Don't wait for the replaced instances to exit. They run until the new instances are healthy, and this command
                 // doesn't wait for health.
                 guard found.allSatisfy({ $0.claim.standing == .ready }) else { return .runs(found) }
-                return try rolloutOutcome(of: name, running: found, view, &retirement, deadline: deadline)
+                return try rolloutOutcomeAfterOldInstancesExit(
+                    of: name, running: found, placer: view, wait: &retirement, deadline: deadline)
             }
             if let deadline, MonotonicTime.millisecondsExcludingSuspend() >= deadline {
                 return .failed(
                     "was not ready within --wait-timeout", fix: "see mesh ps, and mesh logs \(name)")
             }
             let waitReason = try progress.waitReason.map { (waitReason) throws(CommandError) in
-                try resolvingUnknownDependency(waitReason)
+                try lookUpUnknownDependency(in: waitReason)
             }
             let duration = MonotonicTime.millisecondsExcludingSuspend() - begin
             if scope == .host || duration > DomainHosts.answerMilliseconds,
@@ -123,7 +126,7 @@ extension DomainHosts {
         var failure: String?
         try runner.wait(deadline: nil, recheckMilliseconds: RunnerClient.clockRecheck) {
             () throws(CommandError) in
-            let view: HostPlacer = try placerSnapshot()
+            let view: HostPlacer = try schedulerSnapshot()
             guard !view.isDependencyMet(need, newestVersionOnly: true) else { return true }
             let reason: WaitReason = .need(need, view.dependencyState(of: need, in: scope))
             let hasFailed: Bool = view.instancesOfNewestVersion(of: need.workload).contains {
@@ -131,7 +134,7 @@ extension DomainHosts {
             }
             if reason.isStuck || hasFailed { failure = try waitDescription(for: reason) }
             if MonotonicTime.millisecondsExcludingSuspend() - begin > DomainHosts.examinationMilliseconds,
-                let held = try blockedDependency(from: need, view)
+                let held = try dependencyBlockedOnHomeHost(startingFrom: need, placer: view)
             {
                 failure = "\(need.waitingPhrase) (\(held.reason))"
             }
@@ -142,7 +145,8 @@ extension DomainHosts {
 
     /// Returns a direct or transitive dependency that its home host has accepted but doesn't start, if there is one. Without this
     /// check, such a dependency would appear to be starting.
-    private func blockedDependency(from first: StartDependency, _ view: HostPlacer) throws(CommandError)
+    private func dependencyBlockedOnHomeHost(startingFrom first: StartDependency, placer view: HostPlacer)
+        throws(CommandError)
         -> WaitingWorkload?
     {
         var chain: [WorkloadName] = [first.workload]
@@ -151,11 +155,11 @@ extension DomainHosts {
         {
             chain.append(next.workload)
         }
-        return try WaitingWorkload.blockedOnHomeHost(self).first { chain.contains($0.workload) }
+        return try WaitingWorkload.blockedOnTheirHomeHost(self).first { chain.contains($0.workload) }
     }
 
     /// Returns a failure that explains why the deployment order for `version` is no longer current.
-    private func supersededOutcome(_ name: WorkloadName, _ version: UInt64?) throws(CommandError)
+    private func outcomeOfSupersededDeployment(of name: WorkloadName, version: UInt64?) throws(CommandError)
         -> DeploymentOutcome
     {
         var found: (host: String, setback: DeploymentProblemReport)?
@@ -164,7 +168,7 @@ extension DomainHosts {
             deadline: MonotonicTime.millisecondsExcludingSuspend() + (scope == .host ? 10 : 1_000)
         ) {
             () throws(CommandError) in
-            found = try placerSnapshot().setbacks.first { _, setback in
+            found = try schedulerSnapshot().setbacks.first { _, setback in
                 setback.workload == name && setback.version == version && setback.wasOrderReplaced
             }
             return found != nil
@@ -174,7 +178,7 @@ extension DomainHosts {
                 "was changed or removed by another command in the meantime",
                 fix: "see mesh ps, and apply it again")
         }
-        let what = setback.message(on: scope == .host ? nil : host)
+        let what = setback.textAfterWorkloadName(reportingHost: scope == .host ? nil : host)
         if case .overridden = setback.cause {
             return .failed(what, fix: "see mesh ps --wide, and apply it again")
         }
@@ -182,7 +186,7 @@ extension DomainHosts {
             return .failed("\(what), and \(why)", fix: fix)
         }
         let data =
-            try order(of: name)?.spec?.volumes.isEmpty == false
+            try deploymentOrder(of: name)?.spec?.volumes.isEmpty == false
             ? ", with its volumes as the new version left them" : ""
         return .failed(what + data, fix: "see mesh logs \(name), and mesh history \(name)")
     }
@@ -215,7 +219,7 @@ extension DomainHosts {
         var reasons = answers.map { "\($0.host) \($0.wording)" }.joined(separator: "; ")
         switch progress.state {
         case .failed(let instance):
-            let state = try failureDescription(of: instance)
+            let state = try instanceFailureText(of: instance)
             let rest =
                 progress.former.isEmpty
                 ? "" : "; \(progress.former.count) of \(progress.wanted) still run the previous version"
@@ -227,14 +231,16 @@ extension DomainHosts {
             reasons += hostsWithoutStatus(answers).map { "; \($0) has sent no status" }.joined()
         case .done, .underWay:
             if scope == .domain || hasSettled,
-                let waiting = try WaitingWorkload.blockedOnHomeHost(self).first(where: { $0.workload == name }
+                let waiting = try WaitingWorkload.blockedOnTheirHomeHost(self).first(where: {
+                    $0.workload == name
+                }
                 ),
                 hasSettled || !waiting.isHeld
             {
                 return .failed("waits: \(waiting.reason)", fix: waiting.advice.joined(separator: "; "))
             }
             if hasSettled, case .need(let need, _)? = waitReason,
-                let held = try blockedDependency(from: need, view)
+                let held = try dependencyBlockedOnHomeHost(startingFrom: need, placer: view)
             {
                 return .failed(
                     "waits for \(held.workload), which cannot start: \(held.reason)",
@@ -258,13 +264,13 @@ extension DomainHosts {
 
     /// If a workload that is deployed on this host alone waits for an unknown dependency, looks the dependency up in the domain.
     /// Such a workload may depend on a workload of the domain.
-    package func resolvingUnknownDependency(_ waitReason: WaitReason) throws(CommandError) -> WaitReason {
+    package func lookUpUnknownDependency(in waitReason: WaitReason) throws(CommandError) -> WaitReason {
         guard scope == .host, case .need(let need, .unknown) = waitReason,
             let domain = try? DomainHosts(runner)
         else {
             return waitReason
         }
-        return .need(need, try domain.placerSnapshot().dependencyState(of: need, in: .domain))
+        return .need(need, try domain.schedulerSnapshot().dependencyState(of: need, in: .domain))
     }
 }
 

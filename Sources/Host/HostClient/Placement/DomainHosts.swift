@@ -38,7 +38,8 @@ package struct DomainHosts {
     package init?(_ runner: RunnerClient, begins: Bool = false, hasPendingInvites: Bool = false) throws {
         let paths = runner.paths
         let isPart = try runner.isInDomain()
-        guard isPart || begins && (hasPendingInvites || DomainHosts.canJoinDeployments(paths)) else {
+        guard isPart || begins && (hasPendingInvites || DomainHosts.isEligibleForDomainScheduling(paths))
+        else {
             return nil
         }
         if !isPart { _ = try runner.sendRequest(.takePart) }
@@ -50,15 +51,15 @@ package struct DomainHosts {
     }
 
     /// Returns whether this host has admitted other hosts, or was admitted by another and may run workloads.
-    package static func canJoinDeployments(_ paths: MeshPaths) -> Bool {
+    package static func isEligibleForDomainScheduling(_ paths: MeshPaths) -> Bool {
         if let register = FileStatus(paths.hostsFile), register.size > 3 { return true }
-        guard let files = try? TrustFiles(paths), !files.hasRootKey else { return false }
-        return canJoinDeployments(running: files.issuer?.contents.names ?? [])
+        guard let files = try? StoredTrustState(paths), !files.hasRootKey else { return false }
+        return isEligibleForDomainScheduling(permittedNames: files.issuer?.contents.names ?? [])
     }
 
     /// Returns whether a host that may run the workloads `names` is eligible for the domain's deployments. A host that may run
     /// only mesh's own workloads isn't eligible.
-    static func canJoinDeployments(running names: [IdentityPattern]) -> Bool {
+    static func isEligibleForDomainScheduling(permittedNames names: [IdentityPattern]) -> Bool {
         names.contains(.meshOwn) && names.count > 1
     }
 
@@ -76,24 +77,26 @@ package struct DomainHosts {
     }
 
     /// Returns a placer (scheduler) with the same knowledge as the runner's, for queries.
-    package func placerSnapshot() throws(CommandError) -> HostPlacer {
+    package func schedulerSnapshot() throws(CommandError) -> HostPlacer {
         HostPlacer(viewing: try placedWorkloads(), try allHosts().map { ($0.hostStatus, $0.isAlive) })
     }
 
     // MARK: Deployment orders
 
     /// Returns a workload's current order, or its previous order if `former` is set. Returns nil if there is none.
-    package func order(of name: WorkloadName, former: Bool = false) throws(CommandError) -> PlacementOrder? {
+    package func deploymentOrder(of name: WorkloadName, previous former: Bool = false) throws(CommandError)
+        -> PlacementOrder?
+    {
         guard case .order(let bytes?) = try sendToRunner(former ? .formerOrder(name) : .order(name)) else {
             return nil
         }
         guard scope == .domain else { return try? PlacementOrder(unsigned: bytes) }
-        guard let bundle = try TrustFiles(runner.paths)?.bundle else { return nil }
+        guard let bundle = try StoredTrustState(runner.paths)?.bundle else { return nil }
         return try? PlacementOrder(canonical: bytes, verifiedBy: bundle)
     }
 
     /// Returns the workloads that are still running although the host that deployed them has been removed.
-    package func orphanedWorkloads() throws(CommandError) -> Set<WorkloadName> {
+    package func workloadsDeployedByRemovedHosts() throws(CommandError) -> Set<WorkloadName> {
         Set(
             try allHosts().filter(\.isAlive).flatMap(\.hostStatus.setbacks).filter { $0.cause == .orphaned }
                 .map(
@@ -101,9 +104,10 @@ package struct DomainHosts {
     }
 
     /// Creates a deployment order for `subject`, and fills in when and on which host it was issued.
-    func makeOrder(_ subject: PlacementOrder.DeploymentAction) -> PlacementOrder {
+    func makeDeploymentOrder(for subject: PlacementOrder.DeploymentAction) -> PlacementOrder {
         var order = PlacementOrder(domain: key?.bundle.id, issuedAt: WallTime.current(), subject: subject)
-        let last: PlacementOrder? = StoredOrders.order(order.key, scope, in: runner.paths)
+        let last: PlacementOrder? = DeploymentOrderDiskReader.readDeploymentOrder(
+            forKey: order.key, scope: scope, in: runner.paths)
         // Whatever the hosts' clocks say, the new deployment order's timestamp must be later than that of the previous order, and
         // than that order's `fallbackTime`.
         if let last { order.issuedAt = max(order.issuedAt, last.fallbackTime + .milliseconds(1)) }
@@ -115,12 +119,13 @@ package struct DomainHosts {
         return order
     }
 
-    func encodeAndSign(_ order: PlacementOrder) throws(CommandError) -> [UInt8] {
+    func encodeOrderSigningIfInDomain(_ order: PlacementOrder) throws(CommandError) -> [UInt8] {
         guard scope == .domain else { return order.encodedUnsigned() }
         guard let key else {
             throw CommandError(
                 "this host has no operator key, so other hosts would reject its deployments",
-                fix: OperatorRoleChecks.missingKeyAdvice(runner.paths, keyCommand: "mesh trust operator-key"))
+                fix: OperatorRoleDiagnostics.adviceForMissingSigningKey(
+                    runner.paths, keyCommand: "mesh trust operator-key"))
         }
         return order.signed(by: key.key, certificate: key.certificate)
     }
@@ -139,7 +144,7 @@ package struct DomainHosts {
 
     /// Waits until the runner knows at least one host's status, and throws after 30 s. If this host has just joined the domain's
     /// scheduling, also waits briefly for the other hosts' statuses.
-    package func waitUntilSynced() throws(CommandError) {
+    package func waitForFirstHostStatuses() throws(CommandError) {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + DomainHosts.beginningMilliseconds
         let isHeard = try runner.wait(deadline: deadline) { () throws(CommandError) in try !allHosts().isEmpty
         }
@@ -156,7 +161,7 @@ package struct DomainHosts {
 
     /// Returns the other hosts that the node knows, or none if the node doesn't respond.
     func otherHosts() -> [KnownHost] {
-        ((try? NodeQuery.hosts(runner.paths)) ?? []).filter { !$0.isOwn }
+        ((try? NodeQueryConnection.hosts(runner.paths)) ?? []).filter { !$0.isOwn }
     }
 
     /// How long a busy host may take to start its replica of the domain's shared state.
@@ -181,7 +186,7 @@ package struct DomainHosts {
     package static func connectOrStart(_ directories: MeshDirectories) throws -> DomainHosts {
         let runner = try RunnerClient.connectOrStart(directories)
         let hosts = try DomainHosts(runner, begins: true) ?? DomainHosts(own: runner)
-        try hosts.waitUntilSynced()
+        try hosts.waitForFirstHostStatuses()
         try hosts.waitForNewHosts()
         return hosts
     }

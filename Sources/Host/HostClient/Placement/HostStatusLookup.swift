@@ -18,14 +18,14 @@ package enum HostStatusLookup {
     }
 
     /// Returns whether the host was declared permanently off with `mesh hosts drain --off`.
-    package static func isDeclaredOff(_ name: String, _ hosts: DomainHosts) throws -> Bool {
+    package static func isDeclaredPermanentlyOff(_ name: String, _ hosts: DomainHosts) throws -> Bool {
         try hosts.placedWorkloads().formerStatuses.contains { $0.host == name }
             && !hosts.allHosts().contains { $0.hostStatus.host == name }
     }
 
     /// Throws unless the host participates in the domain, or was declared off with `mesh hosts drain --off`.
     package static func requireKnownHost(_ name: String, _ hosts: DomainHosts) throws {
-        if try !isDeclaredOff(name, hosts) { _ = try hostStatus(of: name, hosts) }
+        if try !isDeclaredPermanentlyOff(name, hosts) { _ = try hostStatus(of: name, hosts) }
     }
 
     package static func isAlive(_ name: String, _ hosts: DomainHosts) throws -> Bool {
@@ -34,7 +34,8 @@ package enum HostStatusLookup {
 
     /// Returns the workloads that still run on a host. For an unresponsive host, omits mesh's own workloads and workloads that
     /// also run on a live host.
-    package static func remainingWorkloads(on host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
+    package static func workloadsStillRunning(on host: String, _ hosts: DomainHosts) throws -> [WorkloadName]
+    {
         // Skip finished runs, because their assignments stay recorded on the host where they ran.
         let claims = Set(
             try hostStatus(of: host, hosts).assignments.filter { !$0.value.hasFinishedRun }.keys.map(

@@ -16,8 +16,8 @@ package struct OperatorKey {
     /// Returns this host's operator key, or nil if it has no valid one. A host that has the root key creates one automatically,
     /// valid for all workloads.
     package static func loadOrCreate(_ paths: MeshPaths) throws -> OperatorKey? {
-        guard let files = try TrustFiles(paths) else { return nil }
-        let revoked = StoredPolicies.revokedKeyIDs(paths)
+        guard let files = try StoredTrustState(paths) else { return nil }
+        let revoked = StoredPolicyReader.revokedKeyIDs(paths)
         for directory in paths.keyDirectories where FileStatus(directory + "/placement.cert") != nil {
             let bytes = try FileContent.read(
                 directory + "/placement.cert", atMost: Limits.certificateBytesMaximum + 1)
@@ -38,10 +38,10 @@ package struct OperatorKey {
         days: UInt64
     ) throws -> OperatorKey {
         let key = try loadOrCreateKeyPair(paths)
-        let certificate = try KeyFiles.certify(
-            .placement, key.publicKey, of: bundle, by: root, for: names,
-            on: try TrustFiles(paths)?.issuer?.signingKey.keyID, days: days)
-        try KeyFiles.replace(paths.placementCertificateFile, certificate.encoded)
+        let certificate = try KeyFiles.issueCertificate(
+            kind: .placement, key: key.publicKey, bundle: bundle, signedBy: root, workloads: names,
+            host: try StoredTrustState(paths)?.issuer?.signingKey.keyID, days: days)
+        try KeyFiles.writeAtomically(paths.placementCertificateFile, certificate.encoded)
         return OperatorKey(key: key, certificate: certificate, bundle: bundle)
     }
 
@@ -77,21 +77,22 @@ package struct OperatorKey {
         }
     }
 
-    func signedOrder(for subject: PlacementOrder.DeploymentAction) -> [UInt8] {
+    func signedDeploymentOrder(for subject: PlacementOrder.DeploymentAction) -> [UInt8] {
         PlacementOrder(domain: bundle.id, issuedAt: WallTime.current(), subject: subject)
             .signed(by: key, certificate: certificate)
     }
 
     /// Signs with this key a deployment order that another key signed, so that the result replaces the original. The order's
     /// timestamp advances no more than necessary.
-    package func orderSignedAgain(_ order: PlacementOrder) -> [UInt8] {
+    package func signDeploymentOrderAgain(_ order: PlacementOrder) -> [UInt8] {
         order.signedWithNewKey(key, certificate: certificate, in: bundle)
     }
 
     /// Returns a signed deployment order whose timestamp is just after the time `former`.
-    package func signedOrder(for subject: PlacementOrder.DeploymentAction, after former: WallTime) -> [UInt8]
-    {
-        orderSignedAgain(PlacementOrder(domain: bundle.id, issuedAt: former, subject: subject))
+    package func signedDeploymentOrder(
+        for subject: PlacementOrder.DeploymentAction, issuedJustAfter former: WallTime
+    ) -> [UInt8] {
+        signDeploymentOrderAgain(PlacementOrder(domain: bundle.id, issuedAt: former, subject: subject))
     }
 }
 
@@ -115,18 +116,18 @@ extension KeyFiles {
         while flock(lock, LOCK_EX) != 0, errno == EINTR {}
         if FileStatus(file) != nil {
             let pair: SigningKeyPair = SigningKeyPair(seed: try readKey(file))
-            if !StoredPolicies.revokedKeyIDs(paths).contains(pair.publicKey.keyID) { return pair }
+            if !StoredPolicyReader.revokedKeyIDs(paths).contains(pair.publicKey.keyID) { return pair }
         }
-        try replace(file, try randomKey().withUnsafeBytes { Array($0) })
+        try writeAtomically(file, try randomKey().withUnsafeBytes { Array($0) })
         return SigningKeyPair(seed: try readKey(file))
     }
 
     /// Issues a certificate for a policy key or an operator key, signed by a root.
     ///
     /// - Parameter host: the issuer key ID of the host that stores the key, if known.
-    package static func certify(
-        _ kind: CertificateContents.Kind, _ key: SigningPublicKey, of bundle: TrustBundle,
-        by root: SigningKeyPair, for names: [IdentityPattern] = [], on host: [UInt8]?, days: UInt64
+    package static func issueCertificate(
+        kind: CertificateContents.Kind, key: SigningPublicKey, bundle: TrustBundle,
+        signedBy root: SigningKeyPair, workloads names: [IdentityPattern] = [], host: [UInt8]?, days: UInt64
     ) throws -> Certificate {
         try CertificateContents(
             operating: kind, in: bundle.trustDomain, key: key, names: names, on: host,

@@ -72,7 +72,7 @@ extension DeploymentProblemReport {
     /// Returns the text that follows the workload's name in a message.
     ///
     /// - Parameter host: the reporting host; nil if there is only one.
-    package func message(on host: String?) -> String {
+    package func textAfterWorkloadName(reportingHost host: String?) -> String {
         let place = host.map { "on \($0) " } ?? ""
         let back = "; rolled back to the previous version"
         return switch cause {
@@ -90,20 +90,21 @@ extension DeploymentProblemReport {
 }
 
 extension DomainHosts {
-    package struct HostExplanation {
+    package struct HostPlacementExplanation {
         package let host: String
         package let says: String
     }
 
     /// Returns, for each host, a user-facing explanation of whether it runs or could run a workload.
-    package func hostExplanations(of name: WorkloadName) throws(CommandError) -> [HostExplanation] {
-        let view = try placerSnapshot()
+    package func hostExplanations(of name: WorkloadName) throws(CommandError) -> [HostPlacementExplanation] {
+        let view = try schedulerSnapshot()
         var wait = ""
         if let waitReason = view.waitReason(of: name, in: scope), case .need = waitReason {
-            wait = ", and waits " + (try waitDescription(for: try resolvingUnknownDependency(waitReason)))
+            wait = ", and waits " + (try waitDescription(for: try lookUpUnknownDependency(in: waitReason)))
         }
         return view.placementReports(for: name).map { answer in
-            HostExplanation(host: answer.host, says: answer.wording + (answer.runsOrCouldRun ? wait : ""))
+            HostPlacementExplanation(
+                host: answer.host, says: answer.wording + (answer.runsOrCouldRun ? wait : ""))
         }
     }
 
@@ -116,7 +117,7 @@ extension DomainHosts {
         case .trial(let tried, true):
             return
                 "to be updated, and still runs the previous version, "
-                + "because \(tried.slot) \(try failureDescription(of: tried))"
+                + "because \(tried.slot) \(try instanceFailureText(of: tried))"
         case .trial(let tried, false): return "to be updated until \(tried.slot) has run successfully"
         case .budget(let wait): return "to be updated: \(wait.reason)"
         }
@@ -134,16 +135,16 @@ extension DomainHosts {
         case .lost: return "is not running on any host"
         case .instance(nil, _): return ""
         case .instance(let instance?, let isStuck):
-            if isStuck { return try failureDescription(of: instance) }
+            if isStuck { return try instanceFailureText(of: instance) }
             guard instance.claim.flags.contains(.started) else { return "is starting" }
             guard need.condition == .healthy else { return "runs" }
-            return "is starting" + (try localRunnerReport(for: instance)?.health?.reason).prefixedWithColon
+            return "is starting" + (try statusFromLocalRunner(of: instance)?.health?.reason).prefixedWithColon
         }
     }
 
     /// Describes a failed instance, such as `ended with exit code 3: no config` or `is unhealthy: status 503`.
-    package func failureDescription(of instance: PlacedInstance) throws(CommandError) -> String {
-        let kept = try localRunnerReport(for: instance)
+    package func instanceFailureText(of instance: PlacedInstance) throws(CommandError) -> String {
+        let kept = try statusFromLocalRunner(of: instance)
         if instance.claim.flags.contains(.unhealthy) {
             return "is unhealthy" + (kept?.health?.reason).prefixedWithColon
         }
@@ -151,7 +152,7 @@ extension DomainHosts {
     }
 
     /// Returns the runner's report of an instance, or nil if the instance is on another host or the runner doesn't list it.
-    private func localRunnerReport(for instance: PlacedInstance) throws(CommandError) -> ManagedWorkload? {
+    private func statusFromLocalRunner(of instance: PlacedInstance) throws(CommandError) -> ManagedWorkload? {
         guard try placedWorkloads().host == instance.host else { return nil }
         return try runner.listInstances().first { $0.slot == instance.slot }
     }

@@ -30,11 +30,13 @@ package struct StoredAlerts {
 
     /// Writes alert conditions to a file that the runner reads, unless the file is up to date. Errors are ignored, because the
     /// next periodic check writes the file again.
-    package static func writeConditions(_ troubles: [AlertCondition], to file: String, _ paths: MeshPaths) {
+    package static func writeAlertConditions(
+        _ troubles: [AlertCondition], to file: String, _ paths: MeshPaths
+    ) {
         let bytes: [UInt8] = CBOR.array(troubles.map(\.item)).encoded()
         guard FileBytes.read(file, limit: bytes.count + 1) != bytes else { return }
         try? KeyFiles.makeDirectory(paths.alertsDirectory)
-        try? KeyFiles.replace(file, bytes)
+        try? KeyFiles.writeAtomically(file, bytes)
     }
 
     /// Returns whether this host is in a domain, but lacks an operator key that covers all workloads. A manager has such a key.
@@ -43,11 +45,11 @@ package struct StoredAlerts {
     }
 
     /// Returns the problems that prevent alerts from being sent, now or after the loss of a host.
-    package func deliveryFindings(_ hosts: DomainHosts?, isRunning: Bool) -> [Finding] {
+    package func alertDeliveryProblems(_ hosts: DomainHosts?, isRunning: Bool) -> [CheckFinding] {
         guard !settings.receivers.isEmpty else { return [] }
         guard isRunning else {
             return [
-                .bad(
+                .error(
                     "alerts", "mesh-runner isn't running, so this host sends no alerts",
                     fix: "run mesh ps to start it; to see why it exited: systemctl status mesh-runner")
             ]
@@ -61,12 +63,13 @@ package struct StoredAlerts {
         }
         var found = settings.receivers.compactMap { receiver in
             status.failures[receiver.id].map {
-                Finding.bad("alerts", "\(receiver.label): \($0)", fix: "try mesh alerts test")
+                CheckFinding.error("alerts", "\(receiver.label): \($0)", fix: "try mesh alerts test")
             }
         }
         if !ProgramSearch.hasCurl {
             found.append(
-                .bad("alerts", "this host can't send alerts without curl", fix: "as root: apt install curl"))
+                .error("alerts", "this host can't send alerts without curl", fix: "as root: apt install curl")
+            )
         }
         if status.senders.count == 1, status.behind.isEmpty,
             (try? hosts?.allHosts().count(where: \.isAlive)) ?? 0 > 1
@@ -80,7 +83,7 @@ package struct StoredAlerts {
     }
 
     /// Returns a finding for each name in a receiver's `for:` filter that matches no workload. Such a name selects no alerts.
-    package func unmatchedFilterFindings(_ runner: RunnerClient) -> [Finding] {
+    package func unmatchedReceiverFilterFindings(_ runner: RunnerClient) -> [CheckFinding] {
         let scopes = [DomainHosts(own: runner), try? DomainHosts(runner)].compactMap { $0 }
         let names =
             scopes.flatMap { (try? $0.placedWorkloads().works.map(\.workload)) ?? [] }
@@ -90,7 +93,7 @@ package struct StoredAlerts {
                 !names.contains { AlertReceiver.matchesWorkloadPattern(filter, workload: $0) }
             }
             .map {
-                .bad(
+                .error(
                     "alerts", "\(receiver.label): for: \($0) matches no workload",
                     fix: "write a project or a workload as mesh ps shows it, such as shop or shop/web")
             }
@@ -98,12 +101,12 @@ package struct StoredAlerts {
     }
 
     /// Returns the alert findings for `mesh check`.
-    package static func findings(_ paths: MeshPaths) -> [Finding] {
+    package static func findings(_ paths: MeshPaths) -> [CheckFinding] {
         guard let alerts = try? StoredAlerts(paths), !alerts.settings.receivers.isEmpty else { return [] }
         let runner = try? RunnerClient(paths)
         let found =
-            alerts.deliveryFindings(runner.flatMap { try? DomainHosts($0) }, isRunning: runner != nil)
-            + (runner.map(alerts.unmatchedFilterFindings) ?? [])
+            alerts.alertDeliveryProblems(runner.flatMap { try? DomainHosts($0) }, isRunning: runner != nil)
+            + (runner.map(alerts.unmatchedReceiverFilterFindings) ?? [])
         return found.isEmpty ? [.ok("alerts", alerts.summary)] : found
     }
 

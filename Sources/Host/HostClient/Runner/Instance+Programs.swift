@@ -16,11 +16,13 @@ extension Instance {
     }
 
     package static func directory(ofLauncher launcher: Int32, in paths: MeshPaths) -> String? {
-        directories(in: paths).first { launcherRecord(in: $0)?.process == UInt64(launcher) }
+        allInstanceDirectories(in: paths).first {
+            readLauncherPIDAndStartTime(in: $0)?.process == UInt64(launcher)
+        }
     }
 
     /// Returns the process ID of the instance's launcher, and its start time in milliseconds since 1970.
-    static func launcherRecord(in directory: String) -> (process: UInt64, begun: UInt64)? {
+    static func readLauncherPIDAndStartTime(in directory: String) -> (process: UInt64, begun: UInt64)? {
         guard let record = try? FileContent.read(directory + "/launch", atMost: 4096),
             let fields = try? CBORFields(array: CBOR(canonical: record)), let process = fields[0]?.asUnsigned
         else { return nil }
@@ -31,7 +33,7 @@ extension Instance {
     /// runner may renumber running instances.
     var number: UInt32? {
         guard let paths, let name = try? WorkloadName(argument: workload),
-            let launcher = Instance.launcherRecord(in: directory)?.process
+            let launcher = Instance.readLauncherPIDAndStartTime(in: directory)?.process
         else { return nil }
         let parent = FilePath.directory(of: paths.managedWorkloadDirectory(name))
         for entry in FileBytes.entryNames(inDirectory: parent) where InstanceName(entry).workload == name.name

@@ -7,7 +7,7 @@ import SystemIO
 import Workloads
 
 package struct RunnerBootUnit {
-    private let unit = ServiceUnit("mesh-runner.service")
+    private let unit = SystemdServiceUnit("mesh-runner.service")
 
     package init() {}
 

@@ -47,29 +47,31 @@ package final class RunnerClient {
 
     /// Connects to the runner, starting it if necessary.
     package static func connectOrStart(_ directories: MeshDirectories) throws(CommandError) -> RunnerClient {
-        if let client = try connectIfCompatible(directories.paths) { return client }
+        if let client = try connectOrStopOutdatedRunner(directories.paths) { return client }
         guard getenv(noStartName) == nil else {
             throw CommandError("mesh-runner isn't running", fix: "run mesh ps on the host to start it")
         }
-        let hadNode = try NodeQuery(directories.paths) != nil
+        let hadNode = try NodeQueryConnection(directories.paths) != nil
         let client = try startAndConnect(directories)
         // Restart the node if it has stopped, because other hosts may be waiting for it. The node that belongs to the login
         // session is stopped when a runner first starts.
-        if hadNode, try NodeQuery(directories.paths) == nil { _ = try RunningNodeClient(directories) }
+        if hadNode, try NodeQueryConnection(directories.paths) == nil {
+            _ = try RunningNodeClient(directories)
+        }
         return client
     }
 
     /// Replaces a runner of 0.3.0 or earlier, which doesn't support batches of orders.
-    package static func replaceIfOutdated(_ directories: MeshDirectories) throws(CommandError) {
+    package static func replaceRunnerIfOutdated(_ directories: MeshDirectories) throws(CommandError) {
         guard try RunnerClient(directories.paths) != nil,
-            try connectIfCompatible(directories.paths, supporting: .own(.commit)) == nil
+            try connectOrStopOutdatedRunner(directories.paths, supporting: .own(.commit)) == nil
         else { return }
         _ = try connectOrStart(directories)
     }
 
     /// Connects to a runner that supports `request`, or returns nil if there is none. A runner that doesn't support it is
     /// terminated; its programs keep running, and the next runner adopts them.
-    private static func connectIfCompatible(
+    private static func connectOrStopOutdatedRunner(
         _ paths: MeshPaths, supporting request: RunnerRequest = .own(.orderAfter("~"))
     )
         throws(CommandError) -> RunnerClient?
@@ -108,10 +110,10 @@ package final class RunnerClient {
 
     /// Connects to the runner. If none is running, starts one if workloads or local orders are stored on disk, and otherwise
     /// returns nil.
-    package static func connectIfWorkloadsExist(_ directories: MeshDirectories) throws(CommandError)
+    package static func connectOrStartIfWorkloadsExist(_ directories: MeshDirectories) throws(CommandError)
         -> RunnerClient?
     {
-        if let client = try connectIfCompatible(directories.paths) { return client }
+        if let client = try connectOrStopOutdatedRunner(directories.paths) { return client }
         let directoryPaths = [
             directories.paths.managedDirectory, directories.paths.deploymentOrdersDirectory(.host),
         ]
@@ -120,7 +122,7 @@ package final class RunnerClient {
     }
 
     /// Returns whether the runner supports batches of orders. A runner of 0.3.0 or earlier closes the connection on an empty batch.
-    func supportsBatches() throws(CommandError) -> Bool {
+    func supportsDeploymentBatches() throws(CommandError) -> Bool {
         if line == nil { line = try RunnerConnectionBox(paths) }
         line?.connection.send(RunnerRequest.own(.commit).encoded())
         let answer = line?.connection.receive(within: 30)
@@ -173,7 +175,7 @@ package final class RunnerClient {
                 fix: "install all of mesh's programs together")
         }
         var start = ChildProcess([program, "--detach"])
-        start.variables = SecretCommandRunner.environmentWithoutSecrets
+        start.variables = SecretCommandExecutor.environmentWithoutSecrets
         let status = start.run() ?? -1
         guard status >= 0 else {
             throw CommandError(

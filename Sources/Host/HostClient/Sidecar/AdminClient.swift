@@ -4,7 +4,7 @@ import Glibc
 import HostSupport
 import SystemIO
 
-package enum AdminFailure: Error, Hashable {
+package enum AdminRequestError: Error, Hashable {
     /// No process is listening: the instance has exited, or isn't listening yet.
     case gone
     case unreachable(Int32)
@@ -25,16 +25,18 @@ package enum AdminClient {
     /// How long to wait for a sidecar's response, in milliseconds.
     @TaskLocal package static var timeout = 2_000
 
-    package static func send(_ socket: String, _ request: AdminQuery) -> Result<AdminAnswer, AdminFailure> {
+    package static func send(_ socket: String, _ request: AdminHTTPRequest) -> Result<
+        SidecarAdminResponse, AdminRequestError
+    > {
         send([(socket, request)])[0]
     }
 
     /// Sends the requests concurrently, and returns the responses in the same order.
     package static func send(
-        _ questions: [(socket: String, request: AdminQuery)], timeout: Int = AdminClient.timeout
-    ) -> [Result<AdminAnswer, AdminFailure>] {
+        _ questions: [(socket: String, request: AdminHTTPRequest)], timeout: Int = AdminClient.timeout
+    ) -> [Result<SidecarAdminResponse, AdminRequestError>] {
         var calls: [HTTPClient.PendingHTTPRequest] = []
-        let indices = questions.map { question -> Result<Int, AdminFailure> in
+        let indices = questions.map { question -> Result<Int, AdminRequestError> in
             guard let socket = Socket.makeConnected(to: question.socket, isBlocking: false) else {
                 let code = errno
                 return .failure([ECONNREFUSED, ENOENT, ENOTDIR].contains(code) ? .gone : .unreachable(code))
@@ -43,19 +45,21 @@ package enum AdminClient {
             return .success(calls.count - 1)
         }
         calls = HTTPClient.performConcurrently(calls, milliseconds: timeout) {
-            $0.count > AdminAnswer.bytesMaximum || AdminAnswer.parse($0, isEndOfStream: false) != .incomplete
+            $0.count > SidecarAdminResponse.bytesMaximum
+                || SidecarAdminResponse.parse($0, isEndOfStream: false) != .incomplete
         }
         for call in calls { close(call.socket) }
         return indices.map { index in index.flatMap { parseResponse(of: calls[$0]) } }
     }
 
     private static func parseResponse(of call: HTTPClient.PendingHTTPRequest) -> Result<
-        AdminAnswer, AdminFailure
+        SidecarAdminResponse, AdminRequestError
     > {
-        switch AdminAnswer.parse(call.received, isEndOfStream: call.hasEnded) {
+        switch SidecarAdminResponse.parse(call.received, isEndOfStream: call.hasEnded) {
         case .complete(let answer): .success(answer)
         case .malformed: .failure(call.received.isEmpty ? .gone : .malformed)
-        case .incomplete: .failure(call.received.count > AdminAnswer.bytesMaximum ? .malformed : .silent)
+        case .incomplete:
+            .failure(call.received.count > SidecarAdminResponse.bytesMaximum ? .malformed : .silent)
         }
     }
 }

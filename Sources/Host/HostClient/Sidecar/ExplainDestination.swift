@@ -16,7 +16,7 @@ package enum ExplainDestination: Equatable {
     ///
     /// - Parameter namespace: the caller's namespace, used if the name has none.
     package init(parsing text: String, namespace: String) throws(CommandError) {
-        if let channel = try ExplainDestination.parseChannel(text, namespace: namespace) {
+        if let channel = try ExplainDestination.parseChannelDestination(text, namespace: namespace) {
             self = channel
             return
         }
@@ -51,7 +51,7 @@ package enum ExplainDestination: Equatable {
         }
     }
     /// Parses a channel destination. Returns nil for other text, including `channel:PORT`, which means a workload called `channel`.
-    private static func parseChannel(_ text: String, namespace: String) throws(CommandError)
+    private static func parseChannelDestination(_ text: String, namespace: String) throws(CommandError)
         -> ExplainDestination?
     {
         let prefix = "channel:"

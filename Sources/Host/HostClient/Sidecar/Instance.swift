@@ -11,11 +11,11 @@ import Workloads
 package struct Instance {
     package let directory: String
     /// The answer to `GET /status`, or why there is none.
-    package let status: Result<JSON, AdminFailure>
+    package let status: Result<JSON, AdminRequestError>
     /// The paths that are needed to look up the instance's `number`.
     package var paths: MeshPaths?
 
-    package init(directory: String, status: Result<JSON, AdminFailure>, paths: MeshPaths? = nil) {
+    package init(directory: String, status: Result<JSON, AdminRequestError>, paths: MeshPaths? = nil) {
         self.directory = directory
         self.status = status
         self.paths = paths
@@ -62,24 +62,24 @@ package struct Instance {
 extension Instance {
     /// Returns all running instances, sorted by workload and then by ID. For root, this includes the instances that its launcher
     /// started for other users.
-    package static func all(in paths: MeshPaths) throws(CommandError) -> [Instance] {
+    package static func allRunning(in paths: MeshPaths) throws(CommandError) -> [Instance] {
         let directory = paths.instancesDirectory
         if access(directory, R_OK | X_OK) != 0, errno != ENOENT {
             throw CommandError(
                 "cannot read the instances in \(directory): \(errorText(errno))",
                 fix: "run this as the user who owns the directory")
         }
-        let directories = directories(in: paths)
+        let directories = allInstanceDirectories(in: paths)
         let answers = AdminClient.send(
-            directories.map { ($0 + "/" + MeshPaths.adminSocketName, AdminQuery.get("/status")) })
+            directories.map { ($0 + "/" + MeshPaths.adminSocketName, AdminHTTPRequest.get("/status")) })
         var instances: [Instance] = []
         for (directory, answer) in zip(directories, answers) where answer != .failure(.gone) {
-            let status = answer.flatMap { answer -> Result<JSON, AdminFailure> in
+            let status = answer.flatMap { answer -> Result<JSON, AdminRequestError> in
                 answer.json.map { .success($0) } ?? .failure(.malformed)
             }
             instances.append(Instance(directory: directory, status: status, paths: paths))
         }
-        if instances.isEmpty, InsideWorkloadCheck.isInsideWorkload {
+        if instances.isEmpty, WorkloadEnvironmentDetector.isInsideWorkload {
             throw CommandError(
                 "the mesh is not visible from inside a workload",
                 fix: "run mesh on the host")
@@ -88,7 +88,7 @@ extension Instance {
     }
 
     /// Returns the directories of all instances, including those that have exited.
-    package static func directories(in paths: MeshPaths) -> [String] {
+    package static func allInstanceDirectories(in paths: MeshPaths) -> [String] {
         let own = FileBytes.entryNames(inDirectory: paths.instancesDirectory).map {
             paths.instancesDirectory + "/" + $0
         }
@@ -105,14 +105,14 @@ extension Instance {
             return FileBytes.entryNames(inDirectory: instances).map { instances + "/" + $0 }.filter {
                 directory in
                 let socket = directory + "/" + MeshPaths.adminSocketName
-                return hasKindAndOwner(instances, S_IFDIR, owner)
-                    && hasKindAndOwner(directory, S_IFDIR, owner)
-                    && hasKindAndOwner(socket, S_IFSOCK, owner)
+                return hasFileTypeAndOwner(instances, type: S_IFDIR, owner: owner)
+                    && hasFileTypeAndOwner(directory, type: S_IFDIR, owner: owner)
+                    && hasFileTypeAndOwner(socket, type: S_IFSOCK, owner: owner)
             }
         }
     }
 
-    private static func hasKindAndOwner(_ path: String, _ kind: mode_t, _ owner: uid_t) -> Bool {
+    private static func hasFileTypeAndOwner(_ path: String, type kind: mode_t, owner: uid_t) -> Bool {
         var status = stat()
         return lstat(path, &status) == 0 && status.st_mode & S_IFMT == kind && status.st_uid == owner
     }
@@ -122,7 +122,7 @@ extension Instance {
     package static func instances(matching name: String, in paths: MeshPaths) throws(CommandError)
         -> [Instance]
     {
-        let all = try all(in: paths)
+        let all = try allRunning(in: paths)
         let found = all.filter { $0.matchesName(name) }
         guard !found.isEmpty else {
             if case let others = all.filter({ $0.matchesName(InstanceName(name).workload) }), !others.isEmpty
@@ -135,7 +135,7 @@ extension Instance {
                 throw redirection
             }
             let running = Set(all.map(\.workload)).sorted()
-            let near = Spelling.closestMatch(
+            let near = SpellingSuggestions.closestMatch(
                 to: name, in: running.map { $0.split(separator: "/").last.map(String.init) ?? $0 })
             throw CommandError(
                 "no instance of \"\(name)\" is running in \(paths.runtime)",
@@ -174,7 +174,7 @@ extension Instance {
     }
 
     /// Returns the IPv4 equivalent of `address` in this instance's virtual address range, or nil for an address outside the mesh.
-    package func meshIPv4Address(for address: IPAddress) -> UInt32? {
+    package func virtualIPv4Address(for address: IPAddress) -> UInt32? {
         guard let table = addressTable, let number = table.ipv4Address(for: address) else { return nil }
         return VirtualAddressRange(containing: number) == table.range ? number : nil
     }

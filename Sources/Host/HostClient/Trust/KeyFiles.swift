@@ -40,7 +40,9 @@ package enum KeyFiles {
     }
 
     /// Atomically creates or replaces a file, and syncs it to disk.
-    package static func replace(_ path: String, _ bytes: [UInt8], draft: String? = nil) throws(CommandError) {
+    package static func writeAtomically(_ path: String, _ bytes: [UInt8], temporaryPath draft: String? = nil)
+        throws(CommandError)
+    {
         do { try FileBytes.replace(path, with: bytes, draft: draft) { setOwner($0, at: path) } } catch {
             throw commandError(for: error)
         }

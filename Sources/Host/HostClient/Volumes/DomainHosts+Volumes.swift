@@ -16,8 +16,8 @@ extension VolumeGroup {
 
     /// Returns the volume groups of the workloads deployed on this host alone, which have no home host, followed by the domain's
     /// volume groups.
-    package static func localAndDomainGroups(_ paths: MeshPaths) throws -> [VolumeGroup] {
-        try localGroups(paths) + (DomainHosts.connectIfSynced(paths)?.volumeGroups() ?? [])
+    package static func localAndDomainVolumeGroups(in paths: MeshPaths) throws -> [VolumeGroup] {
+        try localGroups(paths) + (DomainHosts.connectIfDomainStateReceived(paths)?.volumeGroups() ?? [])
     }
 
     /// Returns the volume groups of the workloads deployed on this host alone.
@@ -30,9 +30,9 @@ extension VolumeGroup {
     /// Changes that other commands have made to a workload since this group was read are preserved, unless they concern the
     /// workload's home host or volumes. A paused workload resumes if it was running when the group was read.
     package func setHomeHost(_ host: String, _ hosts: DomainHosts) throws {
-        let view: DomainVolumeView = try hosts.volumeView()
+        let view: DomainVolumeView = try hosts.fetchDomainVolumeView()
         let epoch: UInt64 = view.highestEpoch(of: self) + 1
-        try hosts.changeOrders(members.map(\.spec.workload)) { last in
+        try hosts.changeDeploymentOrders(members.map(\.spec.workload)) { last in
             guard case .run(var spec, let isStopped, let turn) = last.subject,
                 let seen = members.first(where: { $0.spec.workload == spec.workload }),
                 spec.placement.home == seen.spec.placement.home, spec.volumes == seen.spec.volumes,
@@ -50,14 +50,14 @@ extension DomainHosts {
     private static let reportMilliseconds: Int = 5_000
 
     /// Waits up to 5 s until the status of each live host satisfies `isCurrent`. A timeout isn't an error.
-    package func waitForStatuses(where isCurrent: (HostStatus) -> Bool) throws(CommandError) {
+    package func waitUntilAllLiveHostsSatisfy(_ isCurrent: (HostStatus) -> Bool) throws(CommandError) {
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + DomainHosts.reportMilliseconds
         try runner.wait(deadline: deadline) { () throws(CommandError) in
             try allHosts().filter(\.isAlive).map(\.hostStatus).allSatisfy(isCurrent)
         }
     }
 
-    package func volumeView() throws(CommandError) -> DomainVolumeView {
+    package func fetchDomainVolumeView() throws(CommandError) -> DomainVolumeView {
         let list: DeployedWorkloadList = try placedWorkloads()
         let known: [String: KnownHost] = KnownHosts.savedHostsOrEmpty(runner.paths)
         let hosts: [Host] = try allHosts().map {
@@ -67,7 +67,7 @@ extension DomainHosts {
         }
         var seen: [String: Int] = [:]
         if !list.formerHosts.isEmpty || hosts.contains(where: { !$0.isAlive }) {
-            for host in (try? NodeQuery.hosts(runner.paths)) ?? [] {
+            for host in (try? NodeQueryConnection.hosts(runner.paths)) ?? [] {
                 seen[host.name] = Int(host.lastSeen.seconds)
             }
         }
@@ -78,7 +78,7 @@ extension DomainHosts {
     ///
     /// - Parameter isWanted: selects the workloads to include. In a domain, only workloads with a home host are considered.
     package func volumeGroups(
-        where isWanted: (DeployedWorkloadList.PlacedWorkload) -> Bool = { !$0.volumes.isEmpty }
+        ofWorkloadsWhere isWanted: (DeployedWorkloadList.PlacedWorkload) -> Bool = { !$0.volumes.isEmpty }
     )
         throws(CommandError)
         -> [VolumeGroup]
@@ -86,7 +86,10 @@ extension DomainHosts {
         var members: [VolumeGroup.Member] = []
         for work in try placedWorkloads().works
         where (scope == .host || !work.homeHost.isEmpty) && isWanted(work) {
-            guard case .run(let spec, let isStopped, let turn)? = try order(of: work.workload)?.subject else {
+            guard
+                case .run(let spec, let isStopped, let turn)? = try deploymentOrder(of: work.workload)?
+                    .subject
+            else {
                 continue
             }
             members.append(VolumeGroup.Member(spec: spec, isStopped: isStopped, turn: turn))
@@ -114,7 +117,7 @@ extension DomainHosts {
         let all = try volumeGroups()
         let found = all.filter { $0.volumes.contains { $0 == text || $0.hasSuffix("/" + text) } }
         guard found.count == 1 else {
-            if let split = try homeConflict(of: text) { throw split.error }
+            if let split = try homeHostConflict(forVolume: text) { throw split.error }
             let names = (found.isEmpty ? all : found).flatMap(\.volumes).joined(separator: ", ")
             throw CommandError(
                 found.isEmpty
@@ -130,21 +133,21 @@ extension DomainHosts {
     }
 
     /// Whether this host's operator key covers all services of the group.
-    package func mayOperate(_ group: VolumeGroup) -> Bool {
-        group.members.allSatisfy { mayOperate($0.spec.workload) }
+    package func mayOperateAllServices(in group: VolumeGroup) -> Bool {
+        group.members.allSatisfy { mayDeployWorkload($0.spec.workload) }
     }
 
     /// Returns the conflict if deployment orders name different home hosts for a volume.
     ///
     /// - Parameter text: the volume's name, as for `volumeGroup(withVolume:)`.
-    package func homeConflict(of text: String) throws(CommandError) -> VolumeHomeConflict? {
+    package func homeHostConflict(forVolume text: String) throws(CommandError) -> VolumeHomeConflict? {
         let works: [DeployedWorkloadList.PlacedWorkload] = try placedWorkloads().works
         let meant = Set(works.flatMap(\.volumes).filter { $0 == text || $0.hasSuffix("/" + text) })
         return VolumeHomeConflict.conflicts(in: works).first { meant == [$0.volume] }
     }
 
     /// Returns the domain's hosts for volume queries, or nil if this host isn't in a domain or hasn't received its state yet.
-    package static func connectIfSynced(_ paths: MeshPaths) -> DomainHosts? {
+    package static func connectIfDomainStateReceived(_ paths: MeshPaths) -> DomainHosts? {
         guard let hosts = DomainHosts.connectIfRunning(paths), (try? hosts.placedWorkloads())?.isHeard == true
         else {
             return nil

@@ -10,10 +10,10 @@ import SystemIO
 import Workloads
 
 package struct HostLossReport {
-    package struct Row {
+    package struct ServiceImpactRow {
         package let lost: String
         package let line: LossForecast.ServiceImpact
-        package fileprivate(set) var state = Finding.State.ok
+        package fileprivate(set) var state = CheckFinding.Severity.ok
         /// A stable identifier of the outcome for JSON output, independent of the text's wording.
         fileprivate var kind = ""
         fileprivate var successor: String?
@@ -21,8 +21,9 @@ package struct HostLossReport {
         fileprivate var text = ""
         fileprivate var fix = ""
 
-        package var finding: Finding {
-            Finding(subject: "if \(lost) is lost", state: state, text: "\(line.workload): \(text)", fix: fix)
+        package var finding: CheckFinding {
+            CheckFinding(
+                subject: "if \(lost) is lost", state: state, text: "\(line.workload): \(text)", fix: fix)
         }
 
         package var json: JSON {
@@ -34,19 +35,20 @@ package struct HostLossReport {
         }
     }
 
-    package private(set) var rows: [Row] = []
+    package private(set) var rows: [ServiceImpactRow] = []
 
     /// - Parameter uncopied: given a spec, describes each mount whose content would be left behind if the host were lost.
     package init(_ paths: MeshPaths, uncopied: (WorkloadSpec) -> [String]) throws {
         guard let runner = try RunnerClient(paths) else { return }
-        if let domain = DomainHosts.connectIfSynced(paths) {
-            let view: DomainVolumeView = try domain.volumeView()
+        if let domain = DomainHosts.connectIfDomainStateReceived(paths) {
+            let view: DomainVolumeView = try domain.fetchDomainVolumeView()
             let groups: [VolumeGroup] = try domain.volumeGroups { _ in true }
             for host in view.hosts where host.isAlive {
-                addRows(LossForecast(losing: host.hostStatus, groups, view), view)
+                addServiceImpactRows(from: LossForecast(losing: host.hostStatus, groups, view), view: view)
             }
             for (name, indices) in Dictionary(grouping: rows.indices, by: { rows[$0].line.workload }) {
-                let mounts: [String] = StoredOrders.spec(of: name, in: paths).map(uncopied) ?? []
+                let mounts: [String] =
+                    DeploymentOrderDiskReader.readWorkloadSpec(of: name, in: paths).map(uncopied) ?? []
                 for index in indices where !mounts.isEmpty { rows[index].warnOfUncopiedMounts(mounts) }
             }
         }
@@ -56,24 +58,24 @@ package struct HostLossReport {
         // Build a host status that includes the volume records, because the status for this host's local workloads has none.
         let list: DeployedWorkloadList = try own.placedWorkloads()
         var status = HostStatus(host: list.host, begun: 0)
-        status.details.volumeRecords = VolumeRecords(paths: paths).all
+        status.details.volumeRecords = VolumeRecordStore(paths: paths).all
         let view = DomainVolumeView(
             list, hosts: [HostStatusAndLiveness(hostStatus: status, isAlive: true)], seen: [:],
             now: WallTime.currentSeconds())
-        addRows(LossForecast(losing: status, groups, view), view)
+        addServiceImpactRows(from: LossForecast(losing: status, groups, view), view: view)
     }
 
-    private mutating func addRows(_ forecast: LossForecast, _ view: DomainVolumeView) {
+    private mutating func addServiceImpactRows(from forecast: LossForecast, view: DomainVolumeView) {
         for line in forecast.lines {
-            var row = Row(lost: forecast.host, line: line)
-            row.describeOutcome(view)
+            var row = ServiceImpactRow(lost: forecast.host, line: line)
+            row.fillInOutcomeAndFix(view)
             rows.append(row)
         }
     }
 
     /// Adds a warning that a directory in a container's file system looks like data and would stay on the lost host.
-    package mutating func warnOfContainerFiles(
-        in directory: String, of name: String, on host: String, fix: String
+    package mutating func addContainerDataLossWarning(
+        directory: String, workload name: String, lostHost host: String, fix: String
     ) {
         for index in rows.indices
         where rows[index].lost == host && rows[index].line.workload.description == name {
@@ -84,15 +86,15 @@ package struct HostLossReport {
     }
 
     /// Returns the worst outcome for these workloads as one line, or nil if the report has no row for them.
-    package func worstOutcomeSummary(of names: Set<WorkloadName>) -> (text: String, isWell: Bool)? {
-        let own: [Row] = rows.filter { names.contains($0.line.workload) }
-        let ranked: [Row?] = [
+    package func summarizeWorstHostLoss(for names: Set<WorkloadName>) -> (text: String, isWell: Bool)? {
+        let own: [ServiceImpactRow] = rows.filter { names.contains($0.line.workload) }
+        let ranked: [ServiceImpactRow?] = [
             own.first { $0.state == .bad }, own.first { $0.line.outcome == .losesData },
             own.first { $0.state == .note }, own.first { $0.age != nil }, own.first,
         ]
         guard let worst = ranked.compactMap({ $0 }).first else { return nil }
         let more: String = own.count > 1 ? " (mesh check shows the forecast for each host)" : ""
-        let finding: Finding = worst.finding
+        let finding: CheckFinding = worst.finding
         return (
             "\(finding.subject), \(finding.text)\(finding.fix.isEmpty ? "" : "; \(finding.fix)")\(more)",
             worst.state == .ok
@@ -100,7 +102,7 @@ package struct HostLossReport {
     }
 }
 
-extension HostLossReport.Row {
+extension HostLossReport.ServiceImpactRow {
     fileprivate mutating func warnOfUncopiedMounts(_ mounts: [String]) {
         guard successor != nil, state == .ok else { return }
         state = .note
@@ -108,9 +110,9 @@ extension HostLossReport.Row {
         fix = "run one instance or use a named volume to keep that content, or list it in scratch:"
     }
 
-    fileprivate mutating func describeOutcome(_ view: DomainVolumeView) {
+    fileprivate mutating func fillInOutcomeAndFix(_ view: DomainVolumeView) {
         let command = "mesh hosts drain \(lost) --off"
-        func lostWritesText(_ age: Int?) -> String {
+        func describeLostWrites(_ age: Int?) -> String {
             age.map { "the last \(HumanReadable.duration(seconds: $0)) of writes are missing" }
                 ?? "no data is missing"
         }
@@ -127,10 +129,10 @@ extension HostLossReport.Row {
             fix = "see mesh why \(line.workload)"
         case .takesOver(let host, let seconds):
             (kind, state, successor, age) = ("takes-over", .ok, host, seconds)
-            text = "\(host) takes over in about 10s, and \(lostWritesText(seconds))"
+            text = "\(host) takes over in about 10s, and \(describeLostWrites(seconds))"
         case .waitsForCommand(let host, let seconds):
             (kind, state, successor, age) = ("waits", .ok, host, seconds)
-            text = "waits for \(command), then runs on \(host), and \(lostWritesText(seconds))"
+            text = "waits for \(command), then runs on \(host), and \(describeLostWrites(seconds))"
         case .waitsForConsent(let host, let seconds, let lacking):
             (kind, successor, age) = ("older-data", host, seconds)
             text = "\(host) has only older data, from \(HumanReadable.duration(seconds: seconds)) ago"
@@ -145,7 +147,7 @@ extension HostLossReport.Row {
         case .waitsForBackup(let seconds, let place):
             (kind, age) = ("backup", seconds)
             text =
-                "waits for mesh volume restore --backup, and \(lostWritesText(seconds))"
+                "waits for mesh volume restore --backup, and \(describeLostWrites(seconds))"
                 + (place.hasPrefix("/") ? ", if \(place) outlives \(lost)" : "")
             fix = "add copies: 2 for a copy from the last minute"
         case .waitsForHost(let mount):
@@ -171,18 +173,18 @@ extension HostLossReport.Row {
             kind = "needs"
             text = "depends on \(other), which would be down"
         }
-        if age != nil { describeRestorePoint(view) }
-        if line.needsRegistry { describeMissingImage() }
-        if line.unmet != nil { describeUnmetProtection(view) }
+        if age != nil { addRestorePointWarnings(view) }
+        if line.needsRegistry { addMissingImageWarning() }
+        if line.unmet != nil { markDataProtectionAsUnmet(view) }
     }
 
-    private mutating func describeMissingImage() {
+    private mutating func addMissingImageWarning() {
         state = .note
         text += ", if a registry has its image"
         fix = "no eligible host has the image yet; run mesh image pull or mesh image import on one"
     }
 
-    private mutating func describeRestorePoint(_ view: DomainVolumeView) {
+    private mutating func addRestorePointWarnings(_ view: DomainVolumeView) {
         if !line.apart.isEmpty {
             state = .note
             text +=
@@ -203,7 +205,7 @@ extension HostLossReport.Row {
         }
     }
 
-    private mutating func describeUnmetProtection(_ view: DomainVolumeView) {
+    private mutating func markDataProtectionAsUnmet(_ view: DomainVolumeView) {
         state = .bad
         switch line.outcome {
         case .waitsForCommand:

@@ -19,18 +19,18 @@ extension RankedVolumeCopies {
 
     /// Returns the `--accept-age` value that accepts `copy`. The age is rounded up, because the copy keeps ageing until the user
     /// runs the command.
-    package func acceptAgeArgument(of copy: Copy) -> String {
+    package func acceptAgeOptionValue(for copy: Copy) -> String {
         guard let age = ageInSeconds(of: copy) else { return RankedVolumeCopies.anyAge }
         if age < 5_400 { return "\((age / 60 + 15) / 10 * 10)m" }
         return age < 172_800 ? "\(age / 3_600 + 1)h" : "\(age / 86_400 + 1)d"
     }
 
     /// Parses the maximum age of a copy that the user accepts.
-    package static func parseAcceptedAge(_ text: String) throws(CommandError)
+    package static func parseAcceptAgeOption(_ text: String) throws(CommandError)
         -> ManualFailoverPlan.AcceptedDataLoss
     {
         if text == anyAge { return .older(seconds: nil) }
-        let duration = try PolicyGrammar.mappingToUsageError { () throws(ConfigurationError) in
+        let duration = try PolicyGrammar.withParseErrorAsUsageError { () throws(ConfigurationError) in
             try PolicyGrammar.parseDuration(text)
         }
         return .older(seconds: Int(duration.milliseconds / 1_000))

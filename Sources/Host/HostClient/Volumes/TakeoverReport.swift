@@ -31,10 +31,10 @@ package struct TakeoverReport {
         let all = try hosts?.allHosts() ?? []
         guard let hosts, !group.home.isEmpty, case let list = try hosts.placedWorkloads(),
             let lease = group.members.lazy.compactMap({ list.lease(of: $0.spec.workload, all) }).first,
-            lease.voters.hosts.count >= 3 || TakeoverReport.voterShortage(in: all) == nil
+            lease.voters.hosts.count >= 3 || TakeoverReport.problemIfTooFewVoters(in: all) == nil
         else {
             (text, fix) =
-                TakeoverReport.voterShortage(in: all)
+                TakeoverReport.problemIfTooFewVoters(in: all)
                 ?? (
                     "no takeover: the service is managed only by this host",
                     "apply it on a host with an operator key"
@@ -54,7 +54,7 @@ package struct TakeoverReport {
         }) {
             text = "no takeover: no host besides \(group.home) has an operator key for it"
             fix = "give another host a key: mesh trust operator-key"
-        } else if let copy = try hosts.volumeView().failoverCopy(of: group), let held = copy.held {
+        } else if let copy = try hosts.fetchDomainVolumeView().failoverCopy(of: group), let held = copy.held {
             isReady = true
             text =
                 "\(copy.host) takes over if \(group.home) is lost, from a copy that is \(held.ageText) old now"
@@ -72,7 +72,7 @@ package struct TakeoverReport {
     }
 
     /// Returns the problem and its remedy if too few hosts can vote on a lease, otherwise nil.
-    private static func voterShortage(in hosts: [DomainHosts.Host]) -> (what: String, fix: String)? {
+    private static func problemIfTooFewVoters(in hosts: [DomainHosts.Host]) -> (what: String, fix: String)? {
         let earlier = hosts.map(\.hostStatus).filter { !$0.details.copiesVolumes }.map(\.host)
         guard hosts.count - earlier.count < 3 else { return nil }
         if hosts.count >= 3 {
@@ -91,10 +91,11 @@ package struct TakeoverReport {
     }
 
     /// Returns the notes about `takeover` that `mesh plan` and `mesh apply` print.
-    package static func planNotes(for specs: [WorkloadSpec], _ paths: MeshPaths) -> [String] {
+    package static func takeoverNotesForPlan(for specs: [WorkloadSpec], _ paths: MeshPaths) -> [String] {
         let wanted = specs.filter { $0.placement.data.takesOver && !$0.volumes.isEmpty }
         guard !wanted.isEmpty else { return [] }
-        let shortage = voterShortage(in: (try? DomainHosts.connectIfSynced(paths)?.allHosts()) ?? [])
+        let shortage = problemIfTooFewVoters(
+            in: (try? DomainHosts.connectIfDomainStateReceived(paths)?.allHosts()) ?? [])
         return wanted.map { spec in
             guard let shortage else {
                 return

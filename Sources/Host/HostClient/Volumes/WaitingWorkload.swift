@@ -54,23 +54,25 @@ package struct WaitingWorkload {
             waiting.append(try WaitingWorkload(work, known, list, hosts))
         }
         return try waiting
-            + blockedOnHomeHost(hosts).filter {
+            + blockedOnTheirHomeHost(hosts).filter {
                 running.contains($0.workload) && (name ?? $0.workload) == $0.workload
             }
     }
 
     /// Returns the services that their home host has accepted but doesn't start.
-    package static func blockedOnHomeHost(_ hosts: DomainHosts) throws(CommandError) -> [WaitingWorkload] {
+    package static func blockedOnTheirHomeHost(_ hosts: DomainHosts) throws(CommandError) -> [WaitingWorkload]
+    {
         var held: [WaitingWorkload] = []
         for work in try hosts.placedWorkloads().works where work.shouldRun {
-            guard let volume = try BlockedVolume(among: work.volumes, home: work.homeHost, hosts) else {
+            guard let volume = try BlockedVolumeDiagnosis(among: work.volumes, home: work.homeHost, hosts)
+            else {
                 continue
             }
             held.append(WaitingWorkload(work, reason: volume.reason, advice: volume.advice))
             held[held.count - 1].isHeld = true
         }
         return try held
-            + (blockedByMissingLease(hosts) + blockedByHomeConflict(hosts)).filter { other in
+            + (blockedByLostLeaseQuorum(hosts) + blockedByHomeConflict(hosts)).filter { other in
                 !held.contains { $0.workload == other.workload }
             }
     }
@@ -95,7 +97,8 @@ package struct WaitingWorkload {
     }
 
     /// Returns the services that their home host keeps stopped, because too few of the lease's voters are reachable.
-    private static func blockedByMissingLease(_ hosts: DomainHosts) throws(CommandError) -> [WaitingWorkload]
+    private static func blockedByLostLeaseQuorum(_ hosts: DomainHosts) throws(CommandError)
+        -> [WaitingWorkload]
     {
         let list = try hosts.placedWorkloads()
         let works = list.works.filter { $0.shouldRun && $0.placement.data.lease != nil }
@@ -151,7 +154,7 @@ package struct WaitingWorkload {
         let gone = host == nil ? "is off" : "is not responding"
         let isMinority = !work.volumes.isEmpty && known.isMinorityAlive
         let command = "mesh hosts drain \(work.homeHost) --off" + (isMinority ? " --yes" : "")
-        let fixed: Mount? = try hosts.order(of: work.workload)?.spec?.mounts.first(
+        let fixed: Mount? = try hosts.deploymentOrder(of: work.workload)?.spec?.mounts.first(
             where: \.pinsWorkloadToHost)
         if let fixed {
             reason = "\(fixed.displayName) stays on \(work.homeHost), which \(gone)"
@@ -164,7 +167,8 @@ package struct WaitingWorkload {
             return
         }
         let group = try hosts.volumeGroups().first { $0.workloads.contains(work.workload.description) }
-        let copies = try hosts.volumeView().copies(of: group?.volumes ?? work.volumes, home: work.homeHost)
+        let copies = try hosts.fetchDomainVolumeView().copies(
+            of: group?.volumes ?? work.volumes, home: work.homeHost)
         let own = copies.all.first { $0.host == work.homeHost }
         reason =
             "its data is on \(work.homeHost), which \(gone)"
@@ -196,7 +200,7 @@ package struct WaitingWorkload {
                 [
                     "\($0.host) has a copy without \($0.lacking.joined(separator: ", ")), which \(copies.ageDescription(of: $0)); "
                         + "to start the service there, with that volume empty: "
-                        + "\(command) --accept-age \(copies.acceptAgeArgument(of: $0)) \(work.workload)"
+                        + "\(command) --accept-age \(copies.acceptAgeOptionValue(for: $0)) \(work.workload)"
                 ]
             }
             return (newer ?? []) + (partial ?? []) + [
@@ -220,7 +224,7 @@ package struct WaitingWorkload {
         return (newer ?? []) + [
             "\(copy.host) has an older copy, which \(copies.ageDescription(of: copy)); "
                 + "to start the service there, without any"
-                + " later writes: \(command) --accept-age \(copies.acceptAgeArgument(of: copy)) \(work.workload)"
+                + " later writes: \(command) --accept-age \(copies.acceptAgeOptionValue(for: copy)) \(work.workload)"
         ]
     }
 }

@@ -106,7 +106,7 @@ package final class DirectoryWatch {
     }
 
     /// Returns the changes since the last call, or nil if some events were lost.
-    package func takeChanges() -> [UInt64: Set<[UInt8]>]? {
+    package func takeChangedNamesByDirectory() -> [UInt64: Set<[UInt8]>]? {
         readPendingEvents()
         defer { (changes, count, isLost) = ([:], 0, false) }
         return isLost ? nil : changes

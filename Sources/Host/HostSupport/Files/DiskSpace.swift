@@ -5,7 +5,7 @@ import SystemIO
 package enum DiskSpace {
     /// Throws unless `bytes` fit while leaving a reserve free: a twentieth of the disk, or 1 GiB if that is less.
     package static func requireSpace(_ bytes: Int, at directory: String) throws {
-        guard let (free, spare) = freeAndReservedBytes(directory) else { throw writeError(directory) }
+        guard let (free, spare) = freeAndReservedBytes(at: directory) else { throw writeError(directory) }
         guard bytes > 0, free - bytes < spare else { return }
         throw CommandError(
             "not enough disk space: \(HumanReadable.bytes(free)) free, \(HumanReadable.bytes(bytes + spare)) needed",
@@ -14,10 +14,10 @@ package enum DiskSpace {
 
     /// Returns the largest size that `requireSpace` accepts; negative if the free space is already below the reserve.
     package static func availableBytes(at directory: String) -> Int? {
-        freeAndReservedBytes(directory).map { $0.free - $0.spare }
+        freeAndReservedBytes(at: directory).map { $0.free - $0.spare }
     }
 
-    private static func freeAndReservedBytes(_ directory: String) -> (free: Int, spare: Int)? {
+    private static func freeAndReservedBytes(at directory: String) -> (free: Int, spare: Int)? {
         var disk = statvfs()
         guard statvfs(directory, &disk) == 0 else { return nil }
         return (

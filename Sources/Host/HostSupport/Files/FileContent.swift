@@ -49,7 +49,7 @@ package enum StandardOutput {
 package enum StandardError {
     /// Writes `text` with secrets masked. A failed write is ignored, because there is nowhere to report it.
     package static func write(_ text: String) {
-        _ = FileBytes.write(Array(SecretCommandRunner.masked(text).utf8), to: STDERR_FILENO)
+        _ = FileBytes.write(Array(SecretCommandExecutor.masked(text).utf8), to: STDERR_FILENO)
     }
 }
 

@@ -15,7 +15,7 @@ package struct MeshDirectories {
         var paths = MeshPaths(
             runtime: runtimeDirectory ?? own.runtime, state: stateDirectory ?? own.state, config: own.config,
             cache: own.cache)
-        if stateDirectory == nil { paths.selectDomainDirectory() }
+        if stateDirectory == nil { paths.selectSystemDomainIfNodeIsShared() }
         return paths
     }
 }

@@ -8,7 +8,9 @@ import Workloads
 package enum PrivateDirectory {
     /// Creates a subdirectory of the state directory and its parents with mode 0700. The state directory itself may remain
     /// traversable by others.
-    package static func make(_ directory: String, in paths: MeshPaths) throws(CommandError) {
+    package static func createWithParents(_ directory: String, inStateDirectoryOf paths: MeshPaths)
+        throws(CommandError)
+    {
         try createIfMissing(paths.state)
         try verifyOwnerAndMode(paths.state)
         var path = paths.state
@@ -17,13 +19,13 @@ package enum PrivateDirectory {
             try createIfMissing(path)
             try verifyOwnerAndMode(path)
             guard chmod(path, 0o700) < 0 else { continue }
-            throw WriteFailure.unwritable(path)
+            throw FileWriteErrors.unwritable(path)
         }
     }
 
     private static func createIfMissing(_ path: String) throws(CommandError) {
         do { try Directory.createWithParents(path, parentMode: 0o755) } catch {
-            throw WriteFailure.unwritable(error.path, code: error.code)
+            throw FileWriteErrors.unwritable(error.path, code: error.code)
         }
     }
 

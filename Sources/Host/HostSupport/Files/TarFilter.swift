@@ -64,10 +64,10 @@ package struct TarFilter {
                 (rest, remaining) = (rest.dropFirst(content.count), remaining - content.count)
                 continue
             }
-            let part: ArraySlice<UInt8> = rest.prefix(try neededBytes() - pending.count)
+            let part: ArraySlice<UInt8> = rest.prefix(try byteCountNeededForHeader() - pending.count)
             pending += part
             rest = rest.dropFirst(part.count)
-            guard try pending.count == neededBytes() else { continue }
+            guard try pending.count == byteCountNeededForHeader() else { continue }
             defer { pending = [] }
             try processHeader(into: &output)
         }
@@ -80,7 +80,7 @@ package struct TarFilter {
     }
 
     /// Returns how many bytes to buffer: a header, plus its content if it is an extension header for the next entry.
-    private func neededBytes() throws(Refusal) -> Int {
+    private func byteCountNeededForHeader() throws(Refusal) -> Int {
         guard pending.count >= TarHeader.blockBytes, let header = try TarHeader(pending), header.isExtension
         else {
             return TarHeader.blockBytes
@@ -112,8 +112,8 @@ package struct TarFilter {
         case .file: remaining = TarHeader.sizeRoundedToBlocks(header.size)
         case .directory:
             let isParentThere: Bool = path.isEmpty || directories[Array(path.dropLast())] == true
-            let exists: Bool = isParentThere && options.hasDirectory(outputPath(path))
-            guard exists || !isParentThere || !options.hasFile(outputPath(path)) else {
+            let exists: Bool = isParentThere && options.hasDirectory(prependingTopLevelName(to: path))
+            guard exists || !isParentThere || !options.hasFile(prependingTopLevelName(to: path)) else {
                 throw Refusal(
                     reason:
                         "a directory would replace the file \(TarFilter.displayName(outputEntryName(for: path)))"
@@ -162,12 +162,12 @@ package struct TarFilter {
         return Array(parts.dropFirst(top.count))
     }
 
-    private func outputPath(_ path: Path) -> Path {
+    private func prependingTopLevelName(to path: Path) -> Path {
         ((options.newName ?? options.name).map { [$0] } ?? []) + path
     }
 
     private func outputEntryName(for path: Path) -> [UInt8] {
         let start: Path = options.hasBareNames && options.name != nil ? [] : [TarFilter.dot]
-        return Array((start + outputPath(path)).joined(separator: [TarFilter.slash]))
+        return Array((start + prependingTopLevelName(to: path)).joined(separator: [TarFilter.slash]))
     }
 }

@@ -53,7 +53,7 @@ package struct HTTPRequest: Equatable {
     }
 }
 
-extension HTTPRequest: ParsedRequest {
+extension HTTPRequest: SandboxParsableRequest {
     package var item: CBOR {
         .array([
             .text(method), .texts(path), .textKeyedMap(query, as: CBOR.text),

@@ -35,7 +35,8 @@ package struct HTTPServer {
     /// Serves HTTP requests until the process exits.
     ///
     /// - Parameter respond: returns the response, or nil if it has written to the connection itself.
-    package func serveRequests<Request: ParsedRequest>(_ respond: (Request, Int32) -> HTTPResponse?) -> Never
+    package func serveRequests<Request: SandboxParsableRequest>(_ respond: (Request, Int32) -> HTTPResponse?)
+        -> Never
     {
         serveConnections { connection in HTTPServer.handleRequest(connection) { respond($0, connection) } }
     }
@@ -79,13 +80,13 @@ package struct HTTPServer {
         }
     }
 
-    private static func handleRequest<Request: ParsedRequest>(
+    private static func handleRequest<Request: SandboxParsableRequest>(
         _ connection: Int32, _ respond: (Request) -> HTTPResponse?
     ) {
         signal(SIGALRM, SIG_DFL)
         signal(SIGPIPE, SIG_IGN)
-        let item: CBOR? = SandboxedRequestParser.readHead(
-            from: connection, atMost: HTTPRequest.bytesMaximum, seconds: timeoutSeconds
+        let item: CBOR? = SandboxedRequestParser.parseHeadInSandbox(
+            from: connection, maximumBytes: HTTPRequest.bytesMaximum, timeoutSeconds: timeoutSeconds
         ) { Request(parsing: $0)?.item ?? .null }
         guard let item else { return }
         Socket.setSendTimeout(milliseconds: 30_000, on: connection)

@@ -16,8 +16,9 @@ package enum SandboxedRequestParser {
     ///
     /// - Parameter parse: runs in the sandboxed process, with the lines of the head.
     /// - Returns: CBOR null if the head is truncated or too long; nil on timeout, or if the parser has crashed.
-    package static func readHead(
-        from connection: Int32, atMost limit: Int, seconds: Int, _ parse: ([UInt8]) -> CBOR
+    package static func parseHeadInSandbox(
+        from connection: Int32, maximumBytes limit: Int, timeoutSeconds seconds: Int,
+        _ parse: ([UInt8]) -> CBOR
     ) -> CBOR? {
         let result: [UInt8]? = ForkedWork.runInChildProcess(atMost: resultBytesMaximum, seconds: seconds) {
             channel in
@@ -39,7 +40,7 @@ package enum SandboxedRequestParser {
 }
 
 /// A request that the sandboxed parser produces and passes to its parent as CBOR.
-package protocol ParsedRequest {
+package protocol SandboxParsableRequest {
     /// Parses a request in the sandboxed process. `head` contains all lines before the empty line.
     init?(parsing head: [UInt8])
     var item: CBOR { get }
@@ -47,6 +48,6 @@ package protocol ParsedRequest {
     var method: String { get }
 }
 
-extension ParsedRequest {
+extension SandboxParsableRequest {
     package var isReadOnlyMethod: Bool { method == "GET" || method == "HEAD" }
 }

@@ -7,7 +7,7 @@ import SystemIO
 
 extension Socket {
     /// Returns a blocking listener and its port, which the kernel chooses if `port` is 0. Returns nil and sets errno on failure.
-    package static func listening(onPort port: UInt16, isLoopback: Bool = false) -> (
+    package static func openTCPListener(onPort port: UInt16, isLoopback: Bool = false) -> (
         socket: Int32, port: UInt16
     )? {
         let endpoint = Endpoint(IPAddress(v4: isLoopback ? INADDR_LOOPBACK : INADDR_ANY), port)

@@ -8,8 +8,8 @@ package enum UserNotices {
     package static func send(_ text: String) { receiver?(text) }
 
     /// Runs `work` and passes the notices that it sends to `receiver`, including those from processes that it forks.
-    package static func withReceiver<Value>(
-        _ receiver: @escaping @Sendable (String) -> Void, during work: () throws -> Value
+    package static func deliverNotices<Value>(
+        to receiver: @escaping @Sendable (String) -> Void, during work: () throws -> Value
     ) rethrows -> Value {
         try $receiver.withValue(receiver, operation: work)
     }

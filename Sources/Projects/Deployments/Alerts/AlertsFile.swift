@@ -22,7 +22,7 @@ package enum AlertsFile {
         _ bytes: [UInt8], file: String,
         variable: @escaping (String) -> String? = { getenv($0).map { String(cString: $0) } }
     ) throws(ConfigurationFailure) -> [AlertReceiver] {
-        try TextFileNormalizer.retryingWithPlainSpaces(bytes) { (bytes) throws(ConfigurationFailure) in
+        try TextFileNormalizer.parseRetryingWithASCIISpaces(bytes) { (bytes) throws(ConfigurationFailure) in
             do throws(ConfigurationProblem) {
                 return try parseReceivers(bytes, AlertValueReader(variable: variable))
             } catch {
@@ -57,7 +57,7 @@ package enum AlertsFile {
         }
         let values = try ConfigurationCompiler.valuesByUniqueKey(
             pairs, knownKeys: ["mesh", "alerts"], context: "an alerts file")
-        try ConfigurationCompiler.checkSchemaVersion(pairs.first, line: root.line)
+        try ConfigurationCompiler.checkSchemaVersion(firstEntry: pairs.first, line: root.line)
         guard let list = values["alerts"], !list.isNull else {
             throw ConfigurationProblem(
                 line: root.line, "alerts has no receivers", fix: "add a receiver, or write alerts: none")

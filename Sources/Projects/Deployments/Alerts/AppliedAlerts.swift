@@ -33,7 +33,7 @@ package struct AppliedAlerts {
         let runner = try RunnerClient.connectOrStart(directories)
         let paths = runner.paths
         let hosts = try DomainHosts(runner)
-        try hosts?.waitUntilSynced()
+        try hosts?.waitForFirstHostStatuses()
         var settings = try StoredAlerts(paths).settings
         if settings.receivers != receivers || settings.time.milliseconds == 0 {
             (settings.receivers, settings.time) = (
@@ -43,7 +43,7 @@ package struct AppliedAlerts {
             // author of the change.
             _ = try runner.listInstances()
             try KeyFiles.makeDirectory(paths.alertsDirectory)
-            try KeyFiles.replace(paths.alertSettingsFile, settings.encoded())
+            try KeyFiles.writeAtomically(paths.alertSettingsFile, settings.encoded())
         }
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 10_000
         repeat {
@@ -62,7 +62,9 @@ package struct AppliedAlerts {
             alerts: OutcomeText(receivers.isEmpty ? "disabled" : "will be sent to \(summary)", json: summary))
         let behind = stored.status.behind.map { "note: \($0) has not received the alert settings yet" }
         return behind
-            + stored.deliveryFindings(hosts, isRunning: true).map { "note: alerts: \($0.text); \($0.fix)" }
-            + stored.unmatchedFilterFindings(runner).map { "warning: alerts: \($0.text); \($0.fix)" }
+            + stored.alertDeliveryProblems(hosts, isRunning: true).map {
+                "note: alerts: \($0.text); \($0.fix)"
+            }
+            + stored.unmatchedReceiverFilterFindings(runner).map { "warning: alerts: \($0.text); \($0.fix)" }
     }
 }

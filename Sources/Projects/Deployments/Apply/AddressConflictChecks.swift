@@ -58,7 +58,7 @@ enum AddressConflictChecks {
     }
 
     private static func publishesPort(_ name: WorkloadName, _ port: ServicePort, _ paths: MeshPaths) -> Bool {
-        guard let spec = StoredOrders.spec(of: name, in: paths) else { return false }
+        guard let spec = DeploymentOrderDiskReader.readWorkloadSpec(of: name, in: paths) else { return false }
         return (spec.published + (spec.configurationWithoutPeers?.publish ?? [])).contains { $0.port == port }
     }
 }

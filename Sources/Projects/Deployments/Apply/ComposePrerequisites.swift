@@ -87,7 +87,8 @@ package struct ComposePrerequisites {
             for case let name? in workload.configuration.images.map({
                 try? ContainerImageName(parsing: $0.name)
             })
-            where StoredOrders.spec(of: workload.spec.workload, in: paths)?.images[name] != nil
+            where DeploymentOrderDiskReader.readWorkloadSpec(of: workload.spec.workload, in: paths)?.images[
+                name] != nil
                 && seen.insert(name).inserted
             {
                 guard let digest = store.digestToAdopt(for: name, in: workload.spec.workload),
@@ -132,7 +133,7 @@ package struct ComposePrerequisites {
         switch file.content {
         case .text(let text): Array(text.utf8)
         case .copy(let path): try FileContent.read(path, atMost: 64 << 20)
-        case .output(let command): try SecretCommandRunner.output(of: command)
+        case .output(let command): try SecretCommandExecutor.output(of: command)
         }
     }
 
@@ -143,7 +144,7 @@ package struct ComposePrerequisites {
         throws(CommandError)
     {
         let location = paths.volumeDirectory(file.name, of: namespace)
-        try PrivateDirectory.make(FilePath.directory(of: location), in: paths)
+        try PrivateDirectory.createWithParents(FilePath.directory(of: location), inStateDirectoryOf: paths)
         let draft = "\(location).\(getpid())"
         try FileContent.write(content, to: draft)
         // Open the file first, because its final owner and mode may deny this user access.
@@ -165,7 +166,7 @@ package struct ComposePrerequisites {
         throws(CommandError)
     {
         guard let owner = file.owner, owner != "0:0" else { return }
-        let run: ExternalToolRun = try UserNamespaceCommands.run(["chown", owner, path])
+        let run: ExternalToolResult = try UserNamespaceRunner.runInUserNamespace(["chown", owner, path])
         guard run.hasSucceeded else {
             throw CommandError(
                 "cannot change the owner of \(file.name) to \(owner): "

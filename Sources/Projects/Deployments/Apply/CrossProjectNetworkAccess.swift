@@ -19,7 +19,7 @@ package struct CrossProjectNetworkAccess {
 
     init(_ plan: ComposePlan, in paths: MeshPaths) throws(CommandError) {
         workloads = plan.workloads
-        let specs = StoredOrders.specs(in: paths)
+        let specs = DeploymentOrderDiskReader.specs(in: paths)
         let own = Dictionary(grouping: workloads.flatMap(\.networks), by: \.network)
         others = specs.values.filter { spec in
             spec.workload.namespace != plan.namespace

@@ -13,7 +13,7 @@ package struct DependencyValidation {
 
     /// Checks the dependencies, and throws if a workload could never start.
     package init(_ applied: [AppliedWorkload], in paths: MeshPaths) throws(CommandError) {
-        var specs = StoredOrders.specs(in: paths)
+        var specs = DeploymentOrderDiskReader.specs(in: paths)
         for workload in applied { specs[workload.spec.workload] = workload.spec }
         if let circle = StartDependency.findDependencyCycle(in: specs.mapValues(\.needs)) {
             let way = (circle + [circle[0]]).map(\.description).joined(separator: " needs ")

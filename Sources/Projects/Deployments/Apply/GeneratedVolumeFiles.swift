@@ -59,13 +59,13 @@ package struct GeneratedVolumeFiles {
         guard let owner = file.owner, owner != "0:0" else { return (geteuid(), getegid()) }
         if let known = owners[owner] { return known }
         var template: [CChar] = Array("/tmp/mesh-owner.XXXXXX".utf8CString)
-        guard let made = mkdtemp(&template) else { throw WriteFailure.unwritable("/tmp") }
+        guard let made = mkdtemp(&template) else { throw FileWriteErrors.unwritable("/tmp") }
         let directory = String(cString: made)
         defer { _ = try? removeTree(directory) }
         try FileContent.write([], to: directory + "/file")
         try ComposePrerequisites.changeOwner(directory + "/file", toOwnerOf: file)
         var status = stat()
-        guard stat(directory + "/file", &status) == 0 else { throw WriteFailure.unwritable(directory) }
+        guard stat(directory + "/file", &status) == 0 else { throw FileWriteErrors.unwritable(directory) }
         owners[owner] = (status.st_uid, status.st_gid)
         return (status.st_uid, status.st_gid)
     }

@@ -87,13 +87,15 @@ package enum IneffectiveProtectionSettings {
 
     /// Returns the findings for `mesh check`. Calls `coverageGaps` again, because deployment orders from earlier releases don't
     /// store its warnings.
-    package static func findings(_ paths: MeshPaths) -> [Finding] {
+    package static func findings(_ paths: MeshPaths) -> [CheckFinding] {
         guard let runner = try? RunnerClient(paths) else { return [] }
         var found: [ConfigurationError: String] = [:]
-        for hosts in [DomainHosts(own: runner), DomainHosts.connectIfSynced(paths)].compactMap({ $0 }) {
+        for hosts in [DomainHosts(own: runner), DomainHosts.connectIfDomainStateReceived(paths)].compactMap({
+            $0
+        }) {
             let works = (try? hosts.placedWorkloads().works) ?? []
             let workloads = works.compactMap { work -> AppliedWorkload? in
-                guard let spec = (try? hosts.order(of: work.workload))?.spec,
+                guard let spec = (try? hosts.deploymentOrder(of: work.workload))?.spec,
                     let typed = spec.decodedConfiguration
                 else {
                     return nil
@@ -108,6 +110,6 @@ package enum IneffectiveProtectionSettings {
                 }
             }
         }
-        return found.map { .bad("settings", "\($1): \($0.what)", fix: $0.fix) }.sorted { $0.text < $1.text }
+        return found.map { .error("settings", "\($1): \($0.what)", fix: $0.fix) }.sorted { $0.text < $1.text }
     }
 }

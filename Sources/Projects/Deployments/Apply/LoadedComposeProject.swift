@@ -52,7 +52,7 @@ package struct LoadedComposeProject {
             plan = ComposePlan(
                 project, surroundings,
                 host: ComposeHostFacilities(
-                    freePort: ports.allocatePort, stateRelay: StateRelayProgram.command,
+                    freePort: ports.allocatePort, stateRelay: StateRelayCommandLine.command,
                     trustDomain: trustDomain))
         } catch let note as FileNote {
             throw ConfigurationFailure(
@@ -71,7 +71,7 @@ package struct LoadedComposeProject {
         InheritedImageVolumes.addSharedVolumes(&workloads, in: directories)
         if runsCommands, refusals.isEmpty {
             for case .output(let command) in networks.workloads.flatMap(\.files).map(\.content) {
-                _ = try SecretCommandRunner.output(of: command)
+                _ = try SecretCommandExecutor.output(of: command)
             }
         }
         SecretAndConfigTracking.addContentHashes(&workloads, in: directories)
@@ -102,8 +102,9 @@ package struct LoadedComposeProject {
     private static func isDataStoredInDomain(
         _ path: String, of workload: ComposeWorkload, in file: String, _ paths: MeshPaths
     ) -> Bool {
-        let standing = StoredOrders.order(
-            PlacementOrder.storeKey(of: workload.configuration.workload), .domain, in: paths)?.spec
+        let standing = DeploymentOrderDiskReader.readDeploymentOrder(
+            forKey: PlacementOrder.storeKey(of: workload.configuration.workload), scope: .domain, in: paths)?
+            .spec
         let targets: [String] = workload.configuration.images.flatMap(\.volumes).filter {
             $0.source == .path(path)
         }.map(\.target)
@@ -181,14 +182,18 @@ package struct LoadedComposeProject {
             else { continue }
             // Determine whether the workload is deployed only on this host. If it is deployed domain-wide instead, its project
             // may have been applied from a directory on another host.
-            let isOwn = StoredOrders.order(PlacementOrder.storeKey(of: name), .domain, in: paths)?.spec == nil
+            let isOwn =
+                DeploymentOrderDiskReader.readDeploymentOrder(
+                    forKey: PlacementOrder.storeKey(of: name), scope: .domain, in: paths)?.spec == nil
             // For a project received from another machine, the directory on this host is expected to differ from the directory
             // where the project was first applied.
             if let received, !isOwn || !hasWritableProjectBindMounts(spec) || directory == received.directory
             {
                 continue
             }
-            guard isOwn || !isExport && StoredOrders.isOrderSignedByThisHost(name, in: paths) else {
+            guard
+                isOwn || !isExport && DeploymentOrderDiskReader.isDeploymentSignedByThisHost(name, in: paths)
+            else {
                 continue
             }
             throw CommandError(
@@ -200,8 +205,10 @@ package struct LoadedComposeProject {
     }
 
     private func deployedSpecs(in paths: MeshPaths) -> [(WorkloadName, WorkloadSpec)] {
-        StoredOrders.specs(in: paths).filter { $0.key.namespace == plan.namespace }.sorted { $0.key < $1.key }
-            .map { ($0.key, $0.value) }
+        DeploymentOrderDiskReader.specs(in: paths).filter { $0.key.namespace == plan.namespace }.sorted {
+            $0.key < $1.key
+        }
+        .map { ($0.key, $0.value) }
     }
 
     /// Returns a note for each deployed service that came from this file but is no longer in it.
@@ -320,7 +327,7 @@ final class HostPortAllocator {
     private func previouslyAssignedPort(
         _ workload: WorkloadName, _ wanted: PortPublication, _ range: ClosedRange<UInt16>
     ) -> UInt16? {
-        guard let spec = StoredOrders.spec(of: workload, in: directories),
+        guard let spec = DeploymentOrderDiskReader.readWorkloadSpec(of: workload, in: directories),
             let before = spec.readConfiguration(trustDomain: trustDomain)
         else { return nil }
         let same = (before.publish + spec.published).first {

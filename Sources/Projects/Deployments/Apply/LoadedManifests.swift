@@ -32,7 +32,8 @@ package struct LoadedManifests {
         }
         let ports = HostPortAllocator(directories, trustDomain: trustDomain)
         plan = ManifestPlan(
-            documents, namespace: namespace, relay: StateRelayProgram.command, freePort: ports.allocatePort)
+            documents, namespace: namespace, relay: StateRelayCommandLine.command,
+            freePort: ports.allocatePort)
         let generated = Dictionary(grouping: plan.files, by: \.namespace).mapValues { files in
             Set(files.map { String($0.path.prefix { $0 != "/" }) })
         }
@@ -117,7 +118,7 @@ package struct LoadedManifests {
     private static func write(_ file: ManifestVolumeFile, in paths: MeshPaths) throws(CommandError) {
         let location = paths.volumeDirectory(file.path, of: file.namespace)
         var parent = FilePath.directory(of: paths.volumeDirectory("x", of: file.namespace))
-        try PrivateDirectory.make(parent, in: paths)
+        try PrivateDirectory.createWithParents(parent, inStateDirectoryOf: paths)
         for part in file.path.split(separator: "/").dropLast() {
             parent += "/\(part)"
             try? Directory.createDurably(parent, mode: 0o755)

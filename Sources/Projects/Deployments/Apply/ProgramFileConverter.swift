@@ -66,7 +66,7 @@ package struct ProgramFileConverter {
     private func rejectMisnamedProcfile(_ text: String) throws(FileNote) {
         let isOther =
             path.hasSuffix(".yaml") || path.hasSuffix(".yml")
-            || ConfigurationKind(Array(text.utf8)) != .workload
+            || ConfigurationFileKind(Array(text.utf8)) != .workload
         guard !isOther, Procfile.looksLikeProcfile(text),
             !text.lines.contains(where: { $0.hasPrefix("workload:") })
         else { return }
@@ -107,7 +107,8 @@ package struct ProgramFileConverter {
         configuration.command = program.command
         configuration.restart = program.restart
         let names = WorkloadNameContext(
-            namespace: configuration.workload.namespace, trustDomain: TrustFiles.trustDomainName(.current()))
+            namespace: configuration.workload.namespace,
+            trustDomain: StoredTrustState.trustDomainName(.current()))
         var settings = program.settings
         if let user = program.user { settings.append(.init(key: "user", value: user, line: 1)) }
         for setting in settings where setting.key != "namespace" && setting.key != "workload" {

@@ -31,7 +31,7 @@ package enum ScheduleValidation {
         let parts = zone.split(separator: "/")
         let directory = parts.count > 1 ? "/\(parts[0])" : ""
         let known = FileBytes.entryNames(inDirectory: zones + directory)
-        let near = Spelling.closestMatch(to: String(parts[parts.count - 1]), in: known)
+        let near = SpellingSuggestions.closestMatch(to: String(parts[parts.count - 1]), in: known)
         return ConfigurationError(
             "unknown time zone \(zone)",
             fix: near.map { "did you mean \(directory.dropFirst())\(directory.isEmpty ? "" : "/")\($0)?" }

@@ -33,7 +33,7 @@ package enum SecretAndConfigTracking {
                     case .text(let text): SHA256.hash(Array(text.utf8)).hex
                     case .copy(let path): hash(ofFile: path)
                     case .output(let command):
-                        SecretCommandRunner.cachedOutput(command).map { SHA256.hash($0).hex }
+                        SecretCommandExecutor.cachedOutput(command).map { SHA256.hash($0).hex }
                     }
                 lines.append("\(wanted ?? "") \(file.owner ?? "") \(file.mode)")
                 let written = hash(
@@ -57,7 +57,7 @@ package enum SecretAndConfigTracking {
         let former = Set(specs.flatMap(places))
         guard !former.isEmpty else { return }
         // Use `unlink`, which doesn't remove directories. A directory at the secret's path would be a user's data.
-        for place in former.subtracting(StoredOrders.specs(in: paths).values.flatMap(places)) {
+        for place in former.subtracting(DeploymentOrderDiskReader.specs(in: paths).values.flatMap(places)) {
             unlink(place)
         }
     }

@@ -42,7 +42,7 @@ package enum SiteDeployment {
         }
         let runner: RunnerClient? =
             routes.isEmpty && applied.allSatisfy(\.configuration.publish.isEmpty)
-            ? nil : try RunnerClient.connectIfWorkloadsExist(directories)
+            ? nil : try RunnerClient.connectOrStartIfWorkloadsExist(directories)
         if let runner {
             try AddressConflictChecks.requirePortsAndSitesFree(workloads, removing: removed, runner)
         }

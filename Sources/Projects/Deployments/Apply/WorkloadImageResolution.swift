@@ -19,7 +19,8 @@ package enum WorkloadImageResolution {
         let store = ImageStore(paths: paths)
         // Cache the health check of each image, because searching the stored deployment orders requires decoding their configs,
         // which is slow.
-        lazy var checked: [WorkloadSpec] = StoredOrders.currentAndPreviousSpecs(in: paths).filter {
+        lazy var checked: [WorkloadSpec] = DeploymentOrderDiskReader.currentAndPreviousSpecs(in: paths).filter
+        {
             $0.health != nil
         }
         var checks: [String: HealthCheck?] = [:]
@@ -33,7 +34,8 @@ package enum WorkloadImageResolution {
         for index in workloads.indices {
             let configuration = workloads[index].configuration
             let updated = try autoUpdatedSpec(of: workloads[index], in: paths, wasJustPulled: isFresh)
-            let standing: WorkloadSpec? = StoredOrders.spec(of: configuration.workload, in: paths)
+            let standing: WorkloadSpec? = DeploymentOrderDiskReader.readWorkloadSpec(
+                of: configuration.workload, in: paths)
             var (digests, origins): (ImageDigests, [String: MultiPlatformImageInfo]) = (ImageDigests(), [:])
             var isPinned: Bool = configuration.placement.update.isSet
             for settings in configuration.images {
@@ -122,7 +124,7 @@ package enum WorkloadImageResolution {
                 fix: "don't combine update with build or pull_policy: never", exitCode: 2)
         }
         guard !isFresh, workload.compose?.pulling != .always,
-            let standing = StoredOrders.spec(of: workload.spec.workload, in: paths),
+            let standing = DeploymentOrderDiskReader.readWorkloadSpec(of: workload.spec.workload, in: paths),
             standing.placement.update.isSet
         else { return nil }
         return standing

@@ -28,7 +28,7 @@ struct Buildah {
             else { continue }
             _ = try? removeTree("\(paths.state)/builds/\(name)")
         }
-        try PrivateDirectory.make(directory + "/empty", in: paths)
+        try PrivateDirectory.createWithParents(directory + "/empty", inStateDirectoryOf: paths)
         _ = try writeFile("registries.conf", Buildah.registriesConfig(local))
     }
 
@@ -83,7 +83,7 @@ struct Buildah {
     }
 
     func build(_ context: String, _ options: [String], as name: ContainerImageName) throws(CommandError)
-        -> ExternalToolRun
+        -> ExternalToolResult
     {
         let former = try imageID(of: name)
         var words =
@@ -116,14 +116,14 @@ struct Buildah {
         Buildah.lastOutputWord(try run(["images", "--quiet", privateTag(for: name)]))
     }
 
-    private static func lastOutputWord(_ run: ExternalToolRun) -> String? {
+    private static func lastOutputWord(_ run: ExternalToolResult) -> String? {
         String(decoding: run.output, as: UTF8.self).split(whereSeparator: \.isWhitespace).last.map(
             String.init)
     }
 
     /// Runs buildah in an empty directory, because buildah looks for a Dockerfile in its working directory first.
-    private func run(_ words: [String], isShown: Bool = false) throws(CommandError) -> ExternalToolRun {
-        try ExternalToolRun.run(
+    private func run(_ words: [String], isShown: Bool = false) throws(CommandError) -> ExternalToolResult {
+        try ExternalToolResult.run(
             ImageSource.toolPrefix + [
                 "env", "--chdir", directory + "/empty", "buildah", "--registries-conf",
                 directory + "/registries.conf",

@@ -163,7 +163,7 @@ struct ProjectImageBuilder {
                 options += ["--secret", "id=\(name),src=\(try buildah.writeFile("secret-\(index)", text))"]
             case .output(let command):
                 let path = try buildah.writeFile("secret-\(index)", "")
-                try FileContent.write(try SecretCommandRunner.output(of: command), to: path)
+                try FileContent.write(try SecretCommandExecutor.output(of: command), to: path)
                 options += ["--secret", "id=\(name),src=\(path)"]
             }
         }

@@ -82,7 +82,7 @@ package struct CurrentProjectNames {
         let isOwn: Bool =
             services.contains(label)
             || (try? WorkloadName(namespace: namespace, name: label)).flatMap {
-                StoredOrders.spec(of: $0, in: paths)
+                DeploymentOrderDiskReader.readWorkloadSpec(of: $0, in: paths)
             } != nil
         return isOwn ? "\(namespace)/\(label)\(text.dropFirst(bare.count))" : nil
     }
@@ -165,7 +165,7 @@ package struct CurrentProjectNames {
         )
         .split { $0.isWhitespace || "\"'".contains($0) }.first.map(String.init)
         let applied = Set(
-            StoredOrders.specs(in: paths).values.filter { $0.source == directory.files[0] }.map {
+            DeploymentOrderDiskReader.specs(in: paths).values.filter { $0.source == directory.files[0] }.map {
                 $0.composeOrigin?.project.writtenName ?? $0.workload.namespace
             })
         let guesses: [String?] = [

@@ -76,7 +76,7 @@ package struct KnownProjects {
 
     package func all() throws(CommandError) -> [KnownProject] {
         let specs: [String: [WorkloadSpec]] = Dictionary(
-            grouping: StoredOrders.specs(in: paths).values.filter {
+            grouping: DeploymentOrderDiskReader.specs(in: paths).values.filter {
                 $0.isFromCompose && !IdentityPattern.meshOwn.matches($0.workload)
             }, by: \.workload.namespace)
         let stateDirectory: String = paths.state + "/data"
@@ -96,7 +96,7 @@ package struct KnownProjects {
 
     /// The volumes of all hosts, as `NAMESPACE/NAME`.
     package func volumeNamesOnAllHosts() throws(CommandError) -> Set<String> {
-        let hosts: [DomainHosts.Host] = try DomainHosts.connectIfSynced(paths)?.allHosts() ?? []
+        let hosts: [DomainHosts.Host] = try DomainHosts.connectIfDomainStateReceived(paths)?.allHosts() ?? []
         return Set(hosts.flatMap(\.hostStatus.volumes) + ManagedVolume.all(in: paths).map(\.qualifiedName))
     }
 
@@ -155,8 +155,8 @@ package struct KnownProjects {
             (localMetadataPath(identity.namespace), json.bytes),
         ]
         for (path, content) in files where FileBytes.read(path) != content {
-            try PrivateDirectory.make(paths.composeDirectory, in: paths)
-            try KeyFiles.replace(path, content)
+            try PrivateDirectory.createWithParents(paths.composeDirectory, inStateDirectoryOf: paths)
+            try KeyFiles.writeAtomically(path, content)
         }
     }
 }

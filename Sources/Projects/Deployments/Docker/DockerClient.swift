@@ -16,7 +16,7 @@ package struct DockerClient {
     package init(unchecked line: String) throws(CommandError) {
         // Replace the word `docker` with the path of the real binary, because `docker` may be a symbolic link to mesh. This
         // includes `sudo docker`, because `sudo` drops the environment variable that bypasses such a link.
-        let words: [String] = Spelling.splitCommandLine(line).map {
+        let words: [String] = SpellingSuggestions.splitCommandLine(line).map {
             $0 == "docker" ? RealDockerLocator.programPath($0) ?? $0 : $0
         }
         let path = getenv("PATH").map { String(cString: $0) } ?? ""
@@ -33,7 +33,8 @@ package struct DockerClient {
     /// Creates a client, and throws if the docker engine doesn't respond.
     package init(_ line: String) throws(CommandError) {
         try self.init(unchecked: line)
-        let run = try ExternalToolRun.run(command + ["version"], hasStalled: DockerClient.makeTimeoutCheck())
+        let run = try ExternalToolResult.run(
+            command + ["version"], hasStalled: DockerClient.makeTimeoutCheck())
         guard run.hasSucceeded else {
             throw CommandError(
                 "docker is not responding, so nothing was changed: "
@@ -52,7 +53,7 @@ package struct DockerClient {
     /// a timeout.
     package func inspectImage(_ name: String) throws(CommandError) -> JSON? {
         let isLate: () -> Bool = DockerClient.makeTimeoutCheck(seconds: 10)
-        let run = try ExternalToolRun.run(command + ["image", "inspect", name], hasStalled: isLate)
+        let run = try ExternalToolResult.run(command + ["image", "inspect", name], hasStalled: isLate)
         guard run.hasSucceeded else { return isLate() ? nil : .null }
         return JSON(parsing: run.output)?.list.first ?? .null
     }
@@ -60,7 +61,7 @@ package struct DockerClient {
     /// Returns the output lines of a docker command, or nil if the command fails or times out.
     package func outputLines(_ words: [String]) -> [String]? {
         guard
-            let run = try? ExternalToolRun.run(
+            let run = try? ExternalToolResult.run(
                 command + words, hasStalled: DockerClient.makeTimeoutCheck(seconds: 10)),
             run.hasSucceeded
         else { return nil }
@@ -69,10 +70,10 @@ package struct DockerClient {
 
     /// Runs a docker command, and returns its output lines.
     @discardableResult
-    package func run(_ words: [String], through pipe: ExternalToolRun.Pipe? = nil) throws(CommandError)
+    package func run(_ words: [String], through pipe: ExternalToolResult.Pipe? = nil) throws(CommandError)
         -> [String]
     {
-        let run = try ExternalToolRun.run(command + words, through: pipe)
+        let run = try ExternalToolResult.run(command + words, through: pipe)
         guard run.hasSucceeded else {
             throw CommandError(
                 "docker \(words[0]) failed: \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
@@ -83,16 +84,17 @@ package struct DockerClient {
 
     /// Runs docker with another program's output piped to its standard input. Throws if either program fails.
     func pipeInput(_ words: [String], from source: PipeSource) throws(CommandError) {
-        let pipe = ExternalToolRun.Pipe(STDOUT_FILENO) { (output: Int32) throws(CommandError) in
+        let pipe = ExternalToolResult.Pipe(STDOUT_FILENO) { (output: Int32) throws(CommandError) in
             try run(
-                words, through: ExternalToolRun.Pipe(STDIN_FILENO) { DockerClient.copyBytes(output, to: $0) })
+                words,
+                through: ExternalToolResult.Pipe(STDIN_FILENO) { DockerClient.copyBytes(output, to: $0) })
         }
-        let read: ExternalToolRun
+        let read: ExternalToolResult
         switch source {
         case .files(let options):
-            read = try UserNamespaceCommands.run(
+            read = try UserNamespaceRunner.runInUserNamespace(
                 ["tar", "--create", "--numeric-owner"] + options, through: pipe)
-        case .docker(let words): read = try ExternalToolRun.run(command + words, through: pipe)
+        case .docker(let words): read = try ExternalToolResult.run(command + words, through: pipe)
         }
         guard read.hasSucceeded else {
             throw CommandError(
@@ -104,14 +106,15 @@ package struct DockerClient {
     /// Runs docker with its output going to a descriptor.
     package func write(_ words: [String], to descriptor: Int32) throws(CommandError) {
         try run(
-            words, through: ExternalToolRun.Pipe(STDOUT_FILENO) { DockerClient.copyBytes($0, to: descriptor) }
+            words,
+            through: ExternalToolResult.Pipe(STDOUT_FILENO) { DockerClient.copyBytes($0, to: descriptor) }
         )
     }
 
     /// Runs docker, and returns the SHA-256 of its output. The output also goes to the descriptor, if there is one.
     func outputDigest(of words: [String], writingTo descriptor: Int32? = nil) throws(CommandError) -> String {
         var hash = SHA256.Incremental()
-        let pipe = ExternalToolRun.Pipe(STDOUT_FILENO) { output in
+        let pipe = ExternalToolResult.Pipe(STDOUT_FILENO) { output in
             var isOpen: Bool = descriptor != nil
             DockerClient.readChunks(output) { bytes in
                 hash.update(bytes)
@@ -135,7 +138,7 @@ package struct DockerClient {
         try store.paths.makeImageDirectories()
         let path = "\(store.paths.incomingImagesDirectory)/\(getpid()).docker"
         let file: Int32 = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
-        guard file >= 0 else { throw WriteFailure.unwritable(path) }
+        guard file >= 0 else { throw FileWriteErrors.unwritable(path) }
         defer {
             close(file)
             unlink(path)

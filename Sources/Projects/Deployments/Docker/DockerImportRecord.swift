@@ -37,7 +37,7 @@ package struct DockerImportRecord {
     package init(of namespace: String, _ paths: MeshPaths, locks: Bool) throws(CommandError) {
         file = DockerImportRecord.recordPath(of: namespace, paths)
         if locks {
-            try PrivateDirectory.make(FilePath.directory(of: file), in: paths)
+            try PrivateDirectory.createWithParents(FilePath.directory(of: file), inStateDirectoryOf: paths)
             flock(open(file + ".lock", O_RDWR | O_CREAT | O_CLOEXEC, 0o600), LOCK_EX)
         }
         guard let json = FileBytes.read(file).flatMap({ JSON(parsing: $0) }) else { return }
@@ -125,6 +125,6 @@ package struct DockerImportRecord {
                     .object(["name": .text($0.name), "title": .text($0.title), "digest": .text($0.digest)])
                 }),
         ])
-        try KeyFiles.replace(file, Array("\(json)\n".utf8))
+        try KeyFiles.writeAtomically(file, Array("\(json)\n".utf8))
     }
 }

@@ -59,7 +59,7 @@ package struct DockerVolumeCopier {
 
     private func contentHashLabel(of volume: EjectedVolume) throws(CommandError) -> String {
         let script = "cd \"$1\" && find . -printf '%P %y %s %T@ %m %U:%G\\0' | LC_ALL=C sort -z | sha256sum"
-        let run = try UserNamespaceCommands.run(["sh", "-c", script, "sh", volume.directory])
+        let run = try UserNamespaceRunner.runInUserNamespace(["sh", "-c", script, "sh", volume.directory])
         guard run.hasSucceeded else {
             throw CommandError(
                 "cannot read \(volume.title): \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
@@ -201,15 +201,15 @@ package struct DockerVolumeCopier {
     {
         try volume.requireNoMounts()
         let home: String = FilePath.directory(of: volume.directory)
-        try PrivateDirectory.make(home, in: paths)
+        try PrivateDirectory.createWithParents(home, inStateDirectoryOf: paths)
         // The leading dot prevents a collision, because no volume name starts with one.
         let draft = "\(home)/.\(volume.name).coming"
-        defer { _ = try? UserNamespaceCommands.removeTrees([draft]) }
+        defer { _ = try? UserNamespaceRunner.removeTrees([draft]) }
         let source: [String] = ["cp", try createMountContainer(of: name, labels: []) + ":/volume", "-"]
         var read: Result<String, CommandError> = .success("")
-        let run: ExternalToolRun = try UserNamespaceCommands.runUnpackScript(
+        let run: ExternalToolResult = try UserNamespaceRunner.runUnpackScript(
             DockerVolumeCopier.unpacking, [draft], into: home,
-            through: ExternalToolRun.Pipe(STDIN_FILENO) { input in
+            through: ExternalToolResult.Pipe(STDIN_FILENO) { input in
                 read = Result { () throws(CommandError) in
                     try docker.outputDigest(of: source, writingTo: input)
                 }

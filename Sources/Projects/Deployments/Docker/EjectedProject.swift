@@ -61,9 +61,9 @@ package struct EjectedProject {
         name = compose.plan.project.dockerName
         paths = directories.paths
         self.isLocal = isLocal
-        if let runner = try RunnerClient.connectIfWorkloadsExist(directories) {
+        if let runner = try RunnerClient.connectOrStartIfWorkloadsExist(directories) {
             domain = try DomainHosts(runner)
-            try domain?.waitUntilSynced()
+            try domain?.waitForFirstHostStatuses()
             groups = try domain?.volumeGroups() ?? []
             for hosts in [DomainHosts(own: runner)] + [domain].compactMap({ $0 }) {
                 try addWorkloads(hosts, compose)
@@ -102,14 +102,15 @@ package struct EjectedProject {
         }
         var names: [WorkloadName] = []
         for work in works {
-            let order: PlacementOrder? = try hosts.fetchAcceptedOrder(.order(work.workload))
+            let order: PlacementOrder? = try hosts.fetchDeploymentOrderFromRunner(.order(work.workload))
             if work.shouldRun || order?.isPause == true { names.append(work.workload) }
         }
         isRunning = isRunning || works.contains(where: \.shouldRun)
-        if let name = names.first(where: { !hosts.mayOperate($0) }) {
+        if let name = names.first(where: { !hosts.mayDeployWorkload($0) }) {
             throw CommandError(
                 "this host has no operator key for \(name)",
-                fix: OperatorRoleChecks.missingKeyAdvice(paths, keyCommand: "mesh trust operator-key"))
+                fix: OperatorRoleDiagnostics.adviceForMissingSigningKey(
+                    paths, keyCommand: "mesh trust operator-key"))
         }
         if !names.isEmpty { services.append((hosts, names)) }
     }
@@ -171,7 +172,7 @@ package struct EjectedProject {
         let name: WorkloadName = workload.configuration.workload
         let program: String =
             service.configuration.workload == name ? "" : service.configuration.workload.name
-        return StoredOrders.spec(of: name, in: paths)?.mounts.filter {
+        return DeploymentOrderDiskReader.readWorkloadSpec(of: name, in: paths)?.mounts.filter {
             $0.isBackedByImplicitVolume && $0.program == program
         } ?? []
     }
@@ -180,7 +181,7 @@ package struct EjectedProject {
     /// `mesh down` no deployment order records where the data is, so the directory's marker (an extended attribute) is read
     /// instead.
     private mutating func addOutdatedBindMounts(of service: ComposeWorkload) throws {
-        guard let view = try domain?.volumeView() else { return }
+        guard let view = try domain?.fetchDomainVolumeView() else { return }
         for case .path(let path) in service.configuration.image.volumes.map(\.source) {
             guard
                 let stale = OutdatedBindDirectory(FormerVolumeEvidence.marksAlongPath(of: path, paths), view),
@@ -293,7 +294,8 @@ package struct EjectedProject {
         }
         let built = plan.project.builtImageNames(of: service.service)
         let image = DockerImageExport(
-            name: name, digest: StoredOrders.spec(of: workload, in: paths)?.images[name],
+            name: name,
+            digest: DeploymentOrderDiskReader.readWorkloadSpec(of: workload, in: paths)?.images[name],
             tags: built.isEmpty ? [name.shortName] : built)
         // Don't export an image that is referenced by digest, because docker can get such an image only from a registry.
         guard name.digest == nil else { return image }
@@ -350,6 +352,6 @@ package struct EjectedProject {
             "find", path, "-xdev", "-maxdepth", "3", "!", "-uid", "0", "!", "-uid", "65534", "-print",
             "-quit",
         ]
-        return (try? UserNamespaceCommands.run(words))?.output.isEmpty == false
+        return (try? UserNamespaceRunner.runInUserNamespace(words))?.output.isEmpty == false
     }
 }

@@ -10,10 +10,11 @@ extension DomainHosts {
     /// Asks `host` to discard `data`, and returns one line of text per change.
     func discard(_ data: DataDiscardRequest, on host: String) throws(CommandError) -> [String] {
         try CommandError.withHostPrefix(host) {
-            let link = try HostLink(to: host, runner.paths)
+            let link = try AuthenticatedHostConnection(to: host, runner.paths)
             try link.send(.query(data.query.encoded))
             let lines: [JSON] =
-                JSON(parsing: try link.receiveBytesResponse(within: HostLink.workSeconds))?.list ?? []
+                JSON(parsing: try link.receiveBytesResponse(within: AuthenticatedHostConnection.workSeconds))?
+                .list ?? []
             _ = try link.receiveResponse()
             return lines.compactMap(\.text).map { "\($0) (on \(host))" }
         }
@@ -21,7 +22,7 @@ extension DomainHosts {
 
     /// Waits until no host status lists these volumes, because the next `up` chooses the volumes' home hosts from those statuses.
     func waitUntilNoHostReports(_ volumes: [String]) throws(CommandError) {
-        try waitForStatuses {
+        try waitUntilAllLiveHostsSatisfy {
             $0.volumes.isDisjoint(with: volumes) && $0.details.volumeCopies(containingAnyOf: volumes).isEmpty
         }
     }

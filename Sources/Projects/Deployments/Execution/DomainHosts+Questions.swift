@@ -24,7 +24,9 @@ extension DomainHosts {
             () throws(CommandError) -> Bool? in
             let all: [Host] = try allHosts()
             if try placedWorkloads().isHeard, all.count > 1 { return all.isMajorityAlive }
-            let others: [KnownHost] = ((try? NodeQuery.hosts(runner.paths)) ?? []).filter { !$0.isOwn }
+            let others: [KnownHost] = ((try? NodeQueryConnection.hosts(runner.paths)) ?? []).filter {
+                !$0.isOwn
+            }
             guard others.contains(where: \.isHere) else { return false }
             // Other hosts are up, but haven't appeared in the replicated host state. After the timeout, assume that they don't
             // take part in scheduling.
@@ -36,7 +38,7 @@ extension DomainHosts {
     /// Returns the workload names in use in the domain that this host has just joined, or nil if they can't be determined yet.
     package static func workloadNamesInUse(_ runner: RunnerClient) throws -> Set<WorkloadName>? {
         guard let hosts = try DomainHosts(runner) else { return [] }
-        try hosts.waitUntilSynced()
+        try hosts.waitForFirstHostStatuses()
         try hosts.waitForNewHosts()
         guard try hosts.hasCompleteDomainView() else { return nil }
         // Include the workloads that hosts report as assigned to them, because a host's status may arrive before the deployment
@@ -51,9 +53,9 @@ extension DomainHosts {
     package static func isAnyOrderedToRun(of names: Set<WorkloadName>, _ directories: MeshDirectories) throws
         -> Bool
     {
-        guard let runner = try RunnerClient.connectIfWorkloadsExist(directories) else { return false }
+        guard let runner = try RunnerClient.connectOrStartIfWorkloadsExist(directories) else { return false }
         let domain: DomainHosts? = try DomainHosts(runner)
-        try domain?.waitUntilSynced()
+        try domain?.waitForFirstHostStatuses()
         let works: [DeployedWorkloadList.PlacedWorkload] =
             try DomainHosts(own: runner).placedWorkloads().works + (domain?.placedWorkloads().works ?? [])
         return works.contains { $0.shouldRun && names.contains($0.workload) }
@@ -90,7 +92,9 @@ extension PathOwners {
         -> [UInt8]?
     {
         repeat {
-            if case .bytes(let found)? = try? HostLink(to: host, paths).request(.findPaths(asked)) {
+            if case .bytes(let found)? = try? AuthenticatedHostConnection(to: host, paths).request(
+                .findPaths(asked))
+            {
                 return found
             }
             usleep(300_000)

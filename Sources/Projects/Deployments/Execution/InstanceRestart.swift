@@ -34,7 +34,7 @@ enum InstanceRestart {
         throws(CommandError)
         -> String?
     {
-        let spec = StoredOrders.spec(of: before.workload, in: runner.paths)
+        let spec = DeploymentOrderDiskReader.readWorkloadSpec(of: before.workload, in: runner.paths)
         let deadline =
             MonotonicTime.millisecondsExcludingSuspend() + Int(clamping: spec?.stopTimeout.milliseconds ?? 0)
             + 60_000

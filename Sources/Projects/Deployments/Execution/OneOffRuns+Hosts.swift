@@ -17,7 +17,7 @@ extension OneOffRuns {
     /// Collects the namespace's one-off runs from all hosts, except those that are known to be unreachable or run an earlier release.
     package init(in namespace: String, _ domain: DomainHosts?, _ paths: MeshPaths) throws {
         self.init()
-        all = OneOffRunRecords(paths).runs(in: namespace)
+        all = OneOffRunRegistry(paths).runs(in: namespace)
         guard let domain, domain.key != nil else { return }
         let here: String = try domain.placedWorkloads().host
         silentHosts = Set(
@@ -26,10 +26,10 @@ extension OneOffRuns {
             }.map(\.host))
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + OneOffRuns.timeoutMilliseconds
         while !silentHosts.isEmpty, MonotonicTime.millisecondsExcludingSuspend() < deadline {
-            let calls = try ConcurrentHostQueries(silentHosts.sorted(), paths)
-            for (host, answer) in calls.queryAllHosts({ _ in OneOffRunRecords.makeRunsQuery(about: namespace)
-                })
-            {
+            let calls = try ConcurrentHostQueryClient(silentHosts.sorted(), paths)
+            for (host, answer) in calls.queryAllHosts({ _ in
+                OneOffRunRegistry.makeListOrStopQuery(namespace: namespace)
+            }) {
                 silentHosts.remove(host)
                 for var run in answer.list.compactMap(OneOffRun.init) {
                     run.host = host
@@ -46,15 +46,16 @@ extension OneOffRuns {
         for (host, own) in Dictionary(grouping: runs, by: \.host) {
             let (namespace, ids): (String, [String]) = (own[0].workload.namespace, own.map(\.id))
             guard let host else {
-                try OneOffRunRecords(paths).stopRuns(ids, in: namespace, timeoutMilliseconds: milliseconds)
+                try OneOffRunRegistry(paths).stopRuns(ids, in: namespace, timeoutMilliseconds: milliseconds)
                 continue
             }
             try CommandError.withHostPrefix(host) {
-                let link = try HostLink(to: host, paths)
-                let query: HostQuery = OneOffRunRecords.makeRunsQuery(
-                    about: namespace, stopping: ids, timeoutMilliseconds: milliseconds)
+                let link = try AuthenticatedHostConnection(to: host, paths)
+                let query: HostToHostQuery = OneOffRunRegistry.makeListOrStopQuery(
+                    namespace: namespace, stopping: ids, timeoutMilliseconds: milliseconds)
                 try link.send(.query(query.encoded))
-                _ = try link.receiveBytesResponse(within: milliseconds / 1_000 + HostLink.silenceSeconds)
+                _ = try link.receiveBytesResponse(
+                    within: milliseconds / 1_000 + AuthenticatedHostConnection.silenceSeconds)
                 _ = try link.receiveResponse()
             }
         }

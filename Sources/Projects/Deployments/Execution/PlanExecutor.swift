@@ -81,7 +81,7 @@ package struct PlanExecutor {
     package mutating func planAndExecute(_ first: Intent) throws {
         var (intent, conflicts, preparations): (Intent, Int, Int) = (first, 0, 0)
         let earlier: WorkloadOutcomes = outcomes
-        if case .run = intent {} else { try RunnerClient.replaceIfOutdated(directories) }
+        if case .run = intent {} else { try RunnerClient.replaceRunnerIfOutdated(directories) }
         while true {
             let found: ChangePlan = try makePlan(for: intent)
             (plan, outcomes, remarks, processes) = (found, earlier, [], nil)
@@ -135,7 +135,7 @@ package struct PlanExecutor {
         case .joinDomain:
             let domain = try DomainHosts(try RunnerClient.connectOrStart(directories), begins: true)
             // Ignore a timeout here, because the next plan reports an unreachable domain if it needs the domain.
-            try? domain?.waitUntilSynced()
+            try? domain?.waitForFirstHostStatuses()
         case .project(let step): try source?.perform(step, &outcomes)
         case .makeDirectory(let path): try BindMountOriginDirectory.createDirectory(path, paths)
         case .storeKey(let key, let volumes, let notice):
@@ -244,8 +244,8 @@ package struct PlanExecutor {
     {
         let hosts: DomainHosts = try hostsClient(for: scope)
         processes = try processes ?? hosts.runner.runningProcesses()
-        let entries: [DomainHosts.BatchEntry] = try orders.map { order in
-            var entry = DomainHosts.BatchEntry(order.subject, expecting: order.expected)
+        let entries: [DomainHosts.OrderBatchEntry] = try orders.map { order in
+            var entry = DomainHosts.OrderBatchEntry(order.subject, expecting: order.expected)
             (entry.stopTimeout, entry.isUnstarted) = (order.stopTimeout, order.isUnstarted)
             entry.restartsInPlace = order.restartsInPlace
             switch order.former {
@@ -256,7 +256,7 @@ package struct PlanExecutor {
                     entry.former = bytes
                 }
             case .earlier(let subject, let time):
-                entry.former = hosts.key?.signedOrder(for: subject, after: time)
+                entry.former = hosts.key?.signedDeploymentOrder(for: subject, issuedJustAfter: time)
             }
             return entry
         }
@@ -271,7 +271,7 @@ package struct PlanExecutor {
         var outcome: DomainHosts.DeploymentOutcome = try wait.waitForOutcome()
         var refused: Set<String> = []
         while case .failed = outcome, !state.movable.isEmpty,
-            let home = try hosts.fetchAcceptedOrder(.order(state.name))?.spec?.placement.home,
+            let home = try hosts.fetchDeploymentOrderFromRunner(.order(state.name))?.spec?.placement.home,
             refused.insert(home).inserted
         {
             let move: ChangePlan = try makePlan(
@@ -300,11 +300,13 @@ extension PlanRefusal {
         case .alertsNeedManager:
             CommandError(
                 "alerts apply to the whole domain, and this host is not a manager; nothing was changed",
-                fix: OperatorRoleChecks.missingKeyAdvice(paths, keyCommand: "mesh trust operator-key"))
+                fix: OperatorRoleDiagnostics.adviceForMissingSigningKey(
+                    paths, keyCommand: "mesh trust operator-key"))
         case .noOperatorKey(let subject):
             CommandError(
                 "this host has no operator key for \(subject); nothing was changed",
-                fix: OperatorRoleChecks.missingKeyAdvice(paths, keyCommand: "mesh trust operator-key"))
+                fix: OperatorRoleDiagnostics.adviceForMissingSigningKey(
+                    paths, keyCommand: "mesh trust operator-key"))
         }
     }
 }

@@ -32,12 +32,12 @@ struct PlannerFactGatherer {
     init(_ directories: MeshDirectories, source: (any ProjectSource)?) throws {
         self.directories = directories
         self.source = source
-        runner = try RunnerClient.connectIfWorkloadsExist(directories)
+        runner = try RunnerClient.connectOrStartIfWorkloadsExist(directories)
         domain = try runner.flatMap { try DomainHosts($0) }
     }
 
     func facts(for intent: Intent) throws -> DomainFacts {
-        let trust: TrustFiles? = try TrustFiles(paths)
+        let trust: StoredTrustState? = try StoredTrustState(paths)
         let issued: [IdentityPattern]? = trust?.issuer?.contents.names
         // Only a host that joined by invitation is limited to the workload names that its issuer certificate permits. A host with
         // the root key may deploy anything. Only invited hosts know of other hosts' workloads.
@@ -49,7 +49,7 @@ struct PlannerFactGatherer {
                 ?? .empty(on: ImageServerWorkload.localHostName(paths) ?? ""),
             domain: try domain.map(scopeFacts), now: WallTime.current(),
             entropy: try KeyFiles.randomKey().withUnsafeBytes { Array($0) })
-        facts.couldJoin = domain == nil && DomainHosts.canJoinDeployments(paths)
+        facts.couldJoin = domain == nil && DomainHosts.isEligibleForDomainScheduling(paths)
         facts.operatorNames = domain?.key?.certificate.contents.names
         // If this host has yet to join the domain's scheduling, don't check yet which workload names it may run. That check waits
         // until the host knows the domain's workloads.
@@ -67,35 +67,36 @@ struct PlannerFactGatherer {
         guard let domain else { return }
         switch intent {
         case .apply(let project, _):
-            if project.workloads.contains(where: { domain.mayOperate($0.spec.workload) }) {
-                try domain.waitUntilSynced()
+            if project.workloads.contains(where: { domain.mayDeployWorkload($0.spec.workload) }) {
+                try domain.waitForFirstHostStatuses()
             } else {
                 guard isInvited, !project.workloads.isEmpty else { return }
-                try? domain.waitUntilSynced()
+                try? domain.waitForFirstHostStatuses()
             }
             try domain.waitForNewHosts()
         case .change(_, let selection, _):
             let own = Set(try DomainHosts(own: domain.runner).placedWorkloads().works.map(\.workload))
             if selection.scope != .host, !own.isSuperset(of: selection.groups.joined()) {
-                try domain.waitUntilSynced()
+                try domain.waitForFirstHostStatuses()
             }
         case .run(let run):
             let name: WorkloadName = run.workload.spec.workload
-            guard run.mustRunOnDataHost, domain.mayOperate(name),
-                StoredOrders.order(PlacementOrder.storeKey(of: name), .host, in: paths)?.spec == nil
+            guard run.mustRunOnDataHost, domain.mayDeployWorkload(name),
+                DeploymentOrderDiskReader.readDeploymentOrder(
+                    forKey: PlacementOrder.storeKey(of: name), scope: .host, in: paths)?.spec == nil
             else { return }
-            try domain.waitUntilSynced()
+            try domain.waitForFirstHostStatuses()
             try domain.waitForNewHosts()
         case .update(_, .host), .reset: return
-        case .update, .share, .rehome, .start, .down, .discard: try domain.waitUntilSynced()
+        case .update, .share, .rehome, .start, .down, .discard: try domain.waitForFirstHostStatuses()
         }
     }
 
     private func scopeFacts(_ hosts: DomainHosts) throws -> ScopeFacts {
-        let view: DomainVolumeView = try hosts.volumeView()
+        let view: DomainVolumeView = try hosts.fetchDomainVolumeView()
         var orders: [WorkloadName: PlacementOrder] = [:]
         for name in view.list.works.map(\.workload) {
-            if let order = try hosts.fetchAcceptedOrder(.order(name)), order.spec != nil {
+            if let order = try hosts.fetchDeploymentOrderFromRunner(.order(name)), order.spec != nil {
                 orders[name] = order
             }
         }
@@ -105,7 +106,9 @@ struct PlannerFactGatherer {
     private func blockedVolumes(of name: WorkloadName, _ hosts: DomainHosts) throws -> [VolumeBlockDetails] {
         guard let group = try hosts.volumeGroup(of: name) else { return [] }
         let own: [String] = group.members.first { $0.spec.workload == name }?.spec.volumes ?? []
-        return try group.volumes.compactMap { try BlockedVolume(among: [$0], home: group.home, hosts) }.map {
+        return try group.volumes.compactMap {
+            try BlockedVolumeDiagnosis(among: [$0], home: group.home, hosts)
+        }.map {
             VolumeBlockDetails(
                 $0.hold.reason, location: $0.location, isOnlyInstance: $0.isOnlyVersion,
                 isMounted: own.contains($0.volume), description: $0.reason)
@@ -146,9 +149,9 @@ struct PlannerFactGatherer {
             return .text(BackupKey.storedKey(settings, of: volume, paths)?.text)
         case .lastBackupKey(let volumes): return .text(BackupKey.lastSavedKey(of: volumes, paths)?.text)
         case .formerOrder(let name, let scope):
-            return .order(try hostsClient(for: scope)?.order(of: name, former: true))
+            return .order(try hostsClient(for: scope)?.deploymentOrder(of: name, previous: true))
         case .configuration(let text, let source):
-            let domain: String? = TrustFiles.trustDomainName(paths)
+            let domain: String? = StoredTrustState.trustDomainName(paths)
             return .configuration(
                 (try? ConfigurationCompiler.compile(text, file: source, trustDomain: domain))?.configuration)
         case .hasImage(let name, let digest):
@@ -158,7 +161,7 @@ struct PlannerFactGatherer {
         case .managerAdvice: return .text((try? DomainManagers(paths))?.takeoverAdvice)
         case .runs(let namespace): return .runs(try OneOffRuns(in: namespace, domain, paths))
         case .addressBook: return .addressBook(VirtualAddressDirectory(paths))
-        case .policy: return .policy((try? StoredPolicies.compiledPolicy(paths)) ?? nil)
+        case .policy: return .policy((try? StoredPolicyReader.compiledPolicy(paths)) ?? nil)
         }
     }
 
@@ -202,7 +205,7 @@ struct PlannerFactGatherer {
         guard let hosts = hostsClient(for: scope) else { return true }
         var lasts: Bool?
         try hosts.runner.wait(deadline: startDeadline) { () throws(CommandError) in
-            lasts = try hosts.placerSnapshot().isRunningStablyIfKnown(name, in: scope)
+            lasts = try hosts.schedulerSnapshot().isRunningStablyIfKnown(name, in: scope)
             return lasts != nil
         }
         return lasts ?? true

@@ -9,7 +9,7 @@ import Primitives
 import Workloads
 
 package struct WorkloadOutcomes {
-    /// The user's workloads that are in mesh's reserved namespace (see `ReservedNamespace`). The output hides mesh's own
+    /// The user's workloads that are in mesh's reserved namespace (see `ReservedNamespaceChecks`). The output hides mesh's own
     /// workloads in that namespace, but shows these.
     package var intruders: Set<WorkloadName> = []
     private(set) var failed: Set<WorkloadName> = []
@@ -30,7 +30,7 @@ package struct WorkloadOutcomes {
     /// Records a successful outcome. mesh's internal workloads are skipped, because they serve other workloads and are reported
     /// only if they fail.
     package mutating func add(_ workload: WorkloadName, _ outcome: OutcomeText, on hosts: [String] = []) {
-        guard !workload.isHiddenFromListings(except: intruders) else { return }
+        guard !workload.isHiddenSystemWorkload(userWorkloads: intruders) else { return }
         lines.append("\(workload): \(Table.sanitized(outcome.text))\n")
         members.append(
             .object([

@@ -58,9 +58,9 @@ struct WorkloadStateWaiter {
         if state.exitRule != .ignored, let ended = instances.first(where: { $0.claim.flags.contains(.ended) })
         {
             return .failed(
-                try hosts.failureDescription(of: ended), fix: "see mesh ps and the workload's output")
+                try hosts.instanceFailureText(of: ended), fix: "see mesh ps and the workload's output")
         }
-        guard let spec = try hosts.fetchAcceptedOrder(.order(name))?.spec else { return outcome }
+        guard let spec = try hosts.fetchDeploymentOrderFromRunner(.order(name))?.spec else { return outcome }
         return try GatewayPortWaiter(hosts: hosts).waitForPorts(of: spec) ?? outcome
     }
 
@@ -68,7 +68,7 @@ struct WorkloadStateWaiter {
         _ outcome: DomainHosts.DeploymentOutcome, _ change: SpecChange, isSame: Bool,
         _ outcomes: inout WorkloadOutcomes
     ) throws {
-        guard let order = try hosts.fetchAcceptedOrder(.order(name)), let spec = order.spec else {
+        guard let order = try hosts.fetchDeploymentOrderFromRunner(.order(name)), let spec = order.spec else {
             return outcomes.add(name, outcome, hosts)
         }
         guard case .runs(let instances) = outcome else {
@@ -83,7 +83,7 @@ struct WorkloadStateWaiter {
         // again.
         let isOver: Bool = state.scope == .host && instances.contains { $0.claim.standing == .completed }
         if state.endsFallback, !isOver, order.version == state.version {
-            _ = try hosts.submitBatch([DomainHosts.BatchEntry(order.subject, expecting: order.subject)])
+            _ = try hosts.submitBatch([DomainHosts.OrderBatchEntry(order.subject, expecting: order.subject)])
         }
         if let failure = try GatewayPortWaiter(hosts: hosts).waitForPorts(of: spec) {
             return outcomes.add(name, failure, hosts)

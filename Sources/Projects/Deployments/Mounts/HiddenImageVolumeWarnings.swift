@@ -10,7 +10,9 @@ package enum HiddenImageVolumeWarnings {
     package static func warnings(for workloads: [AppliedWorkload], _ paths: MeshPaths) -> [String] {
         workloads.flatMap { workload -> [String] in
             let mounts: [Volume] = workload.configuration.images.flatMap(\.volumes)
-            guard !mounts.isEmpty, let former = StoredOrders.spec(of: workload.spec.workload, in: paths),
+            guard !mounts.isEmpty,
+                let former = DeploymentOrderDiskReader.readWorkloadSpec(
+                    of: workload.spec.workload, in: paths),
                 let before = former.configurationWithoutPeers, mounts != before.images.flatMap(\.volumes)
             else { return [] }
             let shared: [String] = workload.compose?.imageVolumes.map(\.target) ?? []

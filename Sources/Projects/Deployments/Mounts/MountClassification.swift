@@ -27,8 +27,9 @@ package struct MountClassification {
         let namespaces = Set(
             workloads.filter { !$0.configuration.images.isEmpty }.map(\.spec.workload.namespace))
         guard !namespaces.isEmpty else { return }
-        let hosts: [HostStatus] = ((try? DomainHosts.connectIfSynced(paths)?.allHosts()) ?? []).map(
-            \.hostStatus)
+        let hosts: [HostStatus] = ((try? DomainHosts.connectIfDomainStateReceived(paths)?.allHosts()) ?? [])
+            .map(
+                \.hostStatus)
         var surroundings = MountRoles.HostContext(hosts, paths)
         for workload in workloads { surroundings.binds.addMounts(workload.configuration, workload.spec) }
         for namespace in namespaces.sorted() {

@@ -30,9 +30,9 @@ package struct VolumeDataWarnings {
         self.workloads = workloads.filter { !$0.dataVolumes.isEmpty }
         self.paths = paths
         guard !self.workloads.isEmpty else { return }
-        standing = StoredOrders.specs(in: paths)
+        standing = DeploymentOrderDiskReader.specs(in: paths)
         stored = Set(ManagedVolume.all(in: paths).map(\.qualifiedName))
-        for host in (try? DomainHosts.connectIfSynced(paths)?.allHosts()) ?? [] {
+        for host in (try? DomainHosts.connectIfDomainStateReceived(paths)?.allHosts()) ?? [] {
             stored.formUnion(
                 host.hostStatus.volumes + host.hostStatus.details.volumeRecords.flatMap(\.volumes))
         }

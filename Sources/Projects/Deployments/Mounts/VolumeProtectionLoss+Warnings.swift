@@ -9,7 +9,7 @@ extension VolumeProtectionLoss {
     /// current deployment orders.
     package static func warnings(for changed: [WorkloadSpec], _ paths: MeshPaths) -> [String] {
         let namespaces = Set(changed.map(\.workload.namespace))
-        let current: [WorkloadSpec] = StoredOrders.specs(in: paths).values.filter {
+        let current: [WorkloadSpec] = DeploymentOrderDiskReader.specs(in: paths).values.filter {
             namespaces.contains($0.workload.namespace)
         }
         // Return early if nothing is protected, because grouping the volumes of a large project is slow.

@@ -40,7 +40,7 @@ package enum HostWorkloadSharing {
             else {
                 return []
             }
-            try domain.waitUntilSynced()
+            try domain.waitForFirstHostStatuses()
             var executor = PlanExecutor(directories)
             try executor.planAndExecute(.share)
             var names: [WorkloadName] = []

@@ -22,7 +22,7 @@ package struct ProjectExport {
     /// Collects the project's files, fetching any archives that this host lacks.
     package init(of project: String, _ paths: MeshPaths) throws {
         store = ProjectArchiveStore(paths)
-        let all: [WorkloadSpec] = StoredOrders.specs(in: paths).values.filter {
+        let all: [WorkloadSpec] = DeploymentOrderDiskReader.specs(in: paths).values.filter {
             !IdentityPattern.meshOwn.matches($0.workload)
         }
         let specs: [WorkloadSpec] = all.filter { $0.workload.namespace == project }.sorted {
@@ -159,7 +159,7 @@ package struct ProjectExport {
                 _ = try? removeTree("\(directory)/\(name)")
             }
             if isNew { rmdir(directory) }
-            throw WriteFailure.unwritable(error.path, code: error.code)
+            throw FileWriteErrors.unwritable(error.path, code: error.code)
         }
     }
 

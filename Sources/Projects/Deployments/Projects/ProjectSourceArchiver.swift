@@ -111,7 +111,7 @@ package struct ProjectSourceArchiver {
         let store = ProjectArchiveStore(paths)
         let standing: AppliedConfigArchiveReference? =
             AppliedConfigArchiveReference.latestArchivesByNamespace(
-                in: names.compactMap { StoredOrders.spec(of: $0, in: paths) }
+                in: names.compactMap { DeploymentOrderDiskReader.readWorkloadSpec(of: $0, in: paths) }
             ).values.max { $0.time < $1.time }
         var source: AppliedConfigArchiveReference? = standing
         var packed: PendingArchive?

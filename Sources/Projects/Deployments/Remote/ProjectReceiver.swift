@@ -96,7 +96,7 @@ package final class ProjectReceiver {
             do throws(FileError) {
                 try FileArchive.extract(entries, into: "\(coming)/\(tree)", keepsModes: part != .kept)
             } catch {
-                throw WriteFailure.unwritable(error.path, code: error.code)
+                throw FileWriteErrors.unwritable(error.path, code: error.code)
             }
             for entry in entries where part == .seed && entry.user != 0 && entry.user != project.ownUser {
                 owners.append((entry.path, "\(entry.user):\(entry.group)"))
@@ -118,7 +118,7 @@ package final class ProjectReceiver {
     ///
     /// - Returns: a note to the user for each writable bind mount, which says where its data is.
     package func enterStagingDirectory(_ paths: MeshPaths) throws -> [String] {
-        let specs: [WorkloadSpec] = StoredOrders.specs(in: paths).values.filter {
+        let specs: [WorkloadSpec] = DeploymentOrderDiskReader.specs(in: paths).values.filter {
             $0.workload.namespace == project.namespace || $0.source.isWithin(path: top)
         }
         newBinds = project.binds.filter { isNewBind($0, among: specs, paths) }
@@ -154,7 +154,11 @@ package final class ProjectReceiver {
     /// Installs the files that the sender has edited since the last `mesh apply`. Prints a note instead if no deployed workload
     /// was applied from the project's permanent directory.
     package func installEdits(_ paths: MeshPaths) throws {
-        guard StoredOrders.specs(in: paths).values.contains(where: { $0.source.isWithin(path: top) }) else {
+        guard
+            DeploymentOrderDiskReader.specs(in: paths).values.contains(where: {
+                $0.source.isWithin(path: top)
+            })
+        else {
             return UserNotices.send(
                 "note: \(project.name) wasn't sent to this host, so edits of your files aren't sent either\n")
         }
@@ -172,7 +176,7 @@ package final class ProjectReceiver {
 
     private func enterProjectDirectory(under currentTop: String) throws {
         let directory: String = "\(currentTop)/\(project.directory)"
-        guard chdir(directory) == 0 else { throw WriteFailure.unwritable(directory) }
+        guard chdir(directory) == 0 else { throw FileWriteErrors.unwritable(directory) }
         func moved(_ text: String) -> String {
             let isNear: Bool =
                 text.hasPrefix("/") && text != "/" && FileStatus(text) == nil
@@ -184,7 +188,7 @@ package final class ProjectReceiver {
             for form in forms {
                 let same = SecretCommand(
                     command.words.map(form), in: moved(command.directory), for: moved(command.subject))
-                SecretCommandRunner.cacheOutput(output, of: same)
+                SecretCommandExecutor.cacheOutput(output, of: same)
             }
         }
     }
@@ -273,7 +277,7 @@ package final class ProjectReceiver {
             return files[file] == nil && (isOutside || unsent.contains(where: file.isWithin(path:)))
         }
         let present: Set<String> = spared.union(files.map { "\($0.value) \($0.key)" })
-        try KeyFiles.replace(list, former.union(present).flatMap { $0.utf8 + [0] })
+        try KeyFiles.writeAtomically(list, former.union(present).flatMap { $0.utf8 + [0] })
         try Directory.createWithParents("\(top)/\(project.directory)", mode: 0o755, parentMode: 0o755)
         for bind in binds where FileStatus("\(stagingDirectory)/\(bind)") != nil {
             try installInitialFiles(bind)
@@ -290,7 +294,7 @@ package final class ProjectReceiver {
             try moveStagedFile(path, to: path)
         }
         guard DurableFileOperations.syncFileSystem(of: top) else { throw DiskSpace.writeError(top) }
-        try KeyFiles.replace(list, present.flatMap { $0.utf8 + [0] })
+        try KeyFiles.writeAtomically(list, present.flatMap { $0.utf8 + [0] })
     }
 
     /// Moves the initial files of a writable bind mount into place. If the mount contains the project's directory, which already
@@ -308,12 +312,12 @@ package final class ProjectReceiver {
         // Move the directory to a temporary name next to its destination before changing its owners. An unprivileged user can
         // rename another user's directory only within the same parent directory.
         let draft: String = bind + ".mesh-seed"
-        _ = try UserNamespaceCommands.removeTrees(["\(top)/\(draft)"])
+        _ = try UserNamespaceRunner.removeTrees(["\(top)/\(draft)"])
         try moveStagedFile(bind, to: draft)
         for (owner, entries) in Dictionary(grouping: foreign, by: \.owner) {
             let places: [String] = entries.map { "\(top)/\(draft)\($0.path.dropFirst(bind.count))" }
             for start in stride(from: 0, to: places.count, by: 100) {
-                let run: ExternalToolRun = try UserNamespaceCommands.run(
+                let run: ExternalToolResult = try UserNamespaceRunner.runInUserNamespace(
                     ["chown", "-h", owner, "--"] + places[start...].prefix(100))
                 guard run.hasSucceeded else {
                     throw CommandError(
@@ -324,7 +328,7 @@ package final class ProjectReceiver {
             }
         }
         guard DurableFileOperations.rename("\(top)/\(draft)", to: "\(top)/\(bind)") else {
-            throw WriteFailure.unwritable("\(top)/\(bind)")
+            throw FileWriteErrors.unwritable("\(top)/\(bind)")
         }
     }
 
@@ -332,7 +336,7 @@ package final class ProjectReceiver {
         try Directory.createWithParents(
             FilePath.directory(of: "\(top)/\(target)"), mode: 0o755, parentMode: 0o755)
         guard rename("\(stagingDirectory)/\(path)", "\(top)/\(target)") == 0 else {
-            throw WriteFailure.unwritable("\(top)/\(target)")
+            throw FileWriteErrors.unwritable("\(top)/\(target)")
         }
     }
 }

@@ -67,9 +67,9 @@ package struct ProjectSender {
         for case .output(let command) in services.flatMap({
             $0.files.map(\.content) + ($0.build.map { Array($0.secrets.values) } ?? [])
         }) {
-            _ = try SecretCommandRunner.output(of: command)
+            _ = try SecretCommandExecutor.output(of: command)
         }
-        project.secrets = SecretCommandRunner.all
+        project.secrets = SecretCommandExecutor.all
     }
 
     /// Returns whether `path` is sent with the project, rather than referring to a file of the remote host.

@@ -26,7 +26,8 @@ package enum ExposedSecrets {
             .sorted()
             .compactMap { key in
                 guard key.hasPrefix(PlacementOrder.keyPrefix),
-                    let spec = StoredOrders.order(key, .domain, in: paths)?.spec,
+                    let spec = DeploymentOrderDiskReader.readDeploymentOrder(
+                        forKey: key, scope: .domain, in: paths)?.spec,
                     !IdentityPattern.meshOwn.matches(spec.workload)
                 else { return nil }
                 let found = secretLocations(in: spec)
@@ -62,7 +63,7 @@ package enum ExposedSecrets {
     /// - Parameter names: the workloads that the host may run, or empty for all.
     private static func domainSecrets(names: [IdentityPattern], _ paths: MeshPaths) -> [String] {
         let mayRun = { (name: WorkloadName) in names.isEmpty || names.contains { $0.matches(name) } }
-        let backedUp: [String] = StoredOrders.specs(in: paths).filter {
+        let backedUp: [String] = DeploymentOrderDiskReader.specs(in: paths).filter {
             mayRun($0.key) && $0.value.placement.data.backup?.keyID.isEmpty == false
         }.keys.sorted().map(\.description)
         var found: [String] = []

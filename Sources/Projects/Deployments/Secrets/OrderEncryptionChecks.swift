@@ -13,14 +13,14 @@ package enum OrderEncryptionChecks {
     private static let fix = "install this release on that host, and run mesh upgrade --local"
 
     /// Returns the findings for `mesh check`. Returns none on a standalone host, or if the domain's hosts can't be listed.
-    package static func findings(_ paths: MeshPaths) -> [Finding] {
+    package static func findings(_ paths: MeshPaths) -> [CheckFinding] {
         guard let domain = DomainHosts.connectIfRunning(paths), let all = try? domain.allHosts(),
             all.count > 1
         else {
             return []
         }
         let earlier = HostsWithoutOrderEncryption(all, paths)
-        var findings: [Finding] = earlier.names.sorted { $0.key < $1.key }.map { host, patterns in
+        var findings: [CheckFinding] = earlier.names.sorted { $0.key < $1.key }.map { host, patterns in
             let names = patterns.filter { $0 != .meshOwn }.map(\.description).joined(separator: ", ")
             return .note(
                 "secrets",
@@ -51,7 +51,7 @@ package enum OrderEncryptionChecks {
         -> String?
     {
         guard let domain = DomainHosts.connectIfRunning(paths) else { return nil }
-        let names: [WorkloadName] = applied.filter(domain.mayOperate)
+        let names: [WorkloadName] = applied.filter(domain.mayDeployWorkload)
         let all = try domain.allHosts()
         let earlier = HostsWithoutOrderEncryption(all, paths)
         let plain = names.filter(earlier.mustWriteOrdersUnencrypted)

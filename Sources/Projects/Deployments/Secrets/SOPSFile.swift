@@ -46,18 +46,18 @@ package struct SOPSFile {
     /// pipe is never read for this check.
     static func decryptionCommand(of path: String) -> SecretCommand? {
         guard (FileStatus(path)?.size ?? 0) > 0 else { return nil }
-        return (try? FileContent.read(path, atMost: 2 * SecretCommandRunner.bytesMaximum))
+        return (try? FileContent.read(path, atMost: 2 * SecretCommandExecutor.bytesMaximum))
             .flatMap { SOPSFile($0, at: path) }?.decryptionCommand()
     }
 
     /// Returns a file's bytes, decrypted if the file is SOPS-encrypted.
     package static func decryptIfNeeded(_ bytes: [UInt8], at path: String) throws(CommandError) -> [UInt8] {
         guard let file = SOPSFile(bytes, at: path) else { return bytes }
-        let plain = try SecretCommandRunner.output(of: file.decryptionCommand())
+        let plain = try SecretCommandExecutor.output(of: file.decryptionCommand())
         let open = Set(String(decoding: bytes, as: UTF8.self).lines.map { $0.drop { $0 == " " } })
         for line in String(decoding: plain, as: UTF8.self).lines.map({ $0.drop { $0 == " " } })
         where !open.contains(line) {
-            SecretCommandRunner.registerForMasking(valueIn: line)
+            SecretCommandExecutor.registerForMasking(valueIn: line)
         }
         return plain
     }
@@ -66,14 +66,14 @@ package struct SOPSFile {
     private func decryptAsLiteralEnvFile() throws(CommandError) -> [UInt8] {
         var text = ""
         var changed: [String] = []
-        for line in String(decoding: try SecretCommandRunner.output(of: decryptionCommand()), as: UTF8.self)
+        for line in String(decoding: try SecretCommandExecutor.output(of: decryptionCommand()), as: UTF8.self)
             .split(
                 separator: "\n")
         {
             guard !line.hasPrefix("#"), let end = line.firstIndex(of: "=") else { continue }
             let name = String(line[..<end])
             let value = String(line[line.index(after: end)...].replacing("\\n", with: "\n"))
-            SecretCommandRunner.registerForMasking(value)
+            SecretCommandExecutor.registerForMasking(value)
             text += DotEnv.assignmentLine(name, value)
             if (try? DotEnv.parse(String(line), outer: { _ in nil }))?.map(\.value) != [value] {
                 changed.append(name)
@@ -101,7 +101,7 @@ package struct SOPSFile {
             "\(path) isn't a mapping of names to strings", fix: "write NAME: value", exitCode: 2)
         guard
             case .object(let members)? = JSON(
-                parsing: try SecretCommandRunner.output(of: file.decryptionCommand(to: .json)))
+                parsing: try SecretCommandExecutor.output(of: file.decryptionCommand(to: .json)))
         else { throw wrong }
         var text = ""
         for member in members {
@@ -111,7 +111,7 @@ package struct SOPSFile {
             case .null: value = ""
             case .text, .bool, .number: value = member.value.text ?? member.value.description
             }
-            SecretCommandRunner.registerForMasking(value)
+            SecretCommandExecutor.registerForMasking(value)
             text += DotEnv.assignmentLine(member.key, value)
         }
         return Array(text.utf8)

@@ -41,8 +41,8 @@ package enum AlertDelivery {
             throw Failure(kind: .noCurl)
         }
         let request = AlertRequest(message, isTest: isTest, at: WallTime.current())
-        let file: InheritedFile
-        do { file = try InheritedFile(Array(request.configuration.utf8)) } catch {
+        let file: InheritedMemoryFile
+        do { file = try InheritedMemoryFile(Array(request.configuration.utf8)) } catch {
             throw Failure(kind: .other, detail: error.what)
         }
         defer { withExtendedLifetime(file) {} }
@@ -52,10 +52,12 @@ package enum AlertDelivery {
             "--write-out", "%{response_code} %{size_upload} %header{retry-after}", "--config",
             file.path,
         ]
-        let input = ExternalToolRun.Pipe(STDIN_FILENO) {
+        let input = ExternalToolResult.Pipe(STDIN_FILENO) {
             _ = FileBytes.write(Array(request.body.utf8), to: $0)
         }
-        guard let run = try? ExternalToolRun.run(words, through: input) else { throw Failure(kind: .noCurl) }
+        guard let run = try? ExternalToolResult.run(words, through: input) else {
+            throw Failure(kind: .noCurl)
+        }
         let code = run.status >> 8 & 0xFF
         let figures: [Int?] =
             String(decoding: run.output, as: UTF8.self).split(separator: " ").map { Int($0) } + [

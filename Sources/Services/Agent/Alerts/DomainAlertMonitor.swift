@@ -50,7 +50,7 @@ struct DomainAlertMonitor {
                     unmet == .takeover ? .takeover : .copy, "\(line.workload)", on: "",
                     "not protected as configured against the loss of \(own.host); see mesh check"))
         }
-        StoredAlerts.writeConditions(
+        StoredAlerts.writeAlertConditions(
             troubles, to: domain.runner.paths.domainTroublesFile, domain.runner.paths)
     }
 }

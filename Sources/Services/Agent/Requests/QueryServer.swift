@@ -13,20 +13,20 @@ import Volumes
 import Workloads
 
 final class QueryServer {
-    let link: HostLink
+    let link: AuthenticatedHostConnection
     let paths: MeshPaths
     private var checkedAt = MonotonicTime.millisecondsExcludingSuspend()
 
-    init(_ link: HostLink, _ paths: MeshPaths) {
+    init(_ link: AuthenticatedHostConnection, _ paths: MeshPaths) {
         self.link = link
         self.paths = paths
     }
 
-    func serve(_ query: HostQuery) throws {
+    func serve(_ query: HostToHostQuery) throws {
         guard !link.peer.operates.isEmpty else { throw unauthorizedError() }
         // Disable the timeout, because the peer may be blocked by a pager. If the peer is lost, the sidecar resets the connection.
         link.stream.setTimeout(seconds: 0)
-        link.disablePeerLivenessCheck()
+        link.disablePeerHeartbeatCheck()
         let reports = InspectionQueryHandler(paths: paths, covers: isAuthorized)
         switch query.kind {
         case .flows, .endedFlows, .refusals, .edges, .status, .ends, .processes:
@@ -55,7 +55,7 @@ final class QueryServer {
                     ContainerLayerData.onThisHost(paths).filter { isAuthorized($0.workload) }.map(\.json)
                 ).bytes)
         case .discard: try discardWorkloadData(try DataDiscardRequest(query))
-        case .runs: try send(try OneOffRunRecords(paths).handleQuery(query, mayOperate: isAuthorized).bytes)
+        case .runs: try send(try OneOffRunRegistry(paths).handleQuery(query, mayOperate: isAuthorized).bytes)
         case .upgrade: try serveUpgradeRequest(query)
         }
         try link.send(.done)
@@ -63,7 +63,7 @@ final class QueryServer {
 
     /// Discards workloads' data. Throws if the data belongs to, or is used by, a workload that the peer may not operate.
     private func discardWorkloadData(_ data: DataDiscardRequest) throws {
-        let users: [WorkloadName] = StoredOrders.specs(in: paths).filter {
+        let users: [WorkloadName] = DeploymentOrderDiskReader.specs(in: paths).filter {
             $0.value.volumes.contains(where: data.volumes.contains)
         }.map(\.key)
         if let name = (data.owners + users).first(where: { !isAuthorized($0.description) }) {
@@ -75,7 +75,7 @@ final class QueryServer {
         try send(JSON.list(try data.discardLocalData(directories).map(JSON.text)).bytes)
     }
 
-    func isAuthorized(_ workload: String) -> Bool { link.peer.mayOperate([workload]) }
+    func isAuthorized(_ workload: String) -> Bool { link.peer.mayOperateAll([workload]) }
 
     func unauthorizedError(of workload: String? = nil) -> CommandError {
         CommandError(

@@ -19,13 +19,13 @@ final class RemoteExecServer {
     /// The input chunks that aren't yet written to the program. An empty chunk means end of file.
     private var waiting: [ArraySlice<UInt8>] = []
     /// Detects when the program first reads its standard input, if the client has sent that input without consuming it
-    /// (`PeekedStandardInput`). Nil after that read.
-    private var watch: FirstReadDetector?
+    /// (`NonConsumingStdinReader`). Nil after that read.
+    private var watch: FirstPipeReadDetector?
     private var written: Int = 0
     /// The secret and config files that were sent with a `mesh run`, which are deleted when it exits.
     private var sentFiles: [String] = []
 
-    init(_ query: HostQuery, _ server: QueryServer) throws {
+    init(_ query: HostToHostQuery, _ server: QueryServer) throws {
         guard let workload = query.name, let instance = query.details["instance"].text,
             let order = query.details["order"].text.flatMap({ [UInt8](hex: $0) }).flatMap({
                 try? ProgramExecRequest(canonical: $0, needsWords: query.kind == .exec)
@@ -54,14 +54,17 @@ final class RemoteExecServer {
         try startProgram(query, order, in: instance)
     }
 
-    private func startProgram(_ query: HostQuery, _ order: ProgramExecRequest, in instance: String) throws {
+    private func startProgram(_ query: HostToHostQuery, _ order: ProgramExecRequest, in instance: String)
+        throws
+    {
         var words = [try ProgramSearch.requireMeshProgram(), query.kind.rawValue, "--local"].map {
             Array($0.utf8)
         }
         var variables: [[UInt8]] = []
         // Pass the request in an in-memory file, because its variables may be secrets.
-        let orderFile: InheritedFile? = query.kind == .exec ? try InheritedFile(order.encoded()) : nil
-        let specFile: InheritedFile? = query.kind == .run ? try makeSpecFile(query) : nil
+        let orderFile: InheritedMemoryFile? =
+            query.kind == .exec ? try InheritedMemoryFile(order.encoded()) : nil
+        let specFile: InheritedMemoryFile? = query.kind == .run ? try makeSpecFile(query) : nil
         defer { withExtendedLifetime((orderFile, specFile)) {} }
         if let orderFile {
             if query.details["interactive"].bool == true { words.append(Array("-i".utf8)) }
@@ -73,7 +76,7 @@ final class RemoteExecServer {
         } else {
             variables = order.environment.filter { $0.starts(with: "TERM=".utf8) }
             // Pin the deployed image, because the image's name may resolve to another version on this host.
-            let spec: WorkloadSpec? = StoredOrders.specs(in: server.paths).first {
+            let spec: WorkloadSpec? = DeploymentOrderDiskReader.specs(in: server.paths).first {
                 $0.key.description == instance
             }?.value
             variables += (spec?.environment ?? []).filter { $0.hasPrefix(MeshPaths.orderedImageName + "=") }
@@ -90,7 +93,7 @@ final class RemoteExecServer {
             let pipes = try (0..<3).map { _ in try ProgramStreams.makePipe(owner: geteuid()) }
             streams = [pipes[0].0, pipes[1].1, pipes[2].1]
             input = pipes[0].1
-            if query.details["offered"].bool == true { watch = FirstReadDetector(input) }
+            if query.details["offered"].bool == true { watch = FirstPipeReadDetector(input) }
             outputs = [(pipes[1].0, .output), (pipes[2].0, .error)]
             for own in [input] + outputs.map(\.descriptor) { _ = fcntl(own, F_SETFL, O_NONBLOCK) }
         }
@@ -107,7 +110,7 @@ final class RemoteExecServer {
     }
 
     /// Returns an in-memory file with the spec that the requesting host sent, or nil if the applied version should run.
-    private func makeSpecFile(_ query: HostQuery) throws -> InheritedFile? {
+    private func makeSpecFile(_ query: HostToHostQuery) throws -> InheritedMemoryFile? {
         guard let text = query.details["spec"].text else { return nil }
         // The spec must be for the workload that the query names, because the peer's key was checked only for that name.
         guard let bytes = [UInt8](hex: text), let spec = try? WorkloadSpec(canonical: bytes),
@@ -115,7 +118,7 @@ final class RemoteExecServer {
             spec.files.allSatisfy({ GeneratedVolumeNaming.isSingleFileVolumeName($0.name) })
         else { throw HostMessage.unexpected }
         sentFiles = spec.files.map { server.paths.volumeDirectory($0.name, of: spec.workload.namespace) }
-        return try InheritedFile(bytes)
+        return try InheritedMemoryFile(bytes)
     }
 
     private func execute(_ words: [[UInt8]], _ variables: [[UInt8]], _ streams: [Int32]) -> Never {
@@ -146,7 +149,7 @@ final class RemoteExecServer {
         try reportFirstInputRead()
         try server.send(RemoteExecFrameType.end.frame(numbers: [UInt16(truncatingIfNeeded: status)]))
         // Drain the remaining input, which would otherwise reset the connection before the peer has read the exit status.
-        server.link.stream.setTimeout(seconds: HostLink.silenceSeconds)
+        server.link.stream.setTimeout(seconds: AuthenticatedHostConnection.silenceSeconds)
         while (try? server.link.receive(atMost: 2 * RemoteExecFrameType.inputBytes)) != nil {}
         _exit(0)
     }
@@ -167,7 +170,7 @@ final class RemoteExecServer {
     }
 
     private func reportFirstInputRead() throws {
-        guard watch?.detectRead(bytesWritten: written) == true else { return }
+        guard watch?.restorePipeSizeIfProgramHasRead(bytesWritten: written) == true else { return }
         watch = nil
         try server.send([RemoteExecFrameType.read.rawValue])
     }

@@ -10,7 +10,7 @@ import Volumes
 import Workloads
 
 package final class RequestRouter {
-    private let link: HostLink
+    private let link: AuthenticatedHostConnection
     private let paths: MeshPaths
     /// The handler of volume requests. It is created lazily, because it requires the domain's state, and queries must work
     /// without that state.
@@ -18,24 +18,24 @@ package final class RequestRouter {
 
     /// Runs the handshake, and returns once the calling host is authenticated.
     package init(_ connection: Int32, _ paths: MeshPaths) throws {
-        link = try HostLink(connection, isCaller: false, paths)
+        link = try AuthenticatedHostConnection(connection, isCaller: false, paths)
         self.paths = paths
     }
 
     package func serve(in slots: RequestSlots) throws {
         var hasSlot = false
-        link.stream.setTimeout(seconds: HostLink.workSeconds)
+        link.stream.setTimeout(seconds: AuthenticatedHostConnection.workSeconds)
         defer { volumes?.resumePausedServices() }
         while let bytes = try? link.receive(atMost: HostMessage.bytesMaximum) {
             do {
                 let request = try HostMessage(canonical: bytes)
-                let query: HostQuery? =
-                    if case .query(let bytes) = request { try HostQuery(bytes) } else { nil }
+                let query: HostToHostQuery? =
+                    if case .query(let bytes) = request { try HostToHostQuery(bytes) } else { nil }
                 if !hasSlot { try slots.acquire(query?.slot ?? .work) }
                 hasSlot = true
                 if let query { return try QueryServer(link, paths).serve(query) }
                 try link.send(try answer(request))
-                link.stream.setTimeout(seconds: HostLink.workSeconds)
+                link.stream.setTimeout(seconds: AuthenticatedHostConnection.workSeconds)
             } catch { return try sendRefusal(CommandError(error)) }
         }
     }
@@ -99,7 +99,7 @@ package final class RequestRouter {
         volumes?.resumePausedServices()
         try link.send(.refused(what: reason.what, fix: reason.fix))
         // Drain the input, because the peer may still be sending blocks and reads the refusal only after the last one.
-        link.stream.setTimeout(seconds: HostLink.silenceSeconds)
+        link.stream.setTimeout(seconds: AuthenticatedHostConnection.silenceSeconds)
         while (try? link.receive(atMost: SnapshotIndex.blockBytes)) != nil {}
     }
 }

@@ -60,7 +60,7 @@ package struct RequestSlots {
     }
 }
 
-extension HostQuery {
+extension HostToHostQuery {
     var slot: RequestSlots.Kind {
         switch kind {
         case .exec, .run: .program

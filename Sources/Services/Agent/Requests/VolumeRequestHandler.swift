@@ -16,18 +16,20 @@ import Workloads
 final class VolumeRequestHandler {
     private static let orderTimeoutMilliseconds: Int = 5_000
 
-    private let link: HostLink
+    private let link: AuthenticatedHostConnection
     private let paths: MeshPaths
-    private let own: HostPeer
+    private let own: AuthenticatedHost
     let hosts: DomainHosts
     /// The link to the destination host of a move, retained from the first copy pass for the final one.
-    private var target: HostLink?
+    private var target: AuthenticatedHostConnection?
     private let move = MoveSnapshotSource()
     /// The signed deployment orders that restart a paused service. See `ServicePause`.
     private var resumptions: [[UInt8]] = []
 
-    init(_ link: HostLink, _ paths: MeshPaths) throws {
-        guard let hosts = DomainHosts.connectIfSynced(paths), let own = HostPeer.localHost(paths) else {
+    init(_ link: AuthenticatedHostConnection, _ paths: MeshPaths) throws {
+        guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
+            let own = AuthenticatedHost.localHost(paths)
+        else {
             throw CommandError("the host is not connected to the other hosts yet", fix: "try again")
         }
         self.link = link
@@ -79,7 +81,7 @@ final class VolumeRequestHandler {
         let group: VolumeGroup = try waitForGroup(withVolume: volume) {
             (!isHome || $0.home == own.host) && hasExpectedMembers($0)
         }
-        guard link.peer.mayOperate(group.workloads) || link.peer.host == own.host else {
+        guard link.peer.mayOperateAll(group.workloads) || link.peer.host == own.host else {
             throw CommandError(
                 "\(link.peer.host) has no operator key for \(group.title)",
                 fix: "run this command on a manager (see mesh hosts)")
@@ -98,7 +100,7 @@ final class VolumeRequestHandler {
     }
 
     private func requireInvitedToRun(_ group: VolumeGroup) throws {
-        guard own.mayRun(group.workloads) else {
+        guard own.mayRunAll(group.workloads) else {
             throw CommandError(
                 "the host wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
         }
@@ -116,8 +118,8 @@ final class VolumeRequestHandler {
     /// this host stores it.
     private func validatedRecord(_ record: VolumeRecord) throws -> VolumeRecord {
         var record = record
-        record.ownClock = record.sourceClock == 0 ? 0 : VolumeRecords.currentMilliseconds
-        let peer: HostPeer = link.peer
+        record.ownClock = record.sourceClock == 0 ? 0 : VolumeRecordStore.currentMilliseconds
+        let peer: AuthenticatedHost = link.peer
         func matches(_ group: VolumeGroup) -> Bool {
             group.home == peer.host && record.volumes.allSatisfy(group.volumes.contains)
                 && record.workloads == group.workloads
@@ -125,7 +127,7 @@ final class VolumeRequestHandler {
         let group: VolumeGroup = try waitForGroup(withVolume: record.volumes.first ?? "", until: matches)
         // Accept copies only from the current home host. A previous home host that doesn't know it was replaced must not
         // overwrite its successor's copies.
-        guard matches(group), record.source == peer.host, peer.mayRun(group.workloads) else {
+        guard matches(group), record.source == peer.host, peer.mayRunAll(group.workloads) else {
             throw CommandError(
                 "the host rejected the copy, which doesn't match its deployment: "
                     + "it expects \(group.title) on \(group.home)",
@@ -137,19 +139,19 @@ final class VolumeRequestHandler {
 
     func receiveCopy(_ offered: VolumeRecord, _ digest: [UInt8], _ processor: String) throws {
         let record: VolumeRecord = try validatedRecord(offered)
-        let peer: HostPeer = link.peer
+        let peer: AuthenticatedHost = link.peer
         guard processor == CopySender.cpuArchitecture else {
             throw CommandError(
                 "the host's architecture is \(CopySender.cpuArchitecture), but the data is from \(processor)",
                 fix: "add a host with the same architecture")
         }
-        let records = VolumeRecords(paths: paths)
-        if records.copyRecords(containing: record.volumes).isEmpty {
+        let records = VolumeRecordStore(paths: paths)
+        if records.recordsOfCopies(containing: record.volumes).isEmpty {
             fetchPrerequisites(of: record)
             // Validate again, because the volume's home host may have changed during a long fetch.
             _ = try validatedRecord(offered)
         }
-        if let newer = records.copyRecords(containing: record.volumes).first(where: {
+        if let newer = records.recordsOfCopies(containing: record.volumes).first(where: {
             CopyRules.verdict(on: record, over: $0) == .refuse
         }) {
             throw CommandError(
@@ -169,10 +171,11 @@ final class VolumeRequestHandler {
         }
         // Remove or set aside older copies that the new copy supersedes, and that were made when the service had a different set
         // of volumes.
-        for older in records.copyRecords(containing: record.volumes) where older.volumes != record.volumes {
+        for older in records.recordsOfCopies(containing: record.volumes) where older.volumes != record.volumes
+        {
             guard
                 CopyRules.isSuperseded(
-                    older, by: record, localCopies: records.copyRecords(containing: older.volumes),
+                    older, by: record, localCopies: records.recordsOfCopies(containing: older.volumes),
                     try hosts.volumeGroups())
             else { continue }
             try StoredVolumeCopy(of: older.volumes, paths).removeOrSetAside(
@@ -182,8 +185,8 @@ final class VolumeRequestHandler {
 
     private func unmountedVolumes(of copy: VolumeRecord) throws -> [String] {
         CopyRules.unmountedVolumes(
-            of: copy, localCopies: VolumeRecords(paths: paths).copyRecords(containing: copy.volumes),
-            try hosts.volumeView())
+            of: copy, localCopies: VolumeRecordStore(paths: paths).recordsOfCopies(containing: copy.volumes),
+            try hosts.fetchDomainVolumeView())
     }
 
     /// Fetches the images and project files that may exist only on the volume's home host. Once a copy of the volume is listed,
@@ -233,9 +236,10 @@ final class VolumeRequestHandler {
 
     func adoptCopy(_ group: VolumeGroup, _ time: UInt64, _ isLoss: Bool) throws {
         try requireInvitedToRun(group)
-        let records = VolumeRecords(paths: paths)
-        guard let record = records.copyRecords(containing: group.volumes).first, record.time >= time else {
-            let lineages = LineageRecords(paths: paths)
+        let records = VolumeRecordStore(paths: paths)
+        guard let record = records.recordsOfCopies(containing: group.volumes).first, record.time >= time
+        else {
+            let lineages = VolumeLineageStore(paths: paths)
             // Several groups of services on the lost home host may have shared one copy. Succeed if these volumes were already
             // adopted for another of those groups.
             if isLoss, group.dataVolumes.compactMap(lineages.record).allSatisfy({ $0.chosenOver != nil }),
@@ -248,7 +252,7 @@ final class VolumeRequestHandler {
         }
         // Skip the check for a later restore if the volume is blocked on its home host. In that case the user has chosen this
         // copy, and no move is under way.
-        if !isLoss, try BlockedVolume(among: group.volumes, home: group.home, hosts) == nil {
+        if !isLoss, try BlockedVolumeDiagnosis(among: group.volumes, home: group.home, hosts) == nil {
             try requireNotRestored(since: record)
         }
         // If the home host was lost, adopt the volumes of all its groups of services. Adoption removes the copy, and services
@@ -259,14 +263,14 @@ final class VolumeRequestHandler {
         try StoredVolumeCopy(of: record.volumes, paths).adoptAsLiveVolumes(
             record, only: wanted.filter(record.volumes.contains),
             splittingOff: isLoss ? try unmountedVolumes(of: record) : [],
-            takeover: isLoss ? record.makeTakeoverRecord(at: VolumeRecords.currentMilliseconds) : nil)
+            takeover: isLoss ? record.makeTakeoverRecord(at: VolumeRecordStore.currentMilliseconds) : nil)
     }
 
     /// Throws if a volume was restored on this host after `copy` was made. A restore can finish during a move, and the move must
     /// not overwrite the restored data.
     private func requireNotRestored(since copy: VolumeRecord) throws {
         for volume in copy.volumes {
-            guard let own = LineageRecords(paths: paths).record(of: volume), own.chosenOver != nil,
+            guard let own = VolumeLineageStore(paths: paths).record(of: volume), own.chosenOver != nil,
                 own.lineage?.id != copy.lineages[volume]?.id ?? own.lineage?.id,
                 let status = FileStatus(ManagedVolume(volume, in: paths).directory, followsLink: false),
                 status.changed >= copy.time / 1_000
@@ -288,7 +292,7 @@ final class VolumeRequestHandler {
         return paths.map { FileStatus($0) == nil ? 0 : 1 }
     }
 
-    func acceptCurrentData(_ group: VolumeGroup, _ acceptance: HostMessage.AcceptedVolumeScope) throws {
+    func acceptCurrentData(_ group: VolumeGroup, _ acceptance: HostMessage.VolumeAcceptanceScope) throws {
         try requireInvitedToRun(group)
         try VolumeExaminer(group, paths).acceptCurrentData(acceptance)
     }
@@ -297,12 +301,12 @@ final class VolumeRequestHandler {
     ///
     /// - Parameter lineages: the version history of each volume on the home host; empty if a user requested the deletion.
     func dropCopies(_ volume: String, _ lineages: [String: VolumeLineage]) throws {
-        let peer: HostPeer = link.peer
+        let peer: AuthenticatedHost = link.peer
         let home = (try? hosts.volumeGroup(withVolume: volume))?.home
-        for record in VolumeRecords(paths: paths).copyRecords(containing: [volume]) {
+        for record in VolumeRecordStore(paths: paths).recordsOfCopies(containing: [volume]) {
             guard
-                peer.mayOperate(record.workloads)
-                    || peer.mayRun(record.workloads) && peer.host == home ?? record.source
+                peer.mayOperateAll(record.workloads)
+                    || peer.mayRunAll(record.workloads) && peer.host == home ?? record.source
             else {
                 throw CommandError(
                     "the host's copy of \(volume) is not from \(peer.host)",
@@ -330,7 +334,7 @@ final class VolumeRequestHandler {
     /// deploying a workload that mounts the volume.
     func applyFileEdits(to volume: String, of workload: String, _ edits: [UInt8]) throws -> [UInt8] {
         let managed = ManagedVolume(volume, in: paths)
-        guard link.peer.mayOperate([workload]), workload.hasPrefix(managed.namespace + "/"),
+        guard link.peer.mayOperateAll([workload]), workload.hasPrefix(managed.namespace + "/"),
             (try? ConfigurationGrammar.parseVolumeName(managed.name)) != nil
         else {
             throw CommandError(
@@ -342,7 +346,7 @@ final class VolumeRequestHandler {
 
     func updateCopies(_ group: VolumeGroup, _ host: String, _ isLast: Bool) throws -> HostMessage {
         guard !host.isEmpty else {
-            return try CopySender.updateCopies(group, in: try hosts.volumeView(), tries: 5, paths)
+            return try CopySender.updateCopies(group, in: try hosts.fetchDomainVolumeView(), tries: 5, paths)
         }
         if isLast, !VolumeWriters(of: group.volumes, in: paths).launches.isEmpty {
             throw CommandError(
@@ -352,7 +356,7 @@ final class VolumeRequestHandler {
         let paths = paths
         let link =
             try target.flatMap { $0.peer.host == host ? $0 : nil }
-            ?? CommandError.withHostPrefix(host) { try HostLink(to: host, paths) }
+            ?? CommandError.withHostPrefix(host) { try AuthenticatedHostConnection(to: host, paths) }
         let sender = try CopySender(group, tries: 5, paths, move: move)
         target = sender.isDraft ? nil : link
         guard !isLast || !sender.isDraft else {
@@ -362,7 +366,8 @@ final class VolumeRequestHandler {
         if isLast {
             // Ignore errors, because a full disk may have no space for the move's receipt file. Without the receipt, the moved
             // volumes are set aside (kept under another name) instead of being removed.
-            try? KeyFiles.replace(CopySender.moveReceiptPath(group, paths), sender.moveReceipt(from: host))
+            try? KeyFiles.writeAtomically(
+                CopySender.moveReceiptPath(group, paths), sender.moveReceipt(from: host))
             RelocatedBindMount.saveListingsForMove(of: group, paths)
             resumptions = []
         }

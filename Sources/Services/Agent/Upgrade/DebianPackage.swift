@@ -25,7 +25,7 @@ package struct DebianPackage: Equatable {
     }
 
     init(file: String) throws(CommandError) {
-        let run: ExternalToolRun = try Self.run([
+        let run: ExternalToolResult = try Self.run([
             "dpkg-deb", "--show", "--showformat=" + Self.format, "--", file,
         ])
         guard run.hasSucceeded, let read = DebianPackage(fields: run.outputLines) else {
@@ -80,8 +80,8 @@ package struct DebianPackage: Equatable {
         say("installed \(missing.joined(separator: ", ")), which the package needs")
     }
 
-    private func runAptSatisfy(_ options: [String]) throws(CommandError) -> ExternalToolRun {
-        let run: ExternalToolRun = try Self.run(
+    private func runAptSatisfy(_ options: [String]) throws(CommandError) -> ExternalToolResult {
+        let run: ExternalToolResult = try Self.run(
             ["apt-get", "satisfy", "--quiet", "--yes", "--no-remove", "--no-install-recommends"] + options
                 + ["--", dependencies])
         guard !run.hasSucceeded else { return run }
@@ -100,7 +100,7 @@ package struct DebianPackage: Equatable {
     static func install(_ file: String, reportProgress say: (String) -> Void) throws(CommandError) {
         let lock: Int32 = try acquireDpkgLock(reportProgress: say)
         defer { close(lock) }
-        let run: ExternalToolRun = try run([
+        let run: ExternalToolResult = try run([
             "DPKG_FRONTEND_LOCKED=1", "MESH_UPGRADE=1", "dpkg", "--install", file,
         ])
         guard run.hasSucceeded else {
@@ -129,7 +129,7 @@ package struct DebianPackage: Equatable {
         let tree: String = file + ".tree"
         _ = try? removeTree(tree)
         defer { _ = try? removeTree(tree) }
-        let run: ExternalToolRun = try run(["sh", "-ec", packingScript, "sh", name, tree, file])
+        let run: ExternalToolResult = try run(["sh", "-ec", packingScript, "sh", name, tree, file])
         guard run.hasSucceeded else {
             throw CommandError(
                 "cannot save the installed package as \(file): \(run.lastFailure)",
@@ -157,15 +157,15 @@ package struct DebianPackage: Equatable {
     /// Runs a command through env(1).
     ///
     /// - Parameter words: the command, which may begin with `NAME=value` variables.
-    private static func run(_ words: [String]) throws(CommandError) -> ExternalToolRun {
+    private static func run(_ words: [String]) throws(CommandError) -> ExternalToolResult {
         // dpkg refuses to work without root's directories on the PATH.
         let searchPath: String = getenv("PATH").map { String(cString: $0) } ?? "/usr/bin:/bin"
-        return try ExternalToolRun.run(
+        return try ExternalToolResult.run(
             ["env", "PATH=\(searchPath):/usr/sbin:/sbin", "DEBIAN_FRONTEND=noninteractive"] + words)
     }
 }
 
-extension ExternalToolRun {
+extension ExternalToolResult {
     fileprivate var outputLines: [String] {
         output.split(separator: 10, omittingEmptySubsequences: false).map {
             String(decoding: $0, as: UTF8.self)

@@ -178,7 +178,7 @@ package final class HostUpgrade {
         if files == [.package], DebianPackage.installed != nil {
             try DebianPackage.repackInstalledPackage(into: ReleaseFile.package.path(in: directory))
         }
-        try KeyFiles.replace(markFile, mark)
+        try KeyFiles.writeAtomically(markFile, mark)
     }
 
     private func verifiedNewPackagePath() throws(CommandError) -> String {
@@ -272,8 +272,8 @@ package final class HostUpgrade {
         try start(daemon)
         // Wait for the restarted daemon to reconnect to the other hosts. New sidecars need the node to find their callees, and
         // the upgrade of the next host needs this host's heartbeat.
-        if isLinked { _ = try RunningNodeClient(directories).waitForNeighbour(within: 30) }
-        if daemon == .runner { try? DomainHosts.connectIfRunning(paths)?.waitUntilSynced() }
+        if isLinked { _ = try RunningNodeClient(directories).waitUntilAnotherNodeConnects(within: 30) }
+        if daemon == .runner { try? DomainHosts.connectIfRunning(paths)?.waitForFirstHostStatuses() }
         reportProgress("\(file.rawValue) has restarted")
     }
 
@@ -282,7 +282,7 @@ package final class HostUpgrade {
         // runner's cgroup, and so appears to belong to the runner's unit.
         if let name = units[daemon], (daemon == .runner) == (name == "mesh-runner.service") {
             if geteuid() != 0 { setenv("XDG_RUNTIME_DIR", "/run/user/\(geteuid())", 0) }
-            let unit = ServiceUnit(name)
+            let unit = SystemdServiceUnit(name)
             // systemd refuses to start a unit that has failed several times in a row.
             _ = unit.runSystemctl(["--quiet", "reset-failed", name])
             if unit.runSystemctl(["--quiet", "restart", name]) {

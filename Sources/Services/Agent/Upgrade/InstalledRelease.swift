@@ -119,7 +119,7 @@ struct InstalledRelease {
     func findOutdatedProcesses() throws -> OutdatedProcesses {
         var survey = OutdatedProcesses()
         let instances = try AdminClient.$timeout.withValue(ReplaceableSidecar.timeout) {
-            try Instance.all(in: paths)
+            try Instance.allRunning(in: paths)
         }
         let domain = DomainHosts.connectIfRunning(paths)
         let own = ImageServerWorkload.localHostName(paths)

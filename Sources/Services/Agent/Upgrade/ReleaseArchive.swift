@@ -71,7 +71,7 @@ package struct ReleaseArchive {
         if let packed { return packed }
         let path: String = scratch + "/release"
         if let prefix {
-            let run: ExternalToolRun = try ExternalToolRun.run([
+            let run: ExternalToolResult = try ExternalToolResult.run([
                 "tar", "--create", "--file", path, "--directory", prefix, "--no-recursion", "--files-from",
                 prefix + "/share/mesh/installed",
             ])

@@ -156,7 +156,7 @@ package struct ReleaseSource {
         let directory = "\(paths.upgradeDirectory)/unpacked-\(getpid())"
         try KeyFiles.makeDirectory(directory)
         defer { _ = try? removeTree(directory) }
-        let unpacked = try? ExternalToolRun.run(["dpkg-deb", "--extract", "--", path, directory])
+        let unpacked = try? ExternalToolResult.run(["dpkg-deb", "--extract", "--", path, directory])
         guard unpacked?.hasSucceeded == true else {
             throw CommandError(
                 "cannot unpack \(path): \(unpacked?.lastFailure ?? "dpkg-deb isn't installed")",
@@ -196,7 +196,7 @@ extension MeshPaths {
     var formerReleaseDirectory: String { upgradeDirectory + "/former" }
 }
 
-extension ExternalToolRun {
+extension ExternalToolResult {
     var lastFailure: String {
         errorOutput.split(separator: "\n").last.map(String.init) ?? "failed with wait status \(status)"
     }

@@ -48,7 +48,7 @@ struct ReleaseSmokeTest {
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 60_000
         for (file, arguments) in programs {
             // Go through a shell, so that `env` doesn't mistake a path that contains `=` for a variable.
-            let run: ExternalToolRun = try ExternalToolRun.run(
+            let run: ExternalToolResult = try ExternalToolResult.run(
                 ["env"] + variables + ["sh", "-c", "exec \"$@\"", "sh", file.path(in: directory)] + arguments,
                 hasStalled: { MonotonicTime.millisecondsExcludingSuspend() > deadline })
             guard !run.hasSucceeded else { continue }

@@ -41,7 +41,8 @@ struct ReplaceableSidecar {
     var replacementOrder: Int { isStateLeader ? 2 : handsOverListeners ? 1 : 0 }
 
     /// Sends a request to the sidecar. Returns nil unless the response has a success status.
-    private static func request(_ question: AdminQuery, of instance: Instance) -> AdminAnswer? {
+    private static func request(_ question: AdminHTTPRequest, of instance: Instance) -> SidecarAdminResponse?
+    {
         let answer = try? AdminClient.send([(instance.socket, question)], timeout: timeout)[0].get()
         return answer?.isOK == true ? answer : nil
     }

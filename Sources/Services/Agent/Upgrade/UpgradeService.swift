@@ -121,7 +121,7 @@ package struct UpgradeService {
 extension QueryServer {
     /// Serves an upgrade request. The peer's operator key must cover all workloads, because new executables can do anything in
     /// this host's name.
-    func serveUpgradeRequest(_ query: HostQuery) throws {
+    func serveUpgradeRequest(_ query: HostToHostQuery) throws {
         guard link.peer.operates.contains(.everything) else { throw unauthorizedError(of: "*/*") }
         try UpgradeService(paths: paths).handleRequest(
             try UpgradeRequest(query.details), nextChunk: { try link.receiveBytesResponse(within: 60) },

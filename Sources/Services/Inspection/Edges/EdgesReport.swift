@@ -20,7 +20,7 @@ package enum EdgesReport {
             own.isShown($0.workload, requestedByName: false)
         }
         var reports = view.includesOwn ? [try own.edgesReport(in: files)] : []
-        reports += try view.gatherRemoteReports(HostQuery(kind: .edges)).map(\.report)
+        reports += try view.gatherRemoteReports(HostToHostQuery(kind: .edges)).map(\.report)
         for report in reports { table.merge(report: report) }
         let unread = reports.flatMap { $0["unread"].list.compactMap(\.text) }
         let edges = table.sorted.filter { edge in

@@ -76,13 +76,15 @@ package struct HistoryReport {
                 workloads.append(name)
             } else if all.contains(where: { $0.host == name }) {
                 hosts.append(name)
-            } else if !StoredOrders.specs(in: paths).keys.contains(where: {
+            } else if !DeploymentOrderDiskReader.specs(in: paths).keys.contains(where: {
                 [$0.name, "\($0)", $0.namespace].contains(name)
             }) {
                 let known = Set(all.compactMap { $0.entry.name.split(separator: "/").last.map(String.init) })
                 throw CommandError(
                     "no history for \"\(name)\"",
-                    fix: Spelling.closestMatch(to: name, in: known.sorted()).map { "did you mean \($0)?" }
+                    fix: SpellingSuggestions.closestMatch(to: name, in: known.sorted()).map {
+                        "did you mean \($0)?"
+                    }
                         ?? "history covers only workloads started with mesh apply; run mesh"
                         + " history without a name")
             }

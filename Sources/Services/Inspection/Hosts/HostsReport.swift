@@ -13,7 +13,7 @@ package struct HostsReport {
     private let balance: HostInstanceDistribution
 
     package init(_ paths: MeshPaths) throws {
-        hosts = try NodeQuery.hosts(paths)
+        hosts = try NodeQueryConnection.hosts(paths)
         managers = try DomainManagers(paths)
         balance = HostInstanceDistribution(paths)
     }
@@ -50,7 +50,7 @@ package struct HostsReport {
                     "version": host.version.isEmpty ? .null : .text(host.version),
                     "issuer_key_id": .text(host.issuerKeyID.hex), "operates": .bool(host.mayOperate),
                     "manager": .bool(managers?.isManagerHost(host) ?? false),
-                    "standby": .bool(managers?.mayTakeOver(host) ?? false),
+                    "standby": .bool(managers?.isStandbyHost(host) ?? false),
                     "operating_key_ids": .list(host.keyIDs.map { .text($0.hex) }),
                     "clock_ahead_seconds": .number(Int(host.clockAhead)),
                     "instances": balance.instanceCount(on: host.name).map { .number($0) } ?? .null,

@@ -17,7 +17,7 @@ final class DomainLogs {
     private(set) var view: DomainQuerySession
     private let selection: LogSelection
     private let own: HostLogs?
-    private let calls: ConcurrentHostQueries?
+    private let calls: ConcurrentHostQueryClient?
     private var streams: [HostLogQueue] = []
     private(set) var origins: [LogOrigin] = []
     private var printer: LogLineFormatter
@@ -35,7 +35,7 @@ final class DomainLogs {
         self.view = view
         self.printer = printer
         calls = try view.startRemoteQuery(
-            HostQuery(kind: .logs, details: selection.json), isLongRunning: selection.follows)
+            HostToHostQuery(kind: .logs, details: selection.json), isLongRunning: selection.follows)
         own = view.includesOwn ? try HostLogs(selection, view.paths) : nil
         streams = (own == nil ? [] : [HostLogQueue(nil)]) + view.hosts.map(HostLogQueue.init)
         guard let last = selection.last, last <= DomainLogs.tailMaximum, calls != nil else {
@@ -67,8 +67,8 @@ final class DomainLogs {
             if !isHeld { printer.flushUnfinishedLines() }
             try flush(to: output)
             guard follows else { break }
-            calls?.retryFailedCalls { host in
-                HostQuery(kind: .logs, details: stream(of: host).resumedSelection(selection).json)
+            calls?.retryQueriesToLiveHosts { host in
+                HostToHostQuery(kind: .logs, details: stream(of: host).resumedSelection(selection).json)
             }
             guard let calls, !isHeld || streams.contains(where: { $0.host != nil && $0.lines.isEmpty }) else {
                 usleep(50_000)

@@ -74,7 +74,8 @@ package final class HostLogs {
             guard stat("\(changes)/\(number)/base", &status) == 0 else { return nil }
             return Int64(status.st_mtim.tv_sec) * 1_000 + Int64(status.st_mtim.tv_nsec) / 1_000_000
         }
-        let hasImage: Bool = StoredOrders.spec(of: name, in: paths)?.imageNames.isEmpty != true
+        let hasImage: Bool =
+            DeploymentOrderDiskReader.readWorkloadSpec(of: name, in: paths)?.imageNames.isEmpty != true
         guard let time = times.min() ?? (hasImage ? WallTime.current().milliseconds : nil) else { return [] }
         return Array(WallTime(milliseconds: time).rfc3339.utf8)
     }

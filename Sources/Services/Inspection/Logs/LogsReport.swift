@@ -37,7 +37,7 @@ package struct LogsReport {
     /// - Returns: the exit code, which is 1 if a host's lines are missing.
     package func write(_ paths: MeshPaths, to output: Output) throws -> Int32 {
         var view = try DomainQuerySession(knowing: hosts, paths)
-        let running = Instance.directories(in: paths).map {
+        let running = Instance.allInstanceDirectories(in: paths).map {
             Instance(directory: $0, status: .failure(.gone)).workload
         }
         let names = try LogNameResolver(
@@ -107,13 +107,13 @@ package struct LogsReport {
             )
         }
         guard found.isEmpty else { return found }
-        let instances = (try? Instance.all(in: paths)) ?? []
+        let instances = (try? Instance.allRunning(in: paths)) ?? []
         if instances.contains(where: { $0.matchesName(name) }) {
             throw CommandError(
                 "\(name) has no log: its output goes to the terminal or process that started it",
                 fix: "start it without a terminal and with --log 10mb, or log: 10mb in its config file")
         }
-        let near = Spelling.closestMatch(
+        let near = SpellingSuggestions.closestMatch(
             to: name, in: all.map { $0.workload.split(separator: "/").last.map(String.init) ?? "" })
         throw CommandError(
             "no logs for \"\(name)\"",

@@ -80,7 +80,7 @@ package struct HostMetrics {
         text.addSample(
             "mesh_host_memory_available_bytes", "Memory available to programs.",
             metricValue("memory_available_bytes"))
-        let issuer = ((try? TrustFiles(paths)) ?? nil)?.issuer
+        let issuer = ((try? StoredTrustState(paths)) ?? nil)?.issuer
         text.addSample(
             "mesh_host_certificate_end_timestamp_seconds", "When this host's certificate expires.",
             issuer.map { Double($0.notAfter.seconds) })

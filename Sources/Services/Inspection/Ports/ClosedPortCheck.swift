@@ -30,7 +30,7 @@ package enum ClosedPortCheck {
     ///
     /// - Parameter workloads: the workloads to check; nil for all. With a selection, other hosts are queried only if local checks
     ///   aren't conclusive, which keeps `mesh apply` quick.
-    package static func findings(of workloads: Set<WorkloadName>?, _ paths: MeshPaths) -> [Finding] {
+    package static func findings(of workloads: Set<WorkloadName>?, _ paths: MeshPaths) -> [CheckFinding] {
         let names: Set<String>? = workloads.map { Set($0.map(\.description)) }
         func portsToCheck(_ ports: [PortToCheck]) -> [PortToCheck] {
             ports.filter { $0.address?.isLoopback != true && names?.contains($0.workload) != false }
@@ -72,7 +72,9 @@ package enum ClosedPortCheck {
 
     /// Answers another host's query with this host's firewall findings and probe results. Only the querying host's own addresses
     /// are probed.
-    package static func answerPortsQuery(_ query: HostQuery, from host: String, _ paths: MeshPaths) -> JSON {
+    package static func answerPortsQuery(_ query: HostToHostQuery, from host: String, _ paths: MeshPaths)
+        -> JSON
+    {
         func requestedPorts(_ key: String) -> [PortToCheck] {
             query.details[key].list.prefix(portsMaximum).compactMap { item in
                 guard let text = item.text, let line = try? PortPublication(parsing: text) else { return nil }
@@ -103,7 +105,7 @@ package enum ClosedPortCheck {
     }
 
     private static func localPublishedPorts(_ paths: MeshPaths) -> [PortToCheck] {
-        Instance.directories(in: paths).flatMap { directory -> [PortToCheck] in
+        Instance.allInstanceDirectories(in: paths).flatMap { directory -> [PortToCheck] in
             guard FileBytes.isLocked(directory + "/launch"),
                 let configuration = Instance(directory: directory, status: .success(.null)).configuration
             else { return [] }
@@ -116,7 +118,7 @@ package enum ClosedPortCheck {
     }
 
     private static func nodeEndpoints(_ paths: MeshPaths) -> [String: [Endpoint]] {
-        let hosts: [KnownHost] = (try? NodeQuery.hosts(paths)) ?? []
+        let hosts: [KnownHost] = (try? NodeQueryConnection.hosts(paths)) ?? []
         return Dictionary(hosts.map { ($0.name, $0.endpoints) }) { first, _ in first }
     }
 
@@ -168,7 +170,7 @@ package enum ClosedPortCheck {
         _ paths: MeshPaths
     ) -> [String: JSON] {
         guard !hosts.isEmpty, view?.domain?.key != nil,
-            let calls = try? ConcurrentHostQueries(hosts.sorted(), paths)
+            let calls = try? ConcurrentHostQueryClient(hosts.sorted(), paths)
         else {
             return [:]
         }
@@ -177,7 +179,7 @@ package enum ClosedPortCheck {
                 "probe": .list(own.map { .text(publicationText(of: $0)) }),
                 "explain": .list(others[host, default: []].map { .text(publicationText(of: $0)) }),
             ])
-            return HostQuery(kind: .ports, details: details)
+            return HostToHostQuery(kind: .ports, details: details)
         }
     }
 
@@ -190,7 +192,7 @@ package enum ClosedPortCheck {
     private static func localPortFindings(
         _ own: [PortToCheck], _ firewall: HostFirewall, _ answers: [String: JSON]
     )
-        -> [Finding]
+        -> [CheckFinding]
     {
         own.compactMap { port in
             func firstHostReporting(of probe: ProbeResult) -> String? {
@@ -209,7 +211,7 @@ package enum ClosedPortCheck {
     /// - Parameter witness: the host whose probe failed.
     private static func closedPortFinding(
         _ port: PortToCheck, on host: String?, _ obstacle: HostFirewall.PortBlock?, seenFrom witness: String?
-    ) -> Finding? {
+    ) -> CheckFinding? {
         let subject: String = "port \(port.port.port)/\(port.port.protocol)"
         let place: String = "\(port.workload) publishes it on \(host ?? "this host")"
         let there: String = host.map { " on \($0)" } ?? ""

@@ -104,7 +104,7 @@ struct HostFirewall {
                 name, directory: "/", searchPath: "/usr/local/sbin:/usr/sbin:/sbin:/usr/bin")
         else { return nil }
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 10_000
-        let run: ExternalToolRun? = try? ExternalToolRun.run(
+        let run: ExternalToolResult? = try? ExternalToolResult.run(
             [program] + arguments, hasStalled: { MonotonicTime.millisecondsExcludingSuspend() > deadline })
         return run?.hasSucceeded == true ? run?.output : nil
     }

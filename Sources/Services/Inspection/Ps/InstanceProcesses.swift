@@ -12,18 +12,20 @@ package enum InstanceProcesses {
     /// Builds the query for the processes of `workloads`.
     ///
     /// - Parameter signal: a signal to send to the program of each running instance.
-    package static func makeProcessQuery(about workloads: [WorkloadName], signal: Int32? = nil) -> HostQuery {
+    package static func makeProcessQuery(about workloads: [WorkloadName], signal: Int32? = nil)
+        -> HostToHostQuery
+    {
         let details: JSON = .object([
             "workloads": .list(workloads.map { .text($0.description) }),
             "signal": signal.map { .number(Int($0)) } ?? .null,
         ])
-        return HostQuery(kind: .processes, details: details)
+        return HostToHostQuery(kind: .processes, details: details)
     }
 
     /// Answers a process query with an object for each process: `workload`, `instance`, `user`, `pid`, `parent` and `command`. If
     /// the query has a signal, sends that signal instead and returns an empty list.
     static func answerProcessQuery(
-        _ query: HostQuery, _ paths: MeshPaths, mayOperate covers: (String) -> Bool
+        _ query: HostToHostQuery, _ paths: MeshPaths, mayOperate covers: (String) -> Bool
     ) throws -> JSON {
         let names = Set(query.details["workloads"].list.compactMap(\.text))
         guard names.allSatisfy(covers) else {

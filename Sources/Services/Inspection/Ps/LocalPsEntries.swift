@@ -25,17 +25,19 @@ struct LocalPsEntries {
             works += list.works
         }
         // Hide mesh's internal workloads unless they are in the `waiting` state, which indicates a problem.
-        let intruders = ReservedNamespace.userWorkloads(among: works)
-        rows = rows.filter { !$0.workload.isHiddenFromListings(except: intruders) || $0.state == .waiting }
-            .sorted { $0.slot < $1.slot }
+        let intruders = ReservedNamespaceChecks.userWorkloadsInNamespace(among: works)
+        rows = rows.filter {
+            !$0.workload.isHiddenSystemWorkload(userWorkloads: intruders) || $0.state == .waiting
+        }
+        .sorted { $0.slot < $1.slot }
     }
 
     private mutating func addWorkloads(_ list: DeployedWorkloadList, of hosts: DomainHosts)
         throws(CommandError)
     {
-        let view = try hosts.placerSnapshot()
+        let view = try hosts.schedulerSnapshot()
         setbacks += view.setbacks.map { host, setback in
-            "\(setback.workload) \(setback.message(on: hosts.scope == .host ? nil : host))"
+            "\(setback.workload) \(setback.textAfterWorkloadName(reportingHost: hosts.scope == .host ? nil : host))"
         }
         let here = Dictionary(
             grouping: rows.filter { $0.isPlaced == (hosts.scope == .domain) }, by: \.workload)
@@ -52,7 +54,7 @@ struct LocalPsEntries {
             let waiting = missing + known.filter { isStartOrUpdatePending($0, view) }.map(\.slot)
             guard !waiting.isEmpty else { continue }
             if let waitReason = view.waitReason(of: work.workload, in: hosts.scope) {
-                let text = try hosts.waitDescription(for: try hosts.resolvingUnknownDependency(waitReason))
+                let text = try hosts.waitDescription(for: try hosts.lookUpUnknownDependency(in: waitReason))
                 for slot in waiting { waits[slot] = text }
             } else if let answer = view.placementReports(for: work.workload).first(where: {
                 $0.host == list.host

@@ -22,7 +22,7 @@ package enum PsReport {
     ) throws
         -> CommandOutput
     {
-        let guests: [GuestInstance] = hosts.isWholeDomain ? GuestInstance.all(in: paths) : []
+        let guests: [GuestInstance] = hosts.isWholeDomain ? GuestInstance.allKnownInstances(paths: paths) : []
         let guestTable: String = guests.isEmpty ? "" : "\n" + guests.table
         guard let runner else {
             return CommandOutput(
@@ -33,7 +33,7 @@ package enum PsReport {
         runner.enableResponseCache()
         let domain = (try? DomainHosts(runner)) ?? nil
         let waiting: [WaitingWorkload] =
-            ((try? WaitingWorkload.blockedOnHomeHost(DomainHosts(own: runner))) ?? [])
+            ((try? WaitingWorkload.blockedOnTheirHomeHost(DomainHosts(own: runner))) ?? [])
             + (domain.flatMap { try? WaitingWorkload.all($0) } ?? [])
         let list = try LocalPsEntries([DomainHosts(own: runner)] + [domain].compactMap { $0 })
         let view = try DomainQuerySession(knowing: hosts, runner.paths, by: domain)
@@ -44,7 +44,7 @@ package enum PsReport {
                 ? [] : Instance.programStatuses(ofLauncher: row.kept.process, in: runner.paths)
         }
         let specs: [WorkloadName: WorkloadSpec] =
-            isJSON || showsPorts ? StoredOrders.specs(in: runner.paths) : [:]
+            isJSON || showsPorts ? DeploymentOrderDiskReader.specs(in: runner.paths) : [:]
         let entrances: [WorkloadName: ExternalEndpoints] = specs.mapValues(ExternalEndpoints.init)
         guard !isJSON else {
             let members = rows.map {

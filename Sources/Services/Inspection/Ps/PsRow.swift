@@ -29,7 +29,7 @@ package struct PsRow {
             $1
         }
         let now = WallTime.current()
-        let intruders = ReservedNamespace.userWorkloads(in: files)
+        let intruders = ReservedNamespaceChecks.userWorkloadsInNamespace(sourceFiles: files)
         let told = others.flatMap { other in
             instances(of: other.hostStatus, intruders, at: now).map { kept in
                 var row = PsRow(kept: kept, host: other.hostStatus.host, isLost: !other.isAlive)
@@ -67,7 +67,7 @@ package struct PsRow {
         let slots = Set(told.map(\.slot))
         return told
             + status.assignments.filter {
-                !slots.contains($0.key) && !$0.key.workload.isHiddenFromListings(except: intruders)
+                !slots.contains($0.key) && !$0.key.workload.isHiddenSystemWorkload(userWorkloads: intruders)
             }.map { slot, claim in
                 let state: ManagedWorkload.State =
                     claim.standing == .completed ? .ended : claim.standing == .ending ? .ending : .running

@@ -36,7 +36,7 @@ struct TopSample {
     }
 
     static func sampleAllInstances(in paths: MeshPaths) throws(CommandError) -> [TopSample] {
-        let instances = try Instance.all(in: paths)
+        let instances = try Instance.allRunning(in: paths)
         let answers = AdminClient.send(instances.map { ($0.socket, .get("/metrics")) })
         let host = HostMetrics(paths)
         return zip(instances, answers).map { instance, answer in

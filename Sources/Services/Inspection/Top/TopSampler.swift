@@ -46,7 +46,7 @@ package struct TopSampler {
         var own = TopSampler(paths: view.paths, workload: workload)
         let reports: [(host: String?, report: JSON)] = view.includesOwn ? [(nil, try own.sampleReport())] : []
         return reports
-            + (try view.gatherRemoteReports(HostQuery(kind: .top, name: workload)).map {
+            + (try view.gatherRemoteReports(HostToHostQuery(kind: .top, name: workload)).map {
                 ($0.host, $0.report)
             })
     }

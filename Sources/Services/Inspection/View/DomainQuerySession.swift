@@ -93,9 +93,11 @@ package struct DomainQuerySession {
             addWarning("no status from other hosts yet, so only this host is shown; see mesh hosts")
         }
         guard !others.isEmpty else { return }
-        guard domain.key != nil, workloads.isEmpty || workloads.contains(where: domain.mayOperate) else {
+        guard domain.key != nil, workloads.isEmpty || workloads.contains(where: domain.mayDeployWorkload)
+        else {
             let subject = workloads.first.map { " for \($0)" } ?? ""
-            let advice = OperatorRoleChecks.missingKeyAdvice(paths, keyCommand: "mesh trust operator-key")
+            let advice = OperatorRoleDiagnostics.adviceForMissingSigningKey(
+                paths, keyCommand: "mesh trust operator-key")
             if !includesOwn { exitCode = 1 }
             return addWarning("cannot query other hosts: this host has no operator key\(subject); \(advice)")
         }
@@ -140,13 +142,15 @@ package struct DomainQuerySession {
     }
 
     /// Sends `query` to the selected hosts and returns their reports. The local report comes first, with a nil host name.
-    package mutating func gatherReports(_ query: HostQuery) throws -> [(host: String?, report: JSON)] {
+    package mutating func gatherReports(_ query: HostToHostQuery) throws -> [(host: String?, report: JSON)] {
         let first =
             includesOwn ? [(String?.none, try InspectionQueryHandler(paths: paths).response(to: query))] : []
         return try first + gatherRemoteReports(query).map { ($0.host, $0.report) }
     }
 
-    package mutating func gatherRemoteReports(_ query: HostQuery) throws -> [(host: String, report: JSON)] {
+    package mutating func gatherRemoteReports(_ query: HostToHostQuery) throws -> [(
+        host: String, report: JSON
+    )] {
         guard let calls = try startRemoteQuery(query) else { return [] }
         var reports: [(host: String, report: JSON)] = []
         while !calls.hostsWithOpenCalls.isEmpty {
@@ -162,16 +166,16 @@ package struct DomainQuerySession {
     ///
     /// - Parameter lasts: whether the query is long-running. If so, unreachable hosts are included, so that they can be queried
     ///   once they return.
-    package func startRemoteQuery(_ query: HostQuery, isLongRunning lasts: Bool = false) throws
-        -> ConcurrentHostQueries?
+    package func startRemoteQuery(_ query: HostToHostQuery, isLongRunning lasts: Bool = false) throws
+        -> ConcurrentHostQueryClient?
     {
         if lasts { domain?.runner.disconnect() }
         let silent = known.filter {
             lasts && exitCode != 0 && !$0.isAlive && $0.hostStatus.details.instances != nil
         }.map(\.hostStatus.host)
         guard !(hosts + silent).isEmpty else { return nil }
-        let calls = try ConcurrentHostQueries(hosts + silent, paths)
-        for host in hosts { calls.start(query, at: host) }
+        let calls = try ConcurrentHostQueryClient(hosts + silent, paths)
+        for host in hosts { calls.startQuery(query, toHost: host) }
         return calls
     }
 

@@ -16,7 +16,7 @@ package struct InspectionQueryHandler {
         self.covers = covers
     }
 
-    package func response(to query: HostQuery) throws -> JSON {
+    package func response(to query: HostToHostQuery) throws -> JSON {
         switch query.kind {
         case .flows: return openFlows(of: try visibleInstances(query.name))
         case .endedFlows:
@@ -53,7 +53,7 @@ package struct InspectionQueryHandler {
     )
         throws(CommandError) -> [Instance]
     {
-        let instances = if let all { all } else { try Instance.all(in: paths) }
+        let instances = if let all { all } else { try Instance.allRunning(in: paths) }
         return instances.filter {
             isShown($0.workload, requestedByName: withCarriers || name != nil)
                 && name.map($0.matchesName) ?? true
@@ -110,7 +110,7 @@ package struct InspectionQueryHandler {
 
     private func refusalsReport(of name: String?) throws(CommandError) -> JSON {
         let kept = FlowRecordFile.all(in: paths)
-        let running = try Instance.all(in: paths)
+        let running = try Instance.allRunning(in: paths)
         let files = visibleRecordFiles(name, from: kept)
         let instances = try visibleInstances(name, from: running)
         var refusals = RefusedConnectionList()

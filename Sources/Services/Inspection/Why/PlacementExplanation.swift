@@ -9,7 +9,7 @@ import Workloads
 
 struct PlacementExplanation {
     private let name: WorkloadName
-    private let opinions: [DomainHosts.HostExplanation]
+    private let opinions: [DomainHosts.HostPlacementExplanation]
     private let waiting: [WaitingWorkload]
     private var takeover: TakeoverReport?
     /// A description of the last takeover (automatic failover).

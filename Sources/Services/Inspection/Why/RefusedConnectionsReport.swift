@@ -22,7 +22,7 @@ package struct RefusedConnectionsReport {
         view = try DomainQuerySession(hosts, paths, about: workload) {
             InspectionQueryHandler(paths: paths).knowsWorkload(workload ?? "")
         }
-        reports = try view.gatherReports(HostQuery(kind: .refusals, name: workload))
+        reports = try view.gatherReports(HostToHostQuery(kind: .refusals, name: workload))
     }
 
     package var knowsWorkload: Bool {
@@ -34,15 +34,16 @@ package struct RefusedConnectionsReport {
         let refusals = reports.flatMap { host, report in
             report["refusals"].list.map { ReportedRefusal($0, of: host) }
         }
-        let instances = try Instance.all(in: paths)
+        let instances = try Instance.allRunning(in: paths)
         let told = RefusedConnectionList.deduplicated(refusals).prefix(last).map { refusal in
             guard let callee = refusal.workloadName(ofEnd: "dst") else { return refusal }
             var refusal = refusal
-            refusal.isCalleeManaged = StoredOrders.spec(of: callee, in: paths) != nil
+            refusal.isCalleeManaged = DeploymentOrderDiskReader.readWorkloadSpec(of: callee, in: paths) != nil
             refusal.callee =
                 instances.first { $0.workload == callee.description }?.configuration
                 ?? (view.shared.contains(callee)
-                    ? StoredOrders.spec(of: callee, in: paths)?.readConfiguration() : nil)
+                    ? DeploymentOrderDiskReader.readWorkloadSpec(of: callee, in: paths)?.readConfiguration()
+                    : nil)
             return refusal
         }
         if isJSON {

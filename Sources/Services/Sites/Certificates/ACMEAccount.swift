@@ -49,7 +49,7 @@ struct ACMEAccount {
             let options: [String] = [
                 "--disable", "--silent", "--show-error", "--max-time", "30", "--proto", "=https",
             ]
-            let run = try ExternalToolRun.run(
+            let run = try ExternalToolResult.run(
                 ["curl"] + options + (roots.map { ["--cacert", $0] } ?? []) + words)
             guard run.hasSucceeded else {
                 throw CommandError(

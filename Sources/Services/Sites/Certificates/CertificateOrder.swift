@@ -105,7 +105,7 @@ package struct CertificateOrder {
             directory.dropFirst("https://".count).prefix { $0 != "/" }.map { $0 == ":" ? "_" : $0 })
         let roots: String? = try site.contents["trust"].map { try scratch.write($0, to: "trust") }
         let isFifth: Bool = CertificateOrder.isLegoVersion5OrLater(
-            String(decoding: try ExternalToolRun.run([lego, "--version"]).output, as: UTF8.self))
+            String(decoding: try ExternalToolResult.run([lego, "--version"]).output, as: UTF8.self))
         let place = "accounts/\(server)/\(email)/"
         try scratch.write(account, to: place + (isFifth ? "" : "keys/") + "\(email).key")
         if isFifth {
@@ -137,7 +137,7 @@ package struct CertificateOrder {
         setenv("HOME", scratch.path, 1)
         if let roots { setenv("LEGO_CA_CERTIFICATES", roots, 1) }
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + CertificateOrder.timeoutMilliseconds
-        let run = try ExternalToolRun.run(
+        let run = try ExternalToolResult.run(
             [lego] + (isFifth ? ["run"] + words : words + ["run"]),
             hasStalled: { MonotonicTime.millisecondsExcludingSuspend() > deadline })
         guard run.hasSucceeded else {

@@ -48,7 +48,7 @@ package enum PrivateSiteAuthority {
         -> [SiteCredentialRecord]
     {
         let directory = paths.sitesDirectory + "/own"
-        try PrivateDirectory.make(directory, in: paths)
+        try PrivateDirectory.createWithParents(directory, inStateDirectoryOf: paths)
         var (found, files) = ([SiteCredentialRecord](), Set<String>())
         for start in stride(from: 0, to: names.count, by: namesMaximum) {
             let part = Array(names[start...].prefix(namesMaximum))
@@ -61,7 +61,7 @@ package enum PrivateSiteAuthority {
                 continue
             }
             found.append(try issueCertificate(for: part, by: root, paths))
-            try KeyFiles.replace("\(directory)/\(file)", found[found.count - 1].cbor.encoded())
+            try KeyFiles.writeAtomically("\(directory)/\(file)", found[found.count - 1].cbor.encoded())
         }
         for file in FileBytes.entryNames(inDirectory: directory) where !files.contains(file) {
             unlink("\(directory)/\(file)")

@@ -1,4 +1,4 @@
-// Synchronizes `SiteCredentialRecord`s between two hosts over a `HostLink`: each sends the records that the other lacks.
+// Synchronizes `SiteCredentialRecord`s between two hosts over a `AuthenticatedHostConnection`: each sends the records that the other lacks.
 //
 // A host receives the keys for the names whose workloads it may run. Only a host that may run all workloads receives the keys of
 // the ACME account and of the private authority, and records are accepted only from such hosts.
@@ -32,27 +32,27 @@ package struct SiteRecordExchange {
 
     private let store: SiteRecordStore
     private let plan: SitePlan
-    private let peer: HostPeer
+    private let peer: AuthenticatedHost
     /// The digest of the sites that both hosts may serve. Other sites are excluded, because one of the two hosts may be unable to
     /// read those sites.
     private let commonDigest: String
 
-    private init(with peer: HostPeer, _ paths: MeshPaths) throws {
+    private init(with peer: AuthenticatedHost, _ paths: MeshPaths) throws {
         guard let runner = try RunnerClient(paths) else {
             throw CommandError("mesh-runner isn't running", fix: "try again")
         }
         let routes = try SitePlan.currentRoutes(runner).routes
-        let both = [peer, HostPeer.localHost(paths) ?? peer]
+        let both = [peer, AuthenticatedHost.localHost(paths) ?? peer]
         store = try SiteRecordStore(paths)
         plan = SitePlan(routes)
         self.peer = peer
         commonDigest = SitePlan(
-            routes.filter { route in both.allSatisfy { $0.mayRun(["\(route.workload)"]) } }
+            routes.filter { route in both.allSatisfy { $0.mayRunAll(["\(route.workload)"]) } }
         ).digest(.domain)
     }
 
     static func synchronize(with host: String, _ paths: MeshPaths) throws -> SiteStatus.PeerStatus {
-        let link = try HostLink(to: host, paths)
+        let link = try AuthenticatedHostConnection(to: host, paths)
         let exchange = try SiteRecordExchange(with: link.peer, paths)
         func sendAndMergeReply(_ request: Message) throws -> Message {
             try link.send(.sites(request.encoded()))
@@ -66,7 +66,8 @@ package struct SiteRecordExchange {
             hasKeys: link.peer.mayRunEverything, hasLego: answer.hasLego, problem: answer.problem)
     }
 
-    package static func handleRequest(_ bytes: [UInt8], from peer: HostPeer, _ paths: MeshPaths) throws
+    package static func handleRequest(_ bytes: [UInt8], from peer: AuthenticatedHost, _ paths: MeshPaths)
+        throws
         -> HostMessage
     {
         let exchange = try SiteRecordExchange(with: peer, paths)
@@ -107,7 +108,7 @@ package struct SiteRecordExchange {
     }
 
     /// Returns `record` as `peer` may receive it: complete, without its private key, or nil if `peer` may not have it.
-    static func permittedCopy(of record: SiteCredentialRecord, for peer: HostPeer, in plan: SitePlan)
+    static func permittedCopy(of record: SiteCredentialRecord, for peer: AuthenticatedHost, in plan: SitePlan)
         -> SiteCredentialRecord?
     {
         guard !peer.mayRunEverything else { return record }
@@ -119,7 +120,7 @@ package struct SiteRecordExchange {
             (open.key, open.rank) = ("", record.key.isEmpty ? record.rank : record.rank - 1)
             return open
         case .certificate, .attempt:
-            return peer.mayRun((plan.byName[record.name] ?? []).map(\.workload.description)) ? record : nil
+            return peer.mayRunAll((plan.byName[record.name] ?? []).map(\.workload.description)) ? record : nil
         }
     }
 }

@@ -22,7 +22,8 @@ package final class SiteRecordStore {
     }
 
     static func directory(_ paths: MeshPaths) throws -> String {
-        paths.sitesDirectory + "/keys-" + (try TrustFiles(paths)?.bundle.id.bytes.prefix(8).hex ?? "none")
+        paths.sitesDirectory + "/keys-"
+            + (try StoredTrustState(paths)?.bundle.id.bytes.prefix(8).hex ?? "none")
     }
 
     /// Returns the inode, modification time and size of `path`, for change detection. Empty if the path doesn't exist.
@@ -74,17 +75,17 @@ package final class SiteRecordStore {
     /// Stores each record in `offered` whose `rank` (precedence) is higher than that of the stored record of the same kind and name.
     func merge(_ offered: [SiteCredentialRecord], createdLocally areOwn: Bool = false) throws {
         guard !offered.isEmpty else { return }
-        try PrivateDirectory.make(directory, in: paths)
-        let lock = try SnapshotFile(directory, O_RDONLY)
+        try PrivateDirectory.createWithParents(directory, inStateDirectoryOf: paths)
+        let lock = try OpenSnapshotFile(directory, O_RDONLY)
         flock(lock.descriptor, LOCK_EX)
         defer { flock(lock.descriptor, LOCK_UN) }
         for record in offered {
             let file = "\(record.kind.rawValue)-\(SHA256.hash(Array(record.name.utf8)).prefix(12).hex).record"
             guard record.rank > readRecord(file)?.rank ?? 0 else { continue }
-            try KeyFiles.replace("\(directory)/\(file)", record.cbor.encoded())
+            try KeyFiles.writeAtomically("\(directory)/\(file)", record.cbor.encoded())
             records[record.id] = record
         }
-        if areOwn { try KeyFiles.replace(directory + "/changed", []) }
+        if areOwn { try KeyFiles.writeAtomically(directory + "/changed", []) }
     }
 
     /// Stores records that this host has created. A record whose `rank` (precedence) is 0 gets a higher rank than all known

@@ -24,7 +24,7 @@ package enum SiteTool: String {
     @discardableResult
     package static func runOpenSSL(_ words: [String]) throws -> String {
         guard let path = openssl.path else { throw openssl.notInstalledError }
-        let run = try ExternalToolRun.run([path] + words)
+        let run = try ExternalToolResult.run([path] + words)
         guard run.hasSucceeded else {
             throw CommandError(
                 "openssl \(words[0]) failed: \(run.errorOutput.split(separator: "\n").first ?? "")",
@@ -46,7 +46,7 @@ package final class ScratchDirectory {
     package init(_ paths: MeshPaths) throws {
         path = "\(ScratchDirectory.parentDirectory(paths))/\(try KeyFiles.randomSerial())"
         self.paths = paths
-        try PrivateDirectory.make(path, in: paths)
+        try PrivateDirectory.createWithParents(path, inStateDirectoryOf: paths)
     }
 
     private static func parentDirectory(_ paths: MeshPaths) -> String { paths.sitesDirectory + "/scratch" }
@@ -65,8 +65,9 @@ package final class ScratchDirectory {
     @discardableResult
     package func write(_ text: String, to name: String) throws -> String {
         let file = "\(path)/\(name)"
-        try PrivateDirectory.make(String(file[..<(file.lastIndex(of: "/") ?? file.endIndex)]), in: paths)
-        try KeyFiles.replace(file, Array(text.utf8))
+        try PrivateDirectory.createWithParents(
+            String(file[..<(file.lastIndex(of: "/") ?? file.endIndex)]), inStateDirectoryOf: paths)
+        try KeyFiles.writeAtomically(file, Array(text.utf8))
         return file
     }
 

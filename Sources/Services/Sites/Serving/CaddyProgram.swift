@@ -23,7 +23,7 @@ struct CaddyProgram {
             return
         }
         let version = String(
-            decoding: (try? ExternalToolRun.run([path, "version"]).output) ?? [], as: UTF8.self)
+            decoding: (try? ExternalToolResult.run([path, "version"]).output) ?? [], as: UTF8.self)
         let numbers: [Int] = version.split { !$0.isNumber }.prefix(2).compactMap { Int($0) }
         keepsStreams = !numbers.lexicographicallyPrecedes([2, 7])
     }
@@ -38,7 +38,7 @@ struct CaddyProgram {
             let places: [String] = ["HOME", "XDG_DATA_HOME", "XDG_CONFIG_HOME"].map {
                 "\($0)=\(scratch.path)"
             }
-            let run = try ExternalToolRun.run(["env"] + places + [path, "validate", "--config", file])
+            let run = try ExternalToolResult.run(["env"] + places + [path, "validate", "--config", file])
             withExtendedLifetime(scratch) {}
             return run.hasSucceeded ? nil : CaddyProgram.rootCause(in: run.errorOutput)
         } catch { return CommandError(error).what }

@@ -60,10 +60,11 @@ struct CaddySupervisor {
         throws
     {
         let row = try runner.listInstances().first { $0.workload == .sites }
-        let standing = try DomainHosts(own: runner).order(of: .sites)?.spec
+        let standing = try DomainHosts(own: runner).deploymentOrder(of: .sites)?.spec
         let isUp: Bool = row?.state == .running || row?.state == .ending
         let held: [ServicePort] = isUp ? standing?.decodedConfiguration?.publish.map(\.port) ?? [] : []
-        let gateway = StoredOrders.order(PlacementOrder.storeKey(of: .gateway), .host, in: paths)?.spec?
+        let gateway = DeploymentOrderDiskReader.readDeploymentOrder(
+            forKey: PlacementOrder.storeKey(of: .gateway), scope: .host, in: paths)?.spec?
             .decodedConfiguration
         let (ports, obstacles) = SiteController.partitionPorts(
             of: plan, alreadyOpen: held, gateway: gateway?.publish ?? [], obstacle: bindError)
@@ -213,11 +214,11 @@ struct CaddySupervisor {
 
     /// Writes Caddy's startup config file. The file omits HTTP/3, whose addresses depend on the running instance's datapath.
     private func writeStartupConfig(_ configuration: CaddyConfiguration) throws {
-        try PrivateDirectory.make(paths.sitesDirectory, in: paths)
+        try PrivateDirectory.createWithParents(paths.sitesDirectory, inStateDirectoryOf: paths)
         mkdir(directory, 0o700)
         // Write the file elsewhere and rename it, to avoid opening anything in a directory that Caddy owns.
         let fresh = paths.sitesDirectory + "/caddy.json"
-        try KeyFiles.replace(fresh, Array(configuration.json().description.utf8))
+        try KeyFiles.writeAtomically(fresh, Array(configuration.json().description.utf8))
         if let account = CaddySupervisor.unprivilegedAccount {
             for path in [fresh, directory] { lchown(path, account.user, gid_t.max) }
         }
@@ -234,7 +235,7 @@ struct CaddySupervisor {
         let process = row?.process ?? 0
         if let loaded, loaded.process == process, loaded.ports == ports { return true }
         // Reach the socket through `/proc/self/fd`, because the directory's path may be too long for a socket address.
-        let place = try SnapshotFile(directory, O_RDONLY)
+        let place = try OpenSnapshotFile(directory, O_RDONLY)
         defer { withExtendedLifetime(place) {} }
         let socket = "/proc/self/fd/\(place.descriptor)/\(CaddyConfiguration.socket)"
         guard let instance = Instance.directory(ofLauncher: process, in: paths),
@@ -244,13 +245,14 @@ struct CaddySupervisor {
         let addresses =
             ["127.0.0.1"] + (status.json?["datapath"].text == "veth" ? ["\(PortProxyAddress.v4)"] : [])
         let datagrams = Dictionary(ports.filter { $0.protocol == .udp }.map { ($0.port, addresses) }) { $1 }
-        let request = AdminQuery.post(
+        let request = AdminHTTPRequest.post(
             "/load", Array(configuration.json(http3Addresses: datagrams).description.utf8))
         // First tell active clients to close their connections. A reload closes idle connections, and would lose a request that
         // is in transit on one.
         let closing = "\(directory)/\(CaddyConfiguration.closingFile)"
         defer { unlink(closing) }
-        if let row, row.duration > CaddySupervisor.youth, (try? KeyFiles.replace(closing, [])) != nil {
+        if let row, row.duration > CaddySupervisor.youth, (try? KeyFiles.writeAtomically(closing, [])) != nil
+        {
             sleep(1)
         }
         guard case .success(let answer) = AdminClient.send([(socket, request)], timeout: 30_000)[0] else {

@@ -36,7 +36,7 @@ package struct ContainerLayerData: Equatable {
 
     /// Returns the data that this host's managed workloads store outside volumes.
     package static func onThisHost(_ paths: MeshPaths) -> [ContainerLayerData] {
-        StoredOrders.specs(in: paths).keys.sorted().flatMap { dataOutsideVolumes(of: $0, paths) }
+        DeploymentOrderDiskReader.specs(in: paths).keys.sorted().flatMap { dataOutsideVolumes(of: $0, paths) }
     }
 
     private static func dataOutsideVolumes(of name: WorkloadName, _ paths: MeshPaths) -> [ContainerLayerData]
@@ -62,11 +62,11 @@ package struct ContainerLayerData: Equatable {
         let own: String = ImageServerWorkload.localHostName(paths) ?? ""
         var found: [(host: String, files: ContainerLayerData)] =
             chosen ?? own == own ? onThisHost(paths).map { (own, $0) } : []
-        let domain: DomainHosts? = DomainHosts.connectIfSynced(paths)
+        let domain: DomainHosts? = DomainHosts.connectIfDomainStateReceived(paths)
         // Also use the deployment orders to find the workloads with images, because a host's status lists a new workload's images
         // only after a delay.
         let containers: Set<WorkloadName> = Set(
-            StoredOrders.specs(in: paths).filter { !$0.value.imageNames.isEmpty }.keys)
+            DeploymentOrderDiskReader.specs(in: paths).filter { !$0.value.imageNames.isEmpty }.keys)
         let others: [String] = ((try? domain?.allHosts()) ?? []).filter(\.isAlive).map(\.hostStatus).filter {
             status in
             status.host != own && chosen ?? status.host == status.host
@@ -77,7 +77,9 @@ package struct ContainerLayerData: Equatable {
         }.map(\.host)
         guard !others.isEmpty, domain?.key != nil else { return (found, []) }
         let answers: [String: JSON] =
-            (try? ConcurrentHostQueries(others, paths))?.queryAllHosts { _ in HostQuery(kind: .ownFiles) }
+            (try? ConcurrentHostQueryClient(others, paths))?.queryAllHosts { _ in
+                HostToHostQuery(kind: .ownFiles)
+            }
             ?? [:]
         for (host, answer) in answers.sorted(by: { $0.key < $1.key }) {
             for item in answer.list {
@@ -105,7 +107,7 @@ package struct ContainerLayerData: Equatable {
     /// - Parameter movable: the workloads that could be handed over to another host.
     package static func updateLocalDataMarkers(_ movable: Set<String>) -> Never {
         let paths: MeshPaths = .current()
-        for name in StoredOrders.specs(in: paths).keys {
+        for name in DeploymentOrderDiskReader.specs(in: paths).keys {
             if movable.contains(name.description), !dataOutsideVolumes(of: name, paths).isEmpty {
                 try? FileBytes.replace(paths.dataOutsideVolumesMarkerFile(of: name), with: [])
             } else {
@@ -131,7 +133,7 @@ package struct ContainerLayerData: Equatable {
         let skipped: [String] =
             DataDirectoryHeuristic.skippedNames.sorted().flatMap { ["-name", $0, "-o"] } + ["-false"]
         let script: String = #"timeout 5 find "$@" -prune -o -type f -printf '%s /%P\0' | head -c 8000000"#
-        let run: ExternalToolRun? = try? UserNamespaceCommands.run(
+        let run: ExternalToolResult? = try? UserNamespaceRunner.runInUserNamespace(
             ["sh", "-c", script, "sh", upper, "-xdev", "("] + skipped + [")"])
         let files: [(path: String, bytes: Int)] = (run?.output ?? []).split(separator: 0).compactMap { line in
             let words: [Substring] = String(decoding: line, as: UTF8.self).split(separator: " ", maxSplits: 1)

@@ -13,11 +13,11 @@ import SystemIO
 import Workloads
 
 extension DataDiscardRequest {
-    package var query: HostQuery {
+    package var query: HostToHostQuery {
         func jsonStringList(_ values: [some CustomStringConvertible]) -> JSON {
             .list(values.map { .text($0.description) })
         }
-        return HostQuery(
+        return HostToHostQuery(
             kind: .discard,
             details: .object([
                 "owners": jsonStringList(owners), "removed": jsonStringList(removedVolumes),
@@ -28,7 +28,7 @@ extension DataDiscardRequest {
 
     /// Decodes a request from another host. Only the services in `owners` are checked against that host's operator key, so data
     /// outside those services' namespaces is rejected.
-    package init(_ query: HostQuery) throws {
+    package init(_ query: HostToHostQuery) throws {
         func stringList(_ key: String) -> [String] { query.details[key].list.compactMap(\.text) }
         self.init(owners: try stringList("owners").map { try WorkloadName(argument: $0) })
         (removedVolumes, retiredVolumes) = (stringList("removed"), stringList("retired"))
@@ -56,7 +56,7 @@ extension DataDiscardRequest {
             let volume = ManagedVolume(title, in: paths)
             let hasData: Bool = FileStatus(volume.directory) != nil
             if hasData { _ = try VolumeRemoval(of: [title], directories) }
-            if !VolumeRecords(paths: paths).copyRecords(containing: [title]).isEmpty {
+            if !VolumeRecordStore(paths: paths).recordsOfCopies(containing: [title]).isEmpty {
                 _ = try VolumeRemoval(of: [title], directories)
             }
             if hasData { lines.append("\(title): removed") }

@@ -91,17 +91,20 @@ package enum EmbeddedFileOrderRepair {
                 turn: turn)
             return next
         }
-        for name in works.map(\.workload) where hosts.mayOperate(name) {
-            guard let order = try hosts.order(of: name), !order.isPause, order.spec?.isOutline == false else {
+        for name in works.map(\.workload) where hosts.mayDeployWorkload(name) {
+            guard let order = try hosts.deploymentOrder(of: name), !order.isPause,
+                order.spec?.isOutline == false
+            else {
                 continue
             }
             let next = withoutEmbeddedFiles(order, then: pinned)
-            let former = try hosts.order(of: name, former: true) ?? order
-            if next != order { _ = try hosts.sendToRunner(.place(key.orderSignedAgain(next))) }
+            let former = try hosts.deploymentOrder(of: name, previous: true) ?? order
+            if next != order { _ = try hosts.sendToRunner(.place(key.signDeploymentOrderAgain(next))) }
             // The runner now treats the order that was just replaced as the previous deployment. Submit the real previous order
             // again, because a rollback or fallback needs it.
             if next != order || withoutEmbeddedFiles(former).spec?.files != former.spec?.files {
-                _ = try hosts.sendToRunner(.placeFormer(key.orderSignedAgain(withoutEmbeddedFiles(former))))
+                _ = try hosts.sendToRunner(
+                    .placeFormer(key.signDeploymentOrderAgain(withoutEmbeddedFiles(former))))
             }
         }
     }
@@ -111,7 +114,7 @@ package enum EmbeddedFileOrderRepair {
     package static func setAsideFrozenDirectories(_ paths: MeshPaths) throws {
         for volume in ManagedVolume.all(in: paths)
         where FileStatus(paths.frozenGeneratedVolumeMarkerFile(of: volume.qualifiedName)) != nil {
-            guard VolumeRecords(paths: paths).record(of: volume.qualifiedName) == nil,
+            guard VolumeRecordStore(paths: paths).record(of: volume.qualifiedName) == nil,
                 VolumeWriters(of: [volume.qualifiedName], in: paths, withReaders: true).launches.isEmpty,
                 FileStatus(paths.frozenGeneratedVolumeMarkerFile(of: volume.qualifiedName)) != nil
             else { continue }
@@ -121,16 +124,17 @@ package enum EmbeddedFileOrderRepair {
 
     /// Returns a `mesh check` finding for each workload that uses a volume whose data can change, but isn't pinned to that
     /// volume's host.
-    package static func findings(_ paths: MeshPaths) -> [Finding] {
-        guard let hosts = DomainHosts.connectIfSynced(paths), let works = try? hosts.placedWorkloads().works
+    package static func findings(_ paths: MeshPaths) -> [CheckFinding] {
+        guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
+            let works = try? hosts.placedWorkloads().works
         else {
             return []
         }
         return works.compactMap { work in
-            guard let spec = (try? hosts.order(of: work.workload))?.spec,
+            guard let spec = (try? hosts.deploymentOrder(of: work.workload))?.spec,
                 case let live = mutableUnpinnedVolumes(of: spec, in: works), !live.isEmpty
             else { return nil }
-            return .bad(
+            return .error(
                 "volumes",
                 "\(work.workload) isn't tied to the host of \(live.sorted().joined(separator: ", ")), "
                     + "and may see old files if it runs on another host",

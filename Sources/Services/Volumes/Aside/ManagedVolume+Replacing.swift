@@ -36,7 +36,7 @@ extension ManagedVolume {
     package func replaceContent(with source: String, lineage: VolumeLineage? = nil, _ paths: MeshPaths) throws
     {
         let highest: UInt64 = VolumeExaminer.highestEpoch(of: qualifiedName, paths)
-        let records = LineageRecords(paths: paths)
+        let records = VolumeLineageStore(paths: paths)
         try records.withLock(qualifiedName) {
             var record = VolumeIdentityRecord(
                 adopting: lineage, over: highest, nonce: .random(in: 0 ... .max))
@@ -56,7 +56,7 @@ extension ManagedVolume {
     /// Replaces the volume's content with restored data. The volume's record keeps its backup repository, so that the loss of
     /// that repository is still detected.
     package func restoreContent(from source: String, _ paths: MeshPaths) throws {
-        let records = VolumeRecords(paths: paths)
+        let records = VolumeRecordStore(paths: paths)
         let backups: VolumeRecord.BackupStatus =
             records.record(of: qualifiedName)?.backups.forNextHome ?? .init()
         try replaceContent(with: source, paths)
@@ -100,7 +100,7 @@ extension ManagedVolume {
     /// Sets the volume's directory aside (renames it), but retains the volume's records, so that its services wait if no
     /// replacement content arrives. Does nothing if the volume has no lineage (version history) record.
     func setAsideKeepingRecords(_ paths: MeshPaths) throws {
-        let records = LineageRecords(paths: paths)
+        let records = VolumeLineageStore(paths: paths)
         try records.withLock(qualifiedName) {
             guard var record = records.record(of: qualifiedName),
                 FileStatus(directory, followsLink: false) != nil
@@ -117,8 +117,8 @@ extension ManagedVolume {
 
     func moveContent(_ source: String, to location: String, _ paths: MeshPaths) throws {
         let home = FilePath.directory(of: directory)
-        try PrivateDirectory.make(home, in: paths)
-        let run = try UserNamespaceCommands.run(["mv", "-T", "--", source, location])
+        try PrivateDirectory.createWithParents(home, inStateDirectoryOf: paths)
+        let run = try UserNamespaceRunner.runInUserNamespace(["mv", "-T", "--", source, location])
         guard run.hasSucceeded else {
             throw CommandError(
                 "cannot create \(qualifiedName): \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
@@ -146,6 +146,6 @@ extension ManagedVolume {
                 throw DiskSpace.writeError(location)
             }
         }
-        VolumeRecords(paths: paths).removeRecords(qualifiedName)
+        VolumeRecordStore(paths: paths).removeRecords(qualifiedName)
     }
 }

@@ -32,7 +32,7 @@ package enum OrphanedLayerCleanup {
             }
         }
         guard !orphanedDirectoryNames().isEmpty,
-            let lock = try? SnapshotFile(paths.imageChangesDirectory, O_RDONLY)
+            let lock = try? OpenSnapshotFile(paths.imageChangesDirectory, O_RDONLY)
         else {
             return []
         }
@@ -54,7 +54,7 @@ package enum OrphanedLayerCleanup {
                     else { continue }
                     try setAside(changes + "/upper", as: "\(owner.namespace)/\(owner.name)_files", paths)
                 }
-                _ = try UserNamespaceCommands.removeTrees([directory], staysOnFileSystem: true)
+                _ = try UserNamespaceRunner.removeTrees([directory], staysOnFileSystem: true)
                 return nil
             } catch {
                 return CommandError(
@@ -91,7 +91,9 @@ package enum OrphanedLayerCleanup {
     )
         -> Bool
     {
-        guard let spec = StoredOrders.spec(of: workload, in: paths) else { return false }
+        guard let spec = DeploymentOrderDiskReader.readWorkloadSpec(of: workload, in: paths) else {
+            return false
+        }
         let base: Substring? = FileBytes.readText(changes + "/base")?.split(separator: "\n").first
         let digests: [String] = spec.imageNames.compactMap { spec.images[$0] }
         return digests.isEmpty || digests.contains { base?.hasPrefix($0) != false }
@@ -100,8 +102,8 @@ package enum OrphanedLayerCleanup {
     private static func setAside(_ directory: String, as title: String, _ paths: MeshPaths) throws {
         let volume = ManagedVolume(title, in: paths)
         let parent = FilePath.directory(of: volume.directory)
-        try PrivateDirectory.make(parent, in: paths)
-        let run = try UserNamespaceCommands.run([
+        try PrivateDirectory.createWithParents(parent, inStateDirectoryOf: paths)
+        let run = try UserNamespaceRunner.runInUserNamespace([
             "sh", "-c", script, "sh", directory, volume.unusedSetAsidePath(paths), "\(parent)/.left",
         ])
         guard run.hasSucceeded else {

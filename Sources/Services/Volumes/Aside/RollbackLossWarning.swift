@@ -15,12 +15,13 @@ package struct RollbackLossWarning {
     package init?(_ title: String, _ paths: MeshPaths) throws {
         let volume: String = String(title.prefix { $0 != "@" })
         guard title != volume, !title.hasSuffix(ManagedVolume.editedFilesSuffix),
-            let group = try VolumeGroup.localAndDomainGroups(paths).first(where: {
+            let group = try VolumeGroup.localAndDomainVolumeGroups(in: paths).first(where: {
                 $0.volumes.contains(volume)
             })
         else { return nil }
-        let statuses: [HostStatus] = (try DomainHosts.connectIfSynced(paths)?.allHosts() ?? []).map(
-            \.hostStatus)
+        let statuses: [HostStatus] = (try DomainHosts.connectIfDomainStateReceived(paths)?.allHosts() ?? [])
+            .map(
+                \.hostStatus)
         let others: [String] = group.dataVolumes.filter { $0 != volume }
         var text: String =
             "\(group.subgroup(containingVolume: volume).title) loses all writes to \(volume) since \(title) was set aside; "

@@ -22,10 +22,10 @@ package struct VolumeRemoval {
     /// Removes the named volumes. If this host has only a copy of a volume, removes that copy.
     package init(of names: [String], _ directories: MeshDirectories) throws {
         self.directories = directories
-        let records = VolumeRecords(paths: paths)
+        let records = VolumeRecordStore(paths: paths)
         let copied: [String] = names.filter {
             FileStatus(ManagedVolume($0, in: directories.paths).directory) == nil
-                && !records.copyRecords(containing: [$0]).isEmpty
+                && !records.recordsOfCopies(containing: [$0]).isEmpty
         }
         let volumes: [ManagedVolume] = try names.filter { !copied.contains($0) }.map {
             try ManagedVolume.named($0, in: directories.paths)
@@ -46,7 +46,7 @@ package struct VolumeRemoval {
         removedVolumes = volumes.map(\.qualifiedName)
         if let own = ImageServerWorkload.localHostName(paths) { removedCopies[own] = copied }
         for name in copied {
-            for record in records.copyRecords(containing: [name]) {
+            for record in records.recordsOfCopies(containing: [name]) {
                 try StoredVolumeCopy(of: record.volumes, paths).remove(record)
             }
             outcomes.append(
@@ -76,12 +76,12 @@ package struct VolumeRemoval {
     /// Waits until the hosts' statuses no longer list the removed data, because the next command chooses home hosts from those
     /// statuses.
     package func waitUntilHostsReportRemoval() throws(CommandError) {
-        guard let hosts = DomainHosts.connectIfSynced(paths),
+        guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
             let own = ImageServerWorkload.localHostName(paths)
         else {
             return
         }
-        try hosts.waitForStatuses { status in
+        try hosts.waitUntilAllLiveHostsSatisfy { status in
             status.details.volumeCopies(containingAnyOf: removedCopies[status.host] ?? []).isEmpty
                 && (status.host != own || status.volumes.isDisjoint(with: removedVolumes))
         }
@@ -89,7 +89,7 @@ package struct VolumeRemoval {
 
     static func removeTrees(_ directories: [String], of subject: String) throws(CommandError) {
         guard !directories.isEmpty else { return }
-        let run: ExternalToolRun = try UserNamespaceCommands.removeTrees(directories)
+        let run: ExternalToolResult = try UserNamespaceRunner.removeTrees(directories)
         guard run.hasSucceeded else {
             throw CommandError(
                 "cannot remove \(subject): \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
@@ -102,7 +102,7 @@ package struct VolumeRemoval {
     ///
     /// - Returns: a warning line for each copy that couldn't be removed.
     private mutating func removeCopies(of volume: String) throws -> String {
-        guard let hosts = DomainHosts.connectIfSynced(paths),
+        guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
             let own = ImageServerWorkload.localHostName(paths)
         else {
             return ""
@@ -116,7 +116,9 @@ package struct VolumeRemoval {
             $0.source == own
         }) {
             let name = host.hostStatus.host
-            if host.isAlive, (try? HostLink(to: name, paths).request(.drop(volume: volume))) != nil {
+            if host.isAlive,
+                (try? AuthenticatedHostConnection(to: name, paths).request(.drop(volume: volume))) != nil
+            {
                 removedCopies[name, default: []].append(volume)
                 continue
             }

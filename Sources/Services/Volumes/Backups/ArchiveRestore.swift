@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   The archive is unpacked next to the volume, in a private directory, by a process that can't write elsewhere or
-//   create device files (`UserNamespaceCommands.runUnpackScript`). The result must be a single directory or file, never a link.
+//   create device files (`UserNamespaceRunner.runUnpackScript`). The result must be a single directory or file, never a link.
 //   It replaces the volume once it is synced to disk, and the previous content is set aside.
 
 import Glibc
@@ -41,7 +41,7 @@ enum ArchiveRestore {
     private static func isTruncated(_ file: String) -> Bool {
         let (block, magic): (Int, [UInt8]) = (512, Array("ustar".utf8))
         guard let status = FileStatus(file), status.isRegular,
-            let archive = try? SnapshotFile(file, O_RDONLY),
+            let archive = try? OpenSnapshotFile(file, O_RDONLY),
             (try? archive.read(magic.count, at: 257)) == magic
         else { return false }
         return status.size % block != 0 || status.size < 3 * block
@@ -64,7 +64,7 @@ enum ArchiveRestore {
                 fix: "remove the link first, or unpack \(file) there")
         }
         let home = FilePath.directory(of: volume.directory)
-        try PrivateDirectory.make(home, in: paths)
+        try PrivateDirectory.createWithParents(home, inStateDirectoryOf: paths)
         let lock = open(home, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         defer { if lock >= 0 { close(lock) } }
         guard lock >= 0, flock(lock, LOCK_EX | LOCK_NB) == 0 else {
@@ -75,12 +75,12 @@ enum ArchiveRestore {
         // Start the temporary names with a dot, which no volume name does.
         let draft = "\(home)/.\(volume.name).coming"
         let whole = "\(home)/.\(volume.name).whole"
-        let run = try UserNamespaceCommands.runUnpackScript(
+        let run = try UserNamespaceRunner.runUnpackScript(
             script, [file, draft, whole], into: home,
             eachSecond: RestoreProgress(into: home).reportProgressIfDue)
         guard run.hasSucceeded else {
-            if UserNamespaceCommands.lacksDiskSpace(for: [file], at: home) {
-                throw WriteFailure.diskFull(volume.qualifiedName)
+            if UserNamespaceRunner.lacksDiskSpace(for: [file], at: home) {
+                throw FileWriteErrors.diskFull(volume.qualifiedName)
             }
             throw CommandError(
                 "cannot restore \(file): \(ImageToolErrors.lastErrorMessage(run.errorOutput))",

@@ -21,7 +21,7 @@ struct BackupDestination {
         self.group = group
         self.settings = settings
         self.paths = paths
-        users = try VolumeGroup.localAndDomainGroups(paths).filter { other in
+        users = try VolumeGroup.localAndDomainVolumeGroups(in: paths).filter { other in
             other.backups.contains { $0.repository == settings.repository }
         }.sorted { $0.title < $1.title }
     }
@@ -29,7 +29,7 @@ struct BackupDestination {
     /// The records of this host's volumes that were backed up to the destination. A `host:` destination has a separate repository
     /// for each namespace, so only volumes in the same namespace count there.
     private var backedUpVolumeRecords: [VolumeRecord] {
-        VolumeRecords(paths: paths).all.filter { record in
+        VolumeRecordStore(paths: paths).all.filter { record in
             !record.isCopy && record.backups.resetUnlessMatching(settings).hasRepository
                 && (settings.host == nil || record.volumes.allSatisfy { $0.hasPrefix(group.namespace + "/") })
         }
@@ -99,7 +99,7 @@ struct BackupDestination {
     /// Clears the backup records of this host's volumes for this destination, so that it is treated as new.
     func clearBackupRecords() throws {
         for volume in backedUpVolumeRecords.flatMap(\.volumes) {
-            try VolumeRecords(paths: paths).update(volume) { $0.backups = VolumeRecord.BackupStatus() }
+            try VolumeRecordStore(paths: paths).update(volume) { $0.backups = VolumeRecord.BackupStatus() }
         }
     }
 }

@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   `mesh apply` generates the key, prints it, and stores it in a file. The deployment order carries only the key's id,
-//   which is a hash. Each host that may run the service fetches the key from another host over a `HostLink`, whose
+//   which is a hash. Each host that may run the service fetches the key from another host over a `AuthenticatedHostConnection`, whose
 //   certificates authorize the request.
 
 import AgentLogic
@@ -48,12 +48,12 @@ package struct BackupKey {
     package func save(for volumes: [String], _ paths: MeshPaths) throws {
         guard let first = volumes.first else { return }
         let directory = BackupKey.keyDirectory(forVolume: first, paths)
-        try PrivateDirectory.make(directory, in: paths)
-        let lock = try SnapshotFile(directory, O_RDONLY)
+        try PrivateDirectory.createWithParents(directory, inStateDirectoryOf: paths)
+        let lock = try OpenSnapshotFile(directory, O_RDONLY)
         flock(lock.descriptor, LOCK_EX)
         defer { flock(lock.descriptor, LOCK_UN) }
         for name in volumes.map({ "of-" + ManagedVolume($0, in: paths).name }) + [id] {
-            try KeyFiles.replace("\(directory)/\(name)", Array(text.utf8))
+            try KeyFiles.writeAtomically("\(directory)/\(name)", Array(text.utf8))
         }
     }
 
@@ -73,7 +73,7 @@ package struct BackupKey {
             return false
         }
         return storedKey(settings, of: group.volumes[0], paths) == nil
-            && HostPeer.localHost(paths)?.mayRun(group.workloads) == true
+            && AuthenticatedHost.localHost(paths)?.mayRunAll(group.workloads) == true
     }
 
     /// Returns the group's backup key from local storage, or else fetches it from another host and saves it.
@@ -81,13 +81,15 @@ package struct BackupKey {
     package static func loadOrFetch(for group: VolumeGroup, _ paths: MeshPaths) throws -> BackupKey {
         let settings = group.backups.first ?? BackupSettings()
         if let key = storedKey(settings, of: group.volumes[0], paths) { return key }
-        let others = try DomainHosts.connectIfSynced(paths)?.allHosts().filter(\.isAlive).map(\.hostStatus)
-            .filter {
-                $0.details.copiesVolumes && $0.host != ImageServerWorkload.localHostName(paths)
-            }
+        let others = try DomainHosts.connectIfDomainStateReceived(paths)?.allHosts().filter(\.isAlive).map(
+            \.hostStatus
+        )
+        .filter {
+            $0.details.copiesVolumes && $0.host != ImageServerWorkload.localHostName(paths)
+        }
         for host in (others ?? []).map(\.host).shuffled() {
             guard
-                case .bytes(let bytes)? = try? HostLink(to: host, paths).request(
+                case .bytes(let bytes)? = try? AuthenticatedHostConnection(to: host, paths).request(
                     .key(volume: group.volumes[0])),
                 case let key = BackupKey(text: String(decoding: bytes, as: UTF8.self)),
                 key.id == settings.keyID
@@ -103,10 +105,11 @@ package struct BackupKey {
         )
     }
 
-    package static func keyResponse(to peer: HostPeer, for group: VolumeGroup, _ paths: MeshPaths) throws
+    package static func keyResponse(to peer: AuthenticatedHost, for group: VolumeGroup, _ paths: MeshPaths)
+        throws
         -> HostMessage
     {
-        guard peer.mayRun(group.workloads), let settings = group.backups.first,
+        guard peer.mayRunAll(group.workloads), let settings = group.backups.first,
             let key = storedKey(settings, of: group.volumes[0], paths)
         else {
             throw CommandError(

@@ -43,7 +43,7 @@ package enum BackupRestore {
         if !stopsAll {
             try VolumeRecovery.requireUsableOnThisHost(volume.qualifiedName, restoring: backup.volumes, paths)
         }
-        let groups: [VolumeGroup] = try VolumeGroup.localAndDomainGroups(paths)
+        let groups: [VolumeGroup] = try VolumeGroup.localAndDomainVolumeGroups(in: paths)
         let group: VolumeGroup? = groups.first { $0.volumes.contains(volume.qualifiedName) }
         let foreign: [String] = group.map { self.unrelatedVolumes(outside: $0, in: groups) } ?? []
         let own: [String] = backup.volumes.filter { !foreign.contains($0) }
@@ -107,7 +107,7 @@ package enum BackupRestore {
         _ key: BackupKey, at place: String?, of volume: ManagedVolume, _ paths: MeshPaths
     ) throws {
         guard let runner = try RunnerClient(paths),
-            let own = try VolumeGroup.localAndDomainGroups(paths).first(where: {
+            let own = try VolumeGroup.localAndDomainVolumeGroups(in: paths).first(where: {
                 $0.volumes.contains(volume.qualifiedName)
             })?
             .backups
@@ -116,12 +116,14 @@ package enum BackupRestore {
             own.host == nil,
             try place.map(BackupSettings.validateRepository) ?? own.repository == own.repository
         else { return }
-        for hosts in [DomainHosts(own: runner), DomainHosts.connectIfSynced(paths)].compactMap({ $0 }) {
+        for hosts in [DomainHosts(own: runner), DomainHosts.connectIfDomainStateReceived(paths)].compactMap({
+            $0
+        }) {
             let names: [WorkloadName] = try hosts.volumeGroups().flatMap(\.members).map(\.spec.workload)
                 .filter {
-                    $0.namespace == volume.namespace && hosts.mayOperate($0)
+                    $0.namespace == volume.namespace && hosts.mayDeployWorkload($0)
                 }
-            try hosts.changeOrders(names) { order in
+            try hosts.changeDeploymentOrders(names) { order in
                 guard case .run(var spec, let isStopped, let turn) = order.subject,
                     let settings = spec.placement.data.backup, settings.repository == own.repository,
                     settings.keyID == own.keyID
@@ -140,14 +142,15 @@ package enum BackupRestore {
     ///
     /// - Returns: a line that reports the start or suggests the next step. Empty unless the service's home host is known to be down.
     package static func startRestoredService(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> String {
-        guard let hosts = DomainHosts.connectIfSynced(paths), let own = HostPeer.localHost(paths),
+        guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
+            let own = AuthenticatedHost.localHost(paths),
             let group = try? hosts.volumeGroup(withVolume: volume.qualifiedName), !group.home.isEmpty,
             try !HostStatusLookup.isAlive(group.home, hosts)
         else { return "" }
         let all = try hosts.allHosts().map(\.hostStatus)
-        guard !all.contains(where: { $0.host == group.home }), own.mayRun(group.workloads),
+        guard !all.contains(where: { $0.host == group.home }), own.mayRunAll(group.workloads),
             all.contains(where: { $0.host == own.host && $0.duty == .open && group.meetsConditions($0) }),
-            hosts.mayOperate(group)
+            hosts.mayOperateAllServices(in: group)
         else {
             return
                 "if \(group.home) is off, start \(group.title) from the restored data: "
@@ -168,12 +171,13 @@ package enum BackupRestore {
     static func openRepository(for subject: String, at repository: String?, _ paths: MeshPaths) throws
         -> Restic
     {
-        let group = try VolumeGroup.localAndDomainGroups(paths).first {
+        let group = try VolumeGroup.localAndDomainVolumeGroups(in: paths).first {
             $0.volumes.contains(subject) && !$0.backups.isEmpty
         }
         var settings = group?.backups.first ?? BackupSettings()
         if let repository {
-            settings.repository = try PolicyGrammar.mappingToUsageError { () throws(ConfigurationError) in
+            settings.repository = try PolicyGrammar.withParseErrorAsUsageError {
+                () throws(ConfigurationError) in
                 try BackupSettings.validateRepository(repository)
             }
         } else if group == nil {

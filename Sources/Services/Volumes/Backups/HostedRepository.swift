@@ -23,13 +23,15 @@ package struct HostedRepository {
 
     /// Serves requests until the other host disconnects. Only the volume's home host may write; any host that may run the service
     /// may read.
-    package static func serve(_ volume: String, keyID: String, over link: HostLink, _ hosts: DomainHosts)
+    package static func serve(
+        _ volume: String, keyID: String, over link: AuthenticatedHostConnection, _ hosts: DomainHosts
+    )
         throws
     {
         let group = try hosts.volumeGroup(withVolume: volume)
         let paths = hosts.runner.paths
         guard let settings = group.backups.first, settings.host == ImageServerWorkload.localHostName(paths),
-            link.peer.mayRun(group.workloads)
+            link.peer.mayRunAll(group.workloads)
         else {
             throw CommandError(
                 "no backups of \(volume) are stored for \(link.peer.host)",
@@ -64,7 +66,7 @@ package struct HostedRepository {
         switch (request.method, request.subject) {
         case (.post, .repository):
             for kind in RepositoryRequest.kinds {
-                try PrivateDirectory.make("\(directory)/\(kind)", in: paths)
+                try PrivateDirectory.createWithParents("\(directory)/\(kind)", inStateDirectoryOf: paths)
             }
             try DiskSpace.syncFileSystem(directory)
         case (.get, .list(let kind)):
@@ -98,7 +100,7 @@ package struct HostedRepository {
     private func readResponse(forFile path: String, _ request: RepositoryRequest) throws -> [UInt8] {
         guard let size = FileStatus(path)?.size else { return httpResponse("404 Not Found") }
         guard request.method == .get else { return httpResponse(length: size) }
-        let file = try SnapshotFile(path, O_RDONLY)
+        let file = try OpenSnapshotFile(path, O_RDONLY)
         guard let range = request.range else { return httpResponse(body: try file.read(size, at: 0)) }
         guard range.lowerBound < size else { return httpResponse("416 Range Not Satisfiable") }
         let first = range.lowerBound
@@ -119,8 +121,8 @@ package struct HostedRepository {
         // Check free space only for data packs, because removing older backups requires writing a lock and a new index.
         if name.hasPrefix("data/") { try DiskSpace.requireSpace(body.count, at: directory) }
         let parent = FilePath.directory(of: path)
-        try PrivateDirectory.make(parent, in: paths)
-        try KeyFiles.replace(path, body, draft: draft)
+        try PrivateDirectory.createWithParents(parent, inStateDirectoryOf: paths)
+        try KeyFiles.writeAtomically(path, body, temporaryPath: draft)
         try DiskSpace.syncFile(Directory.parent(of: parent))
     }
 

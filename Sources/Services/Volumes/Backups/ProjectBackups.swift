@@ -20,7 +20,7 @@ package struct ProjectBackups {
     ///   - place: a repository to use instead of the services' configured destinations.
     package init(of subject: String, from place: String?, _ paths: MeshPaths) throws {
         func isMeant(_ volume: String) -> Bool { volume == subject || volume.hasPrefix(subject + "/") }
-        let groups: [VolumeGroup] = try VolumeGroup.localAndDomainGroups(paths).filter {
+        let groups: [VolumeGroup] = try VolumeGroup.localAndDomainVolumeGroups(in: paths).filter {
             !$0.backups.isEmpty && $0.volumes.contains(where: isMeant)
         }
         for group in groups {

@@ -53,7 +53,7 @@ struct RepositoryDirectory: RepositoryFiles {
 
     /// Runs `body` under a lock file in the repository, which serializes the hosts that mount this directory.
     func withLock<Value>(_ body: () throws -> Value) throws -> Value {
-        let lock = try SnapshotFile(path + "/.lock", O_RDWR | O_CREAT)
+        let lock = try OpenSnapshotFile(path + "/.lock", O_RDWR | O_CREAT)
         flock(lock.descriptor, LOCK_EX)
         defer { withExtendedLifetime(lock) { _ = unlink(path + "/.lock") } }
         return try body()
@@ -65,7 +65,7 @@ final class RemoteRepositoryFiles: RepositoryFiles {
     private let host: String
     private let request: HostMessage
     private let paths: MeshPaths
-    private var link: HostLink?
+    private var link: AuthenticatedHostConnection?
 
     init(on host: String, volume: String, keyID: String, _ paths: MeshPaths) {
         self.host = host
@@ -90,7 +90,7 @@ final class RemoteRepositoryFiles: RepositoryFiles {
             link = open
             try open.send(Array("\(method.rawValue) /mesh/\(name) HTTP/1.1".utf8))
             try open.send([UInt8]())
-            return try open.receiveBytesResponse(within: HostLink.silenceSeconds)
+            return try open.receiveBytesResponse(within: AuthenticatedHostConnection.silenceSeconds)
         }
         guard let (lines, body) = HTTPMessageHead.splitAtEmptyLine(response),
             HTTPMessageHead(parsing: lines).status == 200

@@ -16,14 +16,16 @@ final class RepositoryRelay {
     /// The repository's location in restic's syntax.
     let repository: String
     private let host: String
-    private let link: HostLink
+    private let link: AuthenticatedHostConnection
     private let process: pid_t?
     /// The stream on which the child process reports its failure.
     private let stream: FramedStream
     private var knownFailure: CommandError?
 
     init(to host: String, volume: String, keyID: String, _ paths: MeshPaths) throws {
-        guard let hosts = DomainHosts.connectIfSynced(paths), try HostStatusLookup.isAlive(host, hosts) else {
+        guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
+            try HostStatusLookup.isAlive(host, hosts)
+        else {
             throw CommandError(
                 "the backup host \(host) is unknown or unreachable", fix: "see mesh hosts")
         }
@@ -31,7 +33,7 @@ final class RepositoryRelay {
         let link = try CommandError.withHostPrefix(host) {
             try RepositoryRelay.openLink(sending: request, to: host, paths)
         }
-        guard let (listener, boundPort) = Socket.listening(onPort: 0, isLoopback: true) else {
+        guard let (listener, boundPort) = Socket.openTCPListener(onPort: 0, isLoopback: true) else {
             throw CommandError(
                 "cannot open a loopback port: \(errorText(errno))", fix: "see mesh check")
         }
@@ -60,12 +62,12 @@ final class RepositoryRelay {
     /// deployment or of a host's removal.
     static func openLink(sending request: HostMessage, to host: String, _ paths: MeshPaths, tries: Int = 4)
         throws
-        -> HostLink
+        -> AuthenticatedHostConnection
     {
         do {
-            let link = try HostLink(to: host, paths)
+            let link = try AuthenticatedHostConnection(to: host, paths)
             try link.send(request)
-            _ = try link.receiveResponse(within: HostLink.silenceSeconds)
+            _ = try link.receiveResponse(within: AuthenticatedHostConnection.silenceSeconds)
             return link
         } catch {
             guard tries > 1 else { throw error }
@@ -92,11 +94,13 @@ final class RepositoryRelay {
     }
 
     /// Relays a single connection, which carries one request.
-    private static func relayNextConnection(_ listener: Int32, _ token: String, _ link: HostLink) throws {
+    private static func relayNextConnection(
+        _ listener: Int32, _ token: String, _ link: AuthenticatedHostConnection
+    ) throws {
         guard let socket = Socket.acceptBlocking(from: listener) else { return }
         let client = FramedStream(descriptor: socket)
         defer { close(client.descriptor) }
-        client.setTimeout(seconds: HostLink.silenceSeconds)
+        client.setTimeout(seconds: AuthenticatedHostConnection.silenceSeconds)
         guard
             let head = HTTPMessageHead.read(
                 from: client.descriptor, atMost: RepositoryRequest.headBytesMaximum),
@@ -107,10 +111,10 @@ final class RepositoryRelay {
         else { return }
         try link.send(head.lines)
         try link.send(Array(head.rest) + rest)
-        let response = try link.receiveBytesResponse(within: 6 * HostLink.silenceSeconds)
+        let response = try link.receiveBytesResponse(within: 6 * AuthenticatedHostConnection.silenceSeconds)
         // Write the response in a child process, because restic may send its next request before it reads this response.
         ChildProcess.fork(parentDeathSignal: SIGKILL) {
-            client.setTimeout(seconds: HostLink.workSeconds)
+            client.setTimeout(seconds: AuthenticatedHostConnection.workSeconds)
             return FileBytes.write(response, to: client.descriptor) ? 0 : 1
         }
     }

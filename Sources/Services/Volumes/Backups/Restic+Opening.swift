@@ -121,7 +121,7 @@ extension Restic {
         else { return nil }
         func canOpenWithKeyFiles(_ chosen: [String]) throws -> Bool {
             scratch.remove()
-            try PrivateDirectory.make(scratch.directory + "/keys", in: paths)
+            try PrivateDirectory.createWithParents(scratch.directory + "/keys", inStateDirectoryOf: paths)
             try FileContent.write(config, to: scratch.directory + "/config")
             for name in chosen {
                 try FileContent.write(
@@ -186,7 +186,7 @@ extension Restic {
         guard let list = try? command.run(["key", "list", "--json", "--no-lock"]),
             JSON(parsing: list)?.list.contains(where: { $0["userName"].text == user }) == false
         else { return false }
-        let file = try InheritedFile(Array(own.key.text.utf8))
+        let file = try InheritedMemoryFile(Array(own.key.text.utf8))
         defer { withExtendedLifetime(file) {} }
         try runRetryingOnLock(["key", "add", "--user", user, "--new-password-file", file.path])
         return true

@@ -40,7 +40,9 @@ final class Restic {
             // If the backup host isn't among the domain's hosts, use the local repository directory if it exists. A host that has
             // left its domain still has the backups that it stored.
             func isBackupHostKnown() throws -> Bool {
-                try DomainHosts.connectIfSynced(paths)?.allHosts().contains { $0.hostStatus.host == host }
+                try DomainHosts.connectIfDomainStateReceived(paths)?.allHosts().contains {
+                    $0.hostStatus.host == host
+                }
                     ?? false
             }
             if host != ImageServerWorkload.localHostName(paths),
@@ -93,10 +95,12 @@ final class Restic {
     /// Deletes the backups beyond the retention `count`. This needs an exclusive lock, so a few may remain until the next run if
     /// another host is using the repository.
     func pruneOldBackups(_ volumes: [String], keeping count: UInt64) throws {
-        let lineages: [String: VolumeLineage] = LineageRecords(paths: paths).lineages(of: volumes)
+        let lineages: [String: VolumeLineage] = VolumeLineageStore(paths: paths).lineages(of: volumes)
         // Delete no backups if a volume is now on hold, which blocks its service's start. Such a volume has no lineage (version
         // history) to compare the backups with.
-        guard volumes.allSatisfy({ LineageRecords(paths: paths).record(of: $0)?.hold == nil }) else { return }
+        guard volumes.allSatisfy({ VolumeLineageStore(paths: paths).record(of: $0)?.hold == nil }) else {
+            return
+        }
         let expired: [String] = try backups().expiredBackups(
             of: volumes, lineages, keeping: Int(clamping: count)
         )

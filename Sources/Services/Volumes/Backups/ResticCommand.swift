@@ -31,7 +31,7 @@ struct ResticCommand {
     ///
     /// - Parameter only: if set, the only directory to which restic may write.
     func runUnchecked(_ words: [String], in directory: String = "/", writingTo only: String? = nil) throws
-        -> ExternalToolRun
+        -> ExternalToolResult
     {
         let own = ["RESTIC_REPOSITORY": repository, "RESTIC_PASSWORD": key.text, "TZ": "UTC"]
         let variables = variables.merging(own) { $1 }
@@ -44,7 +44,7 @@ struct ResticCommand {
         let confinement = only.map { ["--no-devices", "--only", $0] } ?? []
         let options = ["--no-cache", "--quiet"] + (keyHint.map { ["--key-hint", $0] } ?? [])
         let start = ["env", "-C", directory] + foreign.map { "--unset=" + $0 } + ["restic"]
-        return try UserNamespaceCommands.run(
+        return try UserNamespaceRunner.runInUserNamespace(
             confinement + start + options + words,
             hasStalled: {
                 progress?.reportProgressIfDue()
@@ -52,7 +52,7 @@ struct ResticCommand {
             })
     }
 
-    func commandError(for run: ExternalToolRun, subcommand: String) -> CommandError {
+    func commandError(for run: ExternalToolResult, subcommand: String) -> CommandError {
         relay?.failure
             ?? CommandError(
                 "restic \(subcommand): \(ResticCommand.errorMessage(in: run.errorOutput))",

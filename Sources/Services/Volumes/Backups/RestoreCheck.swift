@@ -71,20 +71,22 @@ struct RestoreCheck {
         let volumes = sources.sorted()
         let places = volumes.indices.map { paths.volumeDirectory("\(name.name)-\($0)", of: name.namespace) }
         // A killed trial may have left these directories.
-        _ = try UserNamespaceCommands.removeTrees(places)
-        defer { _ = try? UserNamespaceCommands.removeTrees(places) }
+        _ = try UserNamespaceRunner.removeTrees(places)
+        defer { _ = try? UserNamespaceRunner.removeTrees(places) }
         var lent: [(place: String, home: String)] = []
         defer {
-            for (place, home) in lent { _ = try? UserNamespaceCommands.run(["mv", "-T", "--", place, home]) }
+            for (place, home) in lent {
+                _ = try? UserNamespaceRunner.runInUserNamespace(["mv", "-T", "--", place, home])
+            }
         }
         for (volume, place) in zip(volumes, places) {
-            try PrivateDirectory.make(FilePath.directory(of: place), in: paths)
+            try PrivateDirectory.createWithParents(FilePath.directory(of: place), inStateDirectoryOf: paths)
             // Move a restored volume into place. Any other volume consists of small files embedded in the deployment order, and
             // is copied instead.
             let isRestored = spec.volumes.contains("\(spec.workload.namespace)/\(volume)")
             let source =
                 isRestored ? "\(tree)/\(volume)" : paths.volumeDirectory(volume, of: spec.workload.namespace)
-            let run = try UserNamespaceCommands.run(
+            let run = try UserNamespaceRunner.runInUserNamespace(
                 (isRestored ? ["mv"] : ["cp", "-a"]) + ["-T", "--", source, place])
             guard run.hasSucceeded else {
                 throw CommandError(
@@ -95,7 +97,7 @@ struct RestoreCheck {
             if isRestored { lent.append((place, source)) }
         }
         let file = FilePath.directory(of: tree) + "/trial.yaml"
-        try KeyFiles.replace(
+        try KeyFiles.writeAtomically(
             file, Array(ConfigYAMLWriter.configFileText(isolatedConfiguration(original, volumes)).utf8))
         try launchTrial(configFile: file)
     }
@@ -178,7 +180,7 @@ struct RestoreCheck {
 
     private func healthCheckFailure(_ check: HealthCheck) -> String? {
         let child = try? CapturedChildProcess {
-            let socket = try LauncherCommandSocket(of: name.description, in: paths)
+            let socket = try LauncherCommandConnection(of: name.description, in: paths)
             var run = try ExecSession(check.runRequest, isInteractive: false, at: socket)
             return try run.run() == .program(waitStatus: 0)
         }

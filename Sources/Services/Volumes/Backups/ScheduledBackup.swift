@@ -37,7 +37,8 @@ package struct ScheduledBackup {
     }
 
     private var state: VolumeRecord.BackupStatus {
-        (VolumeRecords(paths: paths).record(of: volumes[0])?.backups ?? .init()).resetUnlessMatching(settings)
+        (VolumeRecordStore(paths: paths).record(of: volumes[0])?.backups ?? .init()).resetUnlessMatching(
+            settings)
     }
 
     /// The job's name. The name changes with the settings and volumes, and with the availability of the key or backup host. A new
@@ -47,7 +48,7 @@ package struct ScheduledBackup {
         hasher.combine(group.backups)
         hasher.combine(volumes)
         hasher.combine(BackupKey.storedKey(settings, of: volumes[0], paths) != nil)
-        if let host = settings.host, let hosts = DomainHosts.connectIfSynced(paths) {
+        if let host = settings.host, let hosts = DomainHosts.connectIfDomainStateReceived(paths) {
             hasher.combine(try? HostStatusLookup.isAlive(host, hosts))
         }
         return "the backup of \(group.title) (\(UInt16(truncatingIfNeeded: hasher.finalize())))"
@@ -59,7 +60,7 @@ package struct ScheduledBackup {
 
     /// The volumes that have no recorded backup.
     private var volumesWithoutBackup: [String] {
-        let lacking: [String] = group.volumesWithoutBackup(VolumeRecords(paths: paths).record(of:))
+        let lacking: [String] = group.volumesWithoutBackup(VolumeRecordStore(paths: paths).record(of:))
         return lacking.filter(volumes.contains) + (state.time == 0 ? [volumes[0]] : [])
     }
 
@@ -106,7 +107,7 @@ package struct ScheduledBackup {
             // Find the volumes already backed up to this repository. A service that joined the volume group may have used another
             // key for its volumes.
             let known: [String] = volumes.filter { volume in
-                VolumeRecords(paths: paths).record(of: volume).map {
+                VolumeRecordStore(paths: paths).record(of: volume).map {
                     $0.backups.repository == id && $0.backups.time > 0
                 }
                     == true
@@ -153,7 +154,7 @@ package struct ScheduledBackup {
         // snapshot.
         if !new.isEmpty { RestoreCheck.waitForLiveServices(of: group, paths) }
         try VolumeExaminer(group, paths).verifyBeforeSnapshot(group)
-        let lineages: [String: VolumeLineage] = LineageRecords(paths: paths).lineages(of: volumes)
+        let lineages: [String: VolumeLineage] = VolumeLineageStore(paths: paths).lineages(of: volumes)
         for member in group.members { try runPreBackupCommand(of: member.spec) }
         guard let snapshot = try Snapshot(of: volumes, in: store, tries: 10, paths) else {
             throw Snapshot.tooBusy
@@ -186,7 +187,7 @@ package struct ScheduledBackup {
             !VolumeWriters(of: owner.volumes, in: paths).launches.isEmpty
         else { return }
         let places = ["--runtime-dir", paths.runtime, "--state-dir", paths.state]
-        let run = try ExternalToolRun.run(
+        let run = try ExternalToolResult.run(
             [try ProgramSearch.requireMeshProgram(), "exec"] + places + [
                 owner.workload.description, "sh", "-c", before,
             ])
@@ -199,7 +200,7 @@ package struct ScheduledBackup {
 
     private func updateBackupRecords(_ change: (inout VolumeRecord.BackupStatus) -> Void) throws {
         for volume in volumes {
-            try VolumeRecords(paths: paths).update(volume) {
+            try VolumeRecordStore(paths: paths).update(volume) {
                 $0.backups = $0.backups.resetUnlessMatching(settings)
                 change(&$0.backups)
             }

@@ -66,12 +66,13 @@ package final class CopySender {
         self.snapshot = snapshot
         points = OutgoingLineages(of: group.dataVolumes.filter(volumes.contains), paths)
         content = try SnapshotSender(snapshot)
-        let known = volumes.compactMap { VolumeRecords(paths: paths).record(of: $0)?.epoch }
+        let known = volumes.compactMap { VolumeRecordStore(paths: paths).record(of: $0)?.epoch }
         record = VolumeRecord(volumes: volumes, epoch: max(group.epoch, known.max() ?? 0))
         record.source = group.home
         record.workloads = group.workloads
         record.hasSeveralParts = group.hasSeveralParts
-        record.backups = VolumeRecords(paths: paths).record(of: volumes[0])?.backups.forNextHome ?? .init()
+        record.backups =
+            VolumeRecordStore(paths: paths).record(of: volumes[0])?.backups.forNextHome ?? .init()
         record.time = UInt64(clamping: snapshot.time.milliseconds)
         record.bytes = UInt64(content.bytes)
     }
@@ -80,13 +81,13 @@ package final class CopySender {
         .renewed(hosts: hosts, time: record.time, pauseMilliseconds: UInt64(snapshot.pauseMilliseconds))
     }
 
-    package func send(over link: HostLink) throws {
-        guard link.peer.mayRun(group.workloads) else {
+    package func send(over link: AuthenticatedHostConnection) throws {
+        guard link.peer.mayRunAll(group.workloads) else {
             throw CommandError(
                 "the host wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
         }
         var record = record
-        record.sourceClock = VolumeRecords.currentMilliseconds
+        record.sourceClock = VolumeRecordStore.currentMilliseconds
         record.lineages = try points.recordOffer(to: link.peer.host)
         let offer = HostMessage.offer(record, digest: content.digest, processor: CopySender.cpuArchitecture)
         try content.send(offer, over: link)
@@ -102,7 +103,7 @@ package final class CopySender {
     /// - Parameter isRoutine: whether to skip a copy that is unchanged and still recent.
     private func updateCopy(on host: String, hostStatus holder: HostStatus?, isRoutine: Bool) throws {
         var record = record
-        record.lineages = LineageRecords(paths: paths).lineages(
+        record.lineages = VolumeLineageStore(paths: paths).lineages(
             of: group.dataVolumes.filter(record.volumes.contains))
         let same: VolumeRecord? = holder?.details.volumeCopies(containingAnyOf: record.volumes).first {
             snapshot.isUnchanged && holder?.details.lineages != nil && CopyRules.isSameVersion(record, as: $0)
@@ -112,8 +113,8 @@ package final class CopySender {
         {
             return
         }
-        let link = try HostLink(to: host, paths)
-        record.sourceClock = VolumeRecords.currentMilliseconds
+        let link = try AuthenticatedHostConnection(to: host, paths)
+        record.sourceClock = VolumeRecordStore.currentMilliseconds
         if same != nil, try link.request(.unchanged(record, digest: content.digest)) == .done { return }
         try send(over: link)
     }
@@ -169,18 +170,18 @@ package final class CopySender {
     package static func dropSurplusCopies(
         _ group: VolumeGroup, except served: [String], _ view: DomainVolumeView, _ paths: MeshPaths
     ) {
-        let lineages: [String: VolumeLineage] = LineageRecords(paths: paths).lineages(of: group.volumes)
+        let lineages: [String: VolumeLineage] = VolumeLineageStore(paths: paths).lineages(of: group.volumes)
         // Don't ask hosts to drop their copies if the volumes' lineages (version histories) are missing. A host treats a drop
         // request without lineages as a user's explicit removal.
         guard !lineages.isEmpty || group.dataVolumes.isEmpty else { return }
         for host in view.hostsWithStaleCopies(of: group, excluding: served) {
-            guard let link = try? HostLink(to: host, paths) else { continue }
+            guard let link = try? AuthenticatedHostConnection(to: host, paths) else { continue }
             for volume in group.volumes { _ = try? link.request(.drop(volume: volume, lineages: lineages)) }
         }
     }
 
     static func recordCopyProblem(_ trouble: String, _ group: VolumeGroup, _ paths: MeshPaths) {
-        let records = VolumeRecords(paths: paths)
+        let records = VolumeRecordStore(paths: paths)
         let text = String(trouble.prefix(500))
         for volume in group.volumes where records.record(of: volume) != nil {
             try? records.update(volume) { $0.trouble = text }

@@ -23,10 +23,10 @@ package struct GroupMove {
         self.group = group
         self.host = host
         self.hosts = hosts
-        guard hosts.mayOperate(group) else {
+        guard hosts.mayOperateAllServices(in: group) else {
             throw CommandError(
                 "this host has no operator key for \(group.title)",
-                fix: OperatorRoleChecks.missingKeyAdvice(
+                fix: OperatorRoleDiagnostics.adviceForMissingSigningKey(
                     hosts.runner.paths, keyCommand: "mesh trust operator-key"))
         }
         guard
@@ -61,17 +61,20 @@ package struct GroupMove {
                     : "upgrade all hosts, and apply its file again"
             )
         }
-        return group.foreignWorkloadUsingData(on: home, in: Array(StoredOrders.specs(in: paths).values)).map {
+        return group.foreignWorkloadUsingData(
+            on: home, in: Array(DeploymentOrderDiskReader.specs(in: paths).values)
+        ).map {
             CommandError(
                 "\(group.title) stays on \(group.home), where \($0.workload) mounts \($0.path)",
                 fix: "stop that workload first")
         }
     }
 
-    private func returnBindMountsToOrigin(_ link: HostLink) throws {
+    private func returnBindMountsToOrigin(_ link: AuthenticatedHostConnection) throws {
         try link.send(aside.map(HostMessage.useAside) ?? .returnToOrigin(volume: group.volumes[0]))
         for line in String(
-            decoding: try link.receiveBytesResponse(within: HostLink.workSeconds), as: UTF8.self
+            decoding: try link.receiveBytesResponse(within: AuthenticatedHostConnection.workSeconds),
+            as: UTF8.self
         ).split(
             separator: "\n")
         {
@@ -107,7 +110,7 @@ package struct GroupMove {
         }
     }
 
-    private func sendSnapshot(from source: HostLink, isLast: Bool) throws -> UInt64 {
+    private func sendSnapshot(from source: AuthenticatedHostConnection, isLast: Bool) throws -> UInt64 {
         do {
             // Omit the list of workloads in the last pass. By then the home host has processed the order to stop the group, which
             // shows that its deployment orders are current.
@@ -127,16 +130,18 @@ package struct GroupMove {
     private func runSteps(_ first: VolumeMoveController) throws -> Int {
         var controller: VolumeMoveController = first
         let volume: String = group.volumes[0]
-        var links: [String: HostLink] = [:]
-        func link(_ name: String) throws -> HostLink {
-            let link: HostLink =
+        var links: [String: AuthenticatedHostConnection] = [:]
+        func link(_ name: String) throws -> AuthenticatedHostConnection {
+            let link: AuthenticatedHostConnection =
                 try links[name]
-                ?? CommandError.withHostPrefix(name) { try HostLink(to: name, hosts.runner.paths) }
+                ?? CommandError.withHostPrefix(name) {
+                    try AuthenticatedHostConnection(to: name, hosts.runner.paths)
+                }
             links[name] = link
             return link
         }
         func sendRequest(_ name: String, _ request: HostMessage) throws {
-            let link: HostLink = try link(name)
+            let link: AuthenticatedHostConnection = try link(name)
             try CommandError.withHostPrefix(name) { try link.request(request) }
         }
         var (stoppedAt, sentAt): (Int, UInt64) = (0, 0)
@@ -183,7 +188,7 @@ package struct GroupMove {
             let groups: [VolumeGroup] = try hosts.volumeGroups {
                 !$0.volumes.isEmpty && $0.workload.namespace == group.namespace
             }
-            step = try controller.nextStep(groups, hosts.volumeView(), at: .current())
+            step = try controller.nextStep(groups, hosts.fetchDomainVolumeView(), at: .current())
             if case .wait? = step { return false }
             return true
         }
@@ -213,7 +218,8 @@ package struct GroupMove {
     {
         var failures: [String] = []
         for group in try hosts.volumeGroups() where hosts.scope == .domain && group.home == host {
-            guard !namespaces.contains(group.namespace), let open = group.drainTargets(try hosts.volumeView())
+            guard !namespaces.contains(group.namespace),
+                let open = group.drainTargets(try hosts.fetchDomainVolumeView())
             else { continue }
             var reasons = open.isEmpty ? ["mesh: no other reachable host is eligible for \(group.title)"] : []
             for target in open

@@ -16,13 +16,13 @@ package enum MovedVolumeCleanup {
         let contained: [String] =
             try isFullyTransferred(group, paths) ? group.volumes : unchangedVolumes(of: group, paths)
         let store = try SnapshotStore(.own, of: group.volumes, in: paths)
-        let lineages = LineageRecords(paths: paths)
+        let lineages = VolumeLineageStore(paths: paths)
         // Hold the volume's lock, because the service may be moving back here, and adopting a copy replaces the volume under the
         // same lock.
         for title in group.volumes {
             try lineages.withLock(title) {
                 var local = VolumeController.LocalState()
-                local.records = VolumeRecords(paths: paths).all
+                local.records = VolumeRecordStore(paths: paths).all
                 local.lineages[title] = lineages.record(of: title)
                 guard VolumeController.volumesFromEarlierEpoch(of: group, local).contains(title) else {
                     return
@@ -35,10 +35,10 @@ package enum MovedVolumeCleanup {
                 else { return try volume.setAside(paths) }
                 // Rename before deleting, so that a partly deleted volume never looks complete. For a user's directory, only the
                 // link is removed.
-                let run = try UserNamespaceCommands.run([
+                let run = try UserNamespaceRunner.runInUserNamespace([
                     "mv", "-T", "--", volume.directory, "\(store.directory)/\(volume.name).moved",
                 ])
-                if run.hasSucceeded { VolumeRecords(paths: paths).removeRecords(title) }
+                if run.hasSucceeded { VolumeRecordStore(paths: paths).removeRecords(title) }
             }
         }
         store.remove()
@@ -54,7 +54,7 @@ package enum MovedVolumeCleanup {
         // Ask the home host itself instead of relying on the runner's view, because a newly started runner assumes that a lost
         // host is alive.
         guard let used = try lineagesAtHome(of: group, paths) else { return }
-        let lineages = LineageRecords(paths: paths)
+        let lineages = VolumeLineageStore(paths: paths)
         for (title, id) in restored.sorted(by: { $0.key < $1.key }) {
             try lineages.withLock(title) {
                 guard let record = lineages.record(of: title), record.lineage?.id == id,
@@ -94,7 +94,7 @@ package enum MovedVolumeCleanup {
             receipt == (try? CopySender(ofFormer: group, paths))?.moveReceipt(from: group.home)
         else { return false }
         guard let there = try lineagesAtHome(of: group, paths) else { return true }
-        let own: [String: VolumeLineage] = LineageRecords(paths: paths).lineages(of: group.volumes)
+        let own: [String: VolumeLineage] = VolumeLineageStore(paths: paths).lineages(of: group.volumes)
         // Require a lineage (version history) for each existing data volume. A directory on a reattached disk may have lost its
         // lineage. Nothing then proves that the new home host's data descends from that directory.
         let isKnown: Bool = group.dataVolumes.allSatisfy {
@@ -109,7 +109,7 @@ package enum MovedVolumeCleanup {
     private static func lineagesAtHome(of group: VolumeGroup, _ paths: MeshPaths) throws -> [String:
         VolumeLineage]?
     {
-        guard let hosts = try DomainHosts.connectIfSynced(paths)?.allHosts() else {
+        guard let hosts = try DomainHosts.connectIfDomainStateReceived(paths)?.allHosts() else {
             throw CommandError.silence
         }
         guard

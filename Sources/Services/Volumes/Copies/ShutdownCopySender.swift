@@ -14,7 +14,8 @@ package enum ShutdownCopySender {
     /// longer.
     package static func run() -> Never {
         let paths: MeshPaths = .current()
-        guard let hosts = DomainHosts.connectIfSynced(paths), let view = try? hosts.volumeView(),
+        guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
+            let view = try? hosts.fetchDomainVolumeView(),
             let groups = try? hosts.volumeGroups().filter({ $0.home == view.list.host && $0.copies > 1 })
         else {
             AgentLog.write("skipping the final volume copies: the other hosts are unreachable")
@@ -45,7 +46,7 @@ package enum ShutdownCopySender {
         for host in targets where served < wanted {
             do {
                 sender = try sender ?? CopySender(group, tries: 5, paths)
-                try sender?.send(over: try HostLink(to: host, paths))
+                try sender?.send(over: try AuthenticatedHostConnection(to: host, paths))
                 served += 1
             } catch {
                 AgentLog.write(

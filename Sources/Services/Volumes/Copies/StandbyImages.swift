@@ -56,13 +56,17 @@ package enum StandbyImages {
     )
         throws
     {
-        guard let hosts = DomainHosts.connectIfSynced(paths), let own = HostPeer.localHost(paths) else {
+        guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
+            let own = AuthenticatedHost.localHost(paths)
+        else {
             return
         }
         var failure: (any Error)?
         for work in try hosts.placedWorkloads().works
-        where namespaces.contains(work.workload.namespace) && own.mayRun([work.workload.description]) {
-            guard case .run(let spec, _, _)? = try hosts.order(of: work.workload)?.subject else { continue }
+        where namespaces.contains(work.workload.namespace) && own.mayRunAll([work.workload.description]) {
+            guard case .run(let spec, _, _)? = try hosts.deploymentOrder(of: work.workload)?.subject else {
+                continue
+            }
             do { try fetchImages(selection, for: spec, paths) } catch { failure = error }
         }
         if let failure { throw failure }

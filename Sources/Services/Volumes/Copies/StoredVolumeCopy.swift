@@ -34,12 +34,14 @@ package struct StoredVolumeCopy {
     }
 
     package var record: VolumeRecord? {
-        VolumeRecords(paths: paths).copyRecords(containing: volumes).first { $0.volumes == volumes }
+        VolumeRecordStore(paths: paths).recordsOfCopies(containing: volumes).first { $0.volumes == volumes }
     }
 
     /// Receives an offered snapshot. Returns once the copy matches `digest` and its record is stored.
-    package func receive(_ record: VolumeRecord, _ digest: [UInt8], over link: HostLink) throws {
-        link.stream.setTimeout(seconds: 3 * HostLink.silenceSeconds)
+    package func receive(_ record: VolumeRecord, _ digest: [UInt8], over link: AuthenticatedHostConnection)
+        throws
+    {
+        link.stream.setTimeout(seconds: 3 * AuthenticatedHostConnection.silenceSeconds)
         try finishTransfer()
         // If this host can't use the copy's file owners, fail only if the offered snapshot is the one already stored. A newer
         // snapshot may have fewer owners.
@@ -67,7 +69,7 @@ package struct StoredVolumeCopy {
         }
         if held.trouble != failure?.what ?? "" {
             held.trouble = failure?.what ?? ""
-            try VolumeRecords(paths: paths).write(held)
+            try VolumeRecordStore(paths: paths).saveRecord(held)
         }
         return failure
     }
@@ -77,7 +79,7 @@ package struct StoredVolumeCopy {
     package func confirmUnchanged(_ offered: VolumeRecord, _ digest: [UInt8]) throws -> Bool {
         try finishTransfer()
         guard let held = record, CopyRules.isSameVersion(offered, as: held),
-            VolumeRecords(paths: paths).copyRecords(containing: volumes).count == 1,
+            VolumeRecordStore(paths: paths).recordsOfCopies(containing: volumes).count == 1,
             matchesDigest(digest), try checkFileOwners() == nil
         else { return false }
         try commitRecord(offered)
@@ -85,7 +87,7 @@ package struct StoredVolumeCopy {
     }
 
     func stageRecord(_ record: VolumeRecord, _ digest: [UInt8]) throws {
-        try KeyFiles.replace(offerFile, CBOR.array([.bytes(digest), record.item]).encoded())
+        try KeyFiles.writeAtomically(offerFile, CBOR.array([.bytes(digest), record.item]).encoded())
     }
 
     func commitRecord(_ record: VolumeRecord) throws {
@@ -146,7 +148,7 @@ package struct StoredVolumeCopy {
             for volume in kept {
                 var own = VolumeRecord(volumes: [volume.qualifiedName], epoch: record.epoch)
                 (own.backups, own.takeover) = (record.backups, takeover)
-                try VolumeRecords(paths: paths).write(own)
+                try VolumeRecordStore(paths: paths).saveRecord(own)
             }
         }
     }
@@ -160,7 +162,8 @@ package struct StoredVolumeCopy {
     ) throws {
         guard let record, departed != volumes else { return }
         let mayDelete: Bool? = try? CopyRules.mayDelete(
-            record, after: lineages, localCopies: VolumeRecords(paths: paths).copyRecords(containing: volumes)
+            record, after: lineages,
+            localCopies: VolumeRecordStore(paths: paths).recordsOfCopies(containing: volumes)
         ) {
             try HostVolumeInventory.lineages(on: home, paths)
         }
@@ -187,11 +190,11 @@ package struct StoredVolumeCopy {
         }
         let pages = try PagedIndex(index, in: target.directory)
         try DiskSpace.syncFileSystem(target.directory)
-        try KeyFiles.replace(target.directory + "/index", pages.root.encoded())
+        try KeyFiles.writeAtomically(target.directory + "/index", pages.root.encoded())
         var part: VolumeRecord = record
         (part.volumes, part.lineages) = (titles, record.lineages.filter { titles.contains($0.key) })
         part.bytes = UInt64(index.nodes.values.filter(\.isFile).reduce(0) { $0 + $1.size })
-        try VolumeRecords(paths: paths).write(part)
+        try VolumeRecordStore(paths: paths).saveRecord(part)
     }
 
     /// Unpacks the copy into set-aside volumes (volumes kept under other names), to preserve writes that the home host lacks.
@@ -245,13 +248,13 @@ package struct StoredVolumeCopy {
             try StoredPostgresLog(of: volumes, paths).merge(intoSnapshotAt: taken.directory)
         }
         try take(try SnapshotUnpacking.unpack(taken.directory))
-        VolumeRecords(paths: paths).remove(record)
+        VolumeRecordStore(paths: paths).remove(record)
         taken.remove()
     }
 
     package func remove(_ record: VolumeRecord) throws {
         try StoredPostgresLog(of: volumes, paths).remove()
-        VolumeRecords(paths: paths).remove(record)
+        VolumeRecordStore(paths: paths).remove(record)
         store.remove()
         try SnapshotStore(.taken, of: volumes, in: paths).remove()
     }
@@ -278,7 +281,7 @@ package struct StoredVolumeCopy {
         for directory in directories {
             let lock = open(directory + ".lock", O_RDWR | O_CLOEXEC)
             guard lock >= 0 else { continue }
-            if flock(lock, LOCK_EX | LOCK_NB) == 0 { _ = try? UserNamespaceCommands.removeTrees([directory]) }
+            if flock(lock, LOCK_EX | LOCK_NB) == 0 { _ = try? UserNamespaceRunner.removeTrees([directory]) }
             close(lock)
         }
     }

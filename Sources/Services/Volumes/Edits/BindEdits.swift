@@ -34,7 +34,7 @@ package struct BindEdits {
         self.bind = bind
         self.paths = paths
         if isOnHomeHost {
-            guard let record = LineageRecords(paths: paths).record(of: bind.volume), record.isMade,
+            guard let record = VolumeLineageStore(paths: paths).record(of: bind.volume), record.isMade,
                 record.location.isEmpty
             else { return }
         }
@@ -240,16 +240,18 @@ package struct BindEdits {
         } else {
             // Check the host's status first, because connecting to a lost host takes more than a minute to fail.
             guard
-                try DomainHosts.connectIfSynced(paths).map({ try HostStatusLookup.isAlive(bind.home, $0) })
+                try DomainHosts.connectIfDomainStateReceived(paths).map({
+                    try HostStatusLookup.isAlive(bind.home, $0)
+                })
                     != false
             else {
                 throw CommandError("\(bind.home) is not responding", fix: "see mesh ps")
             }
             answer = try CommandError.withHostPrefix(bind.home) {
-                let link = try HostLink(to: bind.home, paths)
+                let link = try AuthenticatedHostConnection(to: bind.home, paths)
                 try link.send(
                     .edits(volume: bind.volume, workload: bind.workload.description, edits.encoded()))
-                return try link.receiveBytesResponse(within: HostLink.workSeconds)
+                return try link.receiveBytesResponse(within: AuthenticatedHostConnection.workSeconds)
             }
         }
         return try EditReview(canonical: answer)

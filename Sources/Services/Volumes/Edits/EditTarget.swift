@@ -18,7 +18,7 @@ package struct EditTarget {
 
     package init(_ volume: String, _ paths: MeshPaths) throws {
         self.volume = volume
-        for spec in try VolumeGroup.localAndDomainGroups(paths).flatMap(\.members).map(\.spec) {
+        for spec in try VolumeGroup.localAndDomainVolumeGroups(in: paths).flatMap(\.members).map(\.spec) {
             guard
                 let found = spec.mounts.first(where: {
                     $0.role == .data && $0.origin != nil && $0.path != nil
@@ -29,8 +29,9 @@ package struct EditTarget {
             return
         }
         let parts: [String] = volume.split(separator: "/").map(String.init)
-        let copies: RankedVolumeCopies? = try DomainHosts.connectIfSynced(paths)?.volumeView().copies(
-            of: [volume], home: "")
+        let copies: RankedVolumeCopies? = try DomainHosts.connectIfDomainStateReceived(paths)?
+            .fetchDomainVolumeView().copies(
+                of: [volume], home: "")
         let owner: String? = copies?.all.first { $0.held == nil }?.host
         guard parts.count == 2, parts[1].hasPrefix("bind-"),
             let name = try? WorkloadName(namespace: parts[0], name: "service"),

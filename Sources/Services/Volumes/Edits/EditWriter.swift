@@ -20,7 +20,7 @@ package struct EditWriter {
     package static func applyEditsInWorker(_ bytes: [UInt8], on volume: ManagedVolume, _ paths: MeshPaths)
         throws -> [UInt8]
     {
-        let records = LineageRecords(paths: paths)
+        let records = VolumeLineageStore(paths: paths)
         return try records.withLock(volume.qualifiedName) {
             guard let record = records.record(of: volume.qualifiedName), record.hold == nil,
                 FileStatus(volume.directory) != nil
@@ -239,7 +239,7 @@ package struct EditWriter {
             return
         }
         guard let source = place.parent.openChild(place.name) else { throw DiskSpace.writeError(target) }
-        let copy = try SnapshotFile(target, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW)
+        let copy = try OpenSnapshotFile(target, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW)
         let step: Int = 1 << 20
         for offset in stride(from: 0, to: state.size, by: step) {
             try copy.write(try source.read(min(step, state.size - offset), at: offset), at: offset)

@@ -84,7 +84,7 @@ struct FileListing: Equatable {
             ? FileListing.listingPath(for: volume, checkout: directory, paths)
             : FileListing.listingPath(for: volume, paths)
         let parent: String = FilePath.directory(of: file)
-        try PrivateDirectory.make(parent, in: paths)
+        try PrivateDirectory.createWithParents(parent, inStateDirectoryOf: paths)
         // Delete the listings of checkouts that no longer exist, because deployment tools create a checkout per release and
         // remove old ones.
         for name in FileBytes.entryNames(inDirectory: parent)
@@ -155,7 +155,8 @@ extension FileListing {
             return links.compactMap { changeTimeNanoseconds($0.directory) }.max().map { ($0, $0) }
         }
         guard VolumeWriters(of: [bind.volume], in: paths).launches.isEmpty,
-            let hosts = DomainHosts.connectIfSynced(paths), let view = try? hosts.volumeView(),
+            let hosts = DomainHosts.connectIfDomainStateReceived(paths),
+            let view = try? hosts.fetchDomainVolumeView(),
             let own = view.status(of: view.list.host), let noted = own.details.volumeTimes[bind.volume]
         else { return nil }
         let used: Int = Int(clamping: noted) * second

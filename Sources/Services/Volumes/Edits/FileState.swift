@@ -51,7 +51,7 @@ extension FileState {
     ///   - known: an earlier state, whose hash is reused if the size and modification time are unchanged.
     ///   - limit: the size of the largest file that is hashed.
     init?(
-        _ name: String, in parent: SnapshotFile, known: FileState? = nil, hashes: Bool = true,
+        _ name: String, in parent: OpenSnapshotFile, known: FileState? = nil, hashes: Bool = true,
         upTo limit: Int = hashedBytesMaximum
     ) {
         var status = stat()
@@ -70,7 +70,7 @@ extension FileState {
     }
 
     /// The bytes of a file, or the target of a link.
-    func readContent(_ name: String, in parent: SnapshotFile) -> [UInt8]? {
+    func readContent(_ name: String, in parent: OpenSnapshotFile) -> [UInt8]? {
         guard kind == .link else {
             return kind == .directory ? [] : try? parent.openChild(name)?.read(size, at: 0)
         }
@@ -96,7 +96,7 @@ extension FileState {
         }
         guard top.kind == .directory else { return ["": top] }
         var (entries, hashed): ([String: FileState], Int) = ([:], 0)
-        func scanDirectory(_ directory: SnapshotFile?, _ prefix: String) {
+        func scanDirectory(_ directory: OpenSnapshotFile?, _ prefix: String) {
             // If a directory is unreadable, reuse the entries in `known`, so that its files don't seem to have been edited by the user.
             guard let directory, let names = try? SnapshotScan.names(in: directory.descriptor) else {
                 return entries.merge(known.filter { $0.key.hasPrefix(prefix) }) { $1 }
@@ -125,18 +125,18 @@ extension FileState {
 /// A file's location, as an open parent directory and a name. Links below the root are never followed, because a workload can
 /// create them.
 struct FileLocation {
-    let parent: SnapshotFile
+    let parent: OpenSnapshotFile
     let name: String
 
     init?(root: String) {
         let real: String = FilePath.resolvingSymlinks(root)
-        guard let parent = try? SnapshotFile(FilePath.directory(of: real), O_RDONLY | O_DIRECTORY) else {
+        guard let parent = try? OpenSnapshotFile(FilePath.directory(of: real), O_RDONLY | O_DIRECTORY) else {
             return nil
         }
         (self.parent, name) = (parent, String(real.split(separator: "/").last ?? "."))
     }
 
-    private init(parent: SnapshotFile, name: String) { (self.parent, self.name) = (parent, name) }
+    private init(parent: OpenSnapshotFile, name: String) { (self.parent, self.name) = (parent, name) }
 
     var inode: UInt64? {
         var status = stat()

@@ -12,7 +12,7 @@ enum GitCheckout {
         }
         // Run git from the parent directory, so that it can't use a repository configuration that the service has written.
         func runGitListFiles(_ options: [String]) -> [UInt8]? {
-            let run: ExternalToolRun? = try? ExternalToolRun.run(
+            let run: ExternalToolResult? = try? ExternalToolResult.run(
                 [
                     "git", "--literal-pathspecs", "-c", "core.fsmonitor=false", "-C",
                     FilePath.directory(of: directory), "ls-files",

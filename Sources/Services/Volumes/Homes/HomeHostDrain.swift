@@ -20,11 +20,11 @@ package enum HomeHostDrain {
     {
         let failures = try GroupMove.drain(host, excludingNamespaces: namespaces, hosts)
         for name in try HostStatusLookup.assignedWorkloads(of: host, hosts) {
-            try hosts.changeOrders([name]) { order in
+            try hosts.changeDeploymentOrders([name]) { order in
                 guard case .run(var spec, let isStopped, let turn) = order.subject,
                     spec.placement.home == host,
                     spec.volumes.isEmpty, !spec.mounts.contains(where: \.pinsWorkloadToHost),
-                    let home = try? HomeHostSelector(hosts.volumeView()).chooseHost(
+                    let home = try? HomeHostSelector(hosts.fetchDomainVolumeView()).chooseHost(
                         for: HomeGroup([spec]), previousHome: host, excluding: [host]),
                     home != host
                 else { return nil }

@@ -29,7 +29,7 @@ package struct LostHostFailover {
         _ host: String, empty: [String], accepted: [(age: String, workload: String)], _ hosts: DomainHosts
     ) throws {
         self.host = host
-        view = try hosts.volumeView()
+        view = try hosts.fetchDomainVolumeView()
         let works = view.list.works.filter {
             $0.homeHost == host && !IdentityPattern.meshOwn.matches($0.workload)
         }
@@ -46,11 +46,11 @@ package struct LostHostFailover {
             }
             return name.workload
         }
-        for group in try hosts.volumeGroups(where: works.contains) {
+        for group in try hosts.volumeGroups(ofWorkloadsWhere: works.contains) {
             let index: Int? = typed.firstIndex { group.workloads.contains($0.description) }
             let age: String? = index.flatMap { $0 < empty.count ? nil : accepted[$0 - empty.count].age }
             let consent: ManualFailoverPlan.AcceptedDataLoss? =
-                index == nil ? nil : try age.map(RankedVolumeCopies.parseAcceptedAge) ?? .empty
+                index == nil ? nil : try age.map(RankedVolumeCopies.parseAcceptAgeOption) ?? .empty
             do throws(ManualFailoverPlan.Refusal) {
                 if let move = try ManualFailoverPlan(of: group, consent: consent, view) { moves.append(move) }
             } catch { throw commandError(for: error, group, age: age ?? "") }
@@ -69,7 +69,7 @@ package struct LostHostFailover {
                 "\(name) can't start with an empty volume: \(other.host) has an older copy, which"
                     + " \(copies.ageDescription(of: other))",
                 fix:
-                    "use that copy with --accept-age \(copies.acceptAgeArgument(of: other)) \(name), "
+                    "use that copy with --accept-age \(copies.acceptAgeOptionValue(for: other)) \(name), "
                     + "or remove it there: mesh volume remove \(spec.volumes.joined(separator: " "))")
         case .noData:
             return CommandError(
@@ -78,7 +78,7 @@ package struct LostHostFailover {
         case .tooOld(let copy):
             return CommandError(
                 "the copy of \(name)'s data on \(copy.host) is older than \(age): it \(copies.ageDescription(of: copy))",
-                fix: "to accept that copy: --accept-age \(copies.acceptAgeArgument(of: copy)) \(name)")
+                fix: "to accept that copy: --accept-age \(copies.acceptAgeOptionValue(for: copy)) \(name)")
         case .noHome(let reason): return reason.commandError(for: spec)
         }
     }
@@ -180,7 +180,7 @@ package struct LostHostFailover {
     ) throws {
         do {
             try CommandError.withHostPrefix(host) {
-                try HostLink(to: host, paths).request(
+                try AuthenticatedHostConnection(to: host, paths).request(
                     .adopt(volume: group.volumes[0], time: held.time, isLoss: true))
             }
         } catch {
@@ -198,7 +198,7 @@ package struct LostHostFailover {
         return try hosts.placedWorkloads().works.filter { work in
             guard work.shouldRun, work.homeHost == host || claimed.contains(work.workload),
                 !IdentityPattern.meshOwn.matches(work.workload),
-                let spec = try hosts.order(of: work.workload)?.spec
+                let spec = try hosts.deploymentOrder(of: work.workload)?.spec
             else { return false }
             return !spec.job.isDeclared && !spec.schedule.isSet && spec.placement.count != .eachHost
         }.map(\.workload)
@@ -213,7 +213,8 @@ package struct LostHostFailover {
     {
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + startSeconds * 1_000
         var lines: String = ""
-        for name in names where try hosts.order(of: name)?.spec.map({ $0.placement.home != host }) == true {
+        for name in names
+        where try hosts.deploymentOrder(of: name)?.spec.map({ $0.placement.home != host }) == true {
             guard
                 case .failed(let reason, _) = try hosts.waitUntilPlaced(
                     name, awaitsOnlyLaunch: true, deadline: deadline),

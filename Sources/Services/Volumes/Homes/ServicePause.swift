@@ -26,23 +26,27 @@ package struct ServicePause {
 
     /// - Parameter includesPaused: whether `resume` also starts the services that another command has left paused.
     package init(of names: [WorkloadName], _ hosts: DomainHosts, includesPaused: Bool = true) throws {
-        let orders: [PlacementOrder] = try names.compactMap { try hosts.fetchAcceptedOrder(.order($0)) }
-            .filter {
-                $0.spec != nil && (!$0.subject.isStopped || $0.isPause && includesPaused)
-            }
+        let orders: [PlacementOrder] = try names.compactMap {
+            try hosts.fetchDeploymentOrderFromRunner(.order($0))
+        }
+        .filter {
+            $0.spec != nil && (!$0.subject.isStopped || $0.isPause && includesPaused)
+        }
         self.hosts = hosts
         self.names = orders.compactMap(\.spec?.workload)
         running = orders.map(\.subject).filter { !$0.isStopped }
-        time = hosts.nextTimestamp(for: running)
+        time = hosts.timestampForNextBatch(of: running)
     }
 
     /// The signed deployment orders that restart the paused services. Their timestamp directly follows that of the orders that
     /// paused the services, so any other change takes precedence.
-    var resumptionOrders: [[UInt8]] { running.compactMap { hosts.key?.signedOrder(for: $0, after: time) } }
+    var resumptionOrders: [[UInt8]] {
+        running.compactMap { hosts.key?.signedDeploymentOrder(for: $0, issuedJustAfter: time) }
+    }
 
     package func pauseServices() throws {
-        let entries: [DomainHosts.BatchEntry] = running.map { subject in
-            var entry = DomainHosts.BatchEntry(subject.withStoppedFlag(true), expecting: subject)
+        let entries: [DomainHosts.OrderBatchEntry] = running.map { subject in
+            var entry = DomainHosts.OrderBatchEntry(subject.withStoppedFlag(true), expecting: subject)
             entry.isPause = true
             return entry
         }
@@ -56,8 +60,10 @@ package struct ServicePause {
         var failure: (any Error)?
         for name in names {
             do {
-                let isUnchanged: Bool = try hosts.fetchAcceptedOrder(.order(name))?.issuedAt == time
-                try hosts.changeOrders([name], at: isUnchanged ? time + .milliseconds(1) : nil) { order in
+                let isUnchanged: Bool =
+                    try hosts.fetchDeploymentOrderFromRunner(.order(name))?.issuedAt == time
+                try hosts.changeDeploymentOrders([name], at: isUnchanged ? time + .milliseconds(1) : nil) {
+                    order in
                     // On a standalone host, also recognize a paused service by the content of its deployment order. The runner of
                     // an earlier release doesn't store the order's pause flag.
                     let isOwn: Bool =
@@ -66,7 +72,8 @@ package struct ServicePause {
                         ? order.subject.withStoppedFlag(false) : nil
                 }
             } catch {
-                guard (try? hosts.fetchAcceptedOrder(.order(name)))?.subject.isStopped != false else {
+                guard (try? hosts.fetchDeploymentOrderFromRunner(.order(name)))?.subject.isStopped != false
+                else {
                     continue
                 }
                 failure = CommandError(

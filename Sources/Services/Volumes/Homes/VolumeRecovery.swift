@@ -14,14 +14,15 @@ import Workloads
 package enum VolumeRecovery {
     /// Makes `host` accept whatever its directories of the group's volumes now contain as the valid data.
     package static func acceptCurrentData(
-        _ group: VolumeGroup, _ acceptance: HostMessage.AcceptedVolumeScope, on host: String,
+        _ group: VolumeGroup, _ acceptance: HostMessage.VolumeAcceptanceScope, on host: String,
         _ paths: MeshPaths
     ) throws {
         guard !host.isEmpty, host != ImageServerWorkload.localHostName(paths) else {
             return try VolumeExaminer(group, paths).acceptCurrentData(acceptance)
         }
         try CommandError.withHostPrefix(host) {
-            try HostLink(to: host, paths).request(.accept(volume: group.volumes[0], acceptance))
+            try AuthenticatedHostConnection(to: host, paths).request(
+                .accept(volume: group.volumes[0], acceptance))
         }
     }
 
@@ -30,8 +31,8 @@ package enum VolumeRecovery {
         try acceptCurrentData(group, .held, on: group.home, hosts.runner.paths)
         // Update the deployment order if it still has the ID of an earlier machine that had this host name. The stale ID would
         // block the next new volume.
-        let machine: UInt64? = try hosts.volumeView().status(of: group.home)?.details.machine
-        if hosts.scope == .domain, hosts.mayOperate(group),
+        let machine: UInt64? = try hosts.fetchDomainVolumeView().status(of: group.home)?.details.machine
+        if hosts.scope == .domain, hosts.mayOperateAllServices(in: group),
             group.members.contains(where: { ![0, machine].contains($0.spec.placement.data.homeMachine) })
         {
             try group.setHomeHost(group.home, hosts)
@@ -42,7 +43,7 @@ package enum VolumeRecovery {
     package static func groupWithLiveHome(_ volume: String, _ paths: MeshPaths) throws -> (
         VolumeGroup, DomainHosts
     )? {
-        guard let hosts = DomainHosts.connectIfSynced(paths),
+        guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
             let group = try hosts.volumeGroups().first(where: { $0.volumes.contains(volume) }),
             try HostStatusLookup.isAlive(group.home, hosts)
         else { return nil }
@@ -55,7 +56,7 @@ package enum VolumeRecovery {
         // Check only the services that use this volume, because the restore itself stops the project's other services.
         let part: VolumeGroup = group.subgroup(containingVolume: volume)
         guard !part.members.allSatisfy(\.isStopped),
-            try BlockedVolume(among: group.volumes, home: group.home, hosts) == nil
+            try BlockedVolumeDiagnosis(among: group.volumes, home: group.home, hosts) == nil
         else { return }
         throw CommandError(
             "\(part.volumes.joined(separator: ", ")) is in use by \(part.title) on \(group.home)",
@@ -100,7 +101,7 @@ package enum VolumeRecovery {
     private static func obstacle(toMoving group: VolumeGroup, to host: String, _ hosts: DomainHosts) throws
         -> String?
     {
-        guard hosts.mayOperate(group) else { return "this host has no operator key for it" }
+        guard hosts.mayOperateAllServices(in: group) else { return "this host has no operator key for it" }
         guard group.fixedMount == nil else { return "it has a local mount" }
         return group.copyCandidateHosts(in: try hosts.allHosts()).contains(host)
             ? nil : "this host is cordoned or drained, or may not run it"
@@ -109,10 +110,12 @@ package enum VolumeRecovery {
     /// Throws while the project is moving between hosts. A backup has the whole project's data, but during a move only the
     /// services on one of the hosts would use the restored data.
     static func requireNoMoveInProgress(_ volume: String, _ paths: MeshPaths) throws {
-        guard let (group, hosts) = try groupWithLiveHome(volume, paths), hosts.mayOperate(group) else {
+        guard let (group, hosts) = try groupWithLiveHome(volume, paths),
+            hosts.mayOperateAllServices(in: group)
+        else {
             return
         }
-        let view: DomainVolumeView = try hosts.volumeView()
+        let view: DomainVolumeView = try hosts.fetchDomainVolumeView()
         let changing: [WorkloadSpec] = SnapshotGroupPlanner.specsWithConflictingHomes(
             in: try hosts.volumeGroups().filter {
                 $0.namespace == group.namespace && view.isAlive($0.home)
@@ -134,13 +137,13 @@ package enum VolumeRecovery {
     package static func useNewestCopy(_ group: VolumeGroup, _ hosts: DomainHosts) throws -> (
         host: String, record: VolumeRecord
     ) {
-        guard hosts.mayOperate(group) else {
+        guard hosts.mayOperateAllServices(in: group) else {
             throw CommandError(
                 "this host has no operator key for \(group.title)",
-                fix: OperatorRoleChecks.missingKeyAdvice(
+                fix: OperatorRoleDiagnostics.adviceForMissingSigningKey(
                     hosts.runner.paths, keyCommand: "mesh trust operator-key"))
         }
-        let view: DomainVolumeView = try hosts.volumeView()
+        let view: DomainVolumeView = try hosts.fetchDomainVolumeView()
         guard let copy = view.restorableCopy(of: group.volumes, home: group.home), let held = copy.held else {
             throw CommandError(
                 "no host has a copy of \(group.volumes[0])",
@@ -159,7 +162,7 @@ package enum VolumeRecovery {
         }
         try CommandError.withHostPrefix(group.home) { try requireHomeReachable(of: group, view, paths) }
         try CommandError.withHostPrefix(copy.host) {
-            let link = try HostLink(to: copy.host, paths)
+            let link = try AuthenticatedHostConnection(to: copy.host, paths)
             try link.request(.prepare(volume: group.volumes[0]))
             try link.request(.adopt(volume: group.volumes[0], time: held.time))
         }
@@ -176,7 +179,7 @@ package enum VolumeRecovery {
     ) {
         let own: String? = ImageServerWorkload.localHostName(paths)
         guard
-            let group = try VolumeGroup.localAndDomainGroups(paths).first(where: {
+            let group = try VolumeGroup.localAndDomainVolumeGroups(in: paths).first(where: {
                 $0.volumes.contains(volume)
             })
         else {
@@ -186,7 +189,7 @@ package enum VolumeRecovery {
         guard let own, group.home != own, let (_, hosts) = try groupWithLiveHome(volume, paths) else {
             return (lines, true)
         }
-        let view: DomainVolumeView = try hosts.volumeView()
+        let view: DomainVolumeView = try hosts.fetchDomainVolumeView()
         let isWhole: Bool = group.volumes.allSatisfy {
             FileStatus(ManagedVolume($0, in: paths).directory) != nil
         }
@@ -221,7 +224,7 @@ package enum VolumeRecovery {
             }
             return volumes.filter { FileStatus(ManagedVolume($0, in: paths).directory) != nil }.allSatisfy {
                 volume in
-                let id: UInt64? = LineageRecords(paths: paths).record(of: volume)?.lineage?.id
+                let id: UInt64? = VolumeLineageStore(paths: paths).record(of: volume)?.lineage?.id
                 return status.volumes.contains(volume)
                     && status.details.lineages.map { $0[volume]?.lineage?.id == id } != false
             }
@@ -243,6 +246,6 @@ package enum VolumeRecovery {
         guard group.home != view.list.host, view.status(of: group.home)?.details.copiesVolumes == true else {
             return
         }
-        _ = try HostLink(to: group.home, paths)
+        _ = try AuthenticatedHostConnection(to: group.home, paths)
     }
 }

@@ -38,7 +38,7 @@ package struct VolumeRestoration {
             throw error
         }
         for pause in pauses { try pause.resume() }
-        if let hosts = DomainHosts.connectIfSynced(directories.paths) {
+        if let hosts = DomainHosts.connectIfDomainStateReceived(directories.paths) {
             try VolumeRecovery.waitUntilHostReports(restored.map(\.volume.qualifiedName), hosts)
         }
     }
@@ -116,7 +116,8 @@ package struct VolumeRestoration {
         var finished: Set<String> = []
         for (volume, _) in chosen where !finished.contains(volume) {
             finished.formUnion(
-                try VolumeGroup.localAndDomainGroups(paths).first { $0.volumes.contains(volume) }?.volumes
+                try VolumeGroup.localAndDomainVolumeGroups(in: paths).first { $0.volumes.contains(volume) }?
+                    .volumes
                     ?? [])
             try activateRestoredVolume(ManagedVolume(volume, in: paths), isBackup: true, paths)
         }
@@ -145,8 +146,9 @@ package struct VolumeRestoration {
     /// Warns about the project's volumes that weren't restored, because a restored database may refer to files in those volumes.
     private mutating func warnOfUnrestoredVolumes(in namespace: String, _ paths: MeshPaths) throws {
         let others = Set(
-            try VolumeGroup.localAndDomainGroups(paths).filter { $0.namespace == namespace }.flatMap(
-                \.dataVolumes)
+            try VolumeGroup.localAndDomainVolumeGroups(in: paths).filter { $0.namespace == namespace }
+                .flatMap(
+                    \.dataVolumes)
         )
         .subtracting(restored.map(\.volume.qualifiedName))
         guard !others.isEmpty else { return }
@@ -253,7 +255,9 @@ package struct VolumeRestoration {
     }
 
     private mutating func restoreFromLocalCopy(of volume: ManagedVolume, _ paths: MeshPaths) throws {
-        guard var record = VolumeRecords(paths: paths).copyRecords(containing: [volume.qualifiedName]).first
+        guard
+            var record = VolumeRecordStore(paths: paths).recordsOfCopies(containing: [volume.qualifiedName])
+                .first
         else {
             throw CommandError(
                 "this host has no copy of \(volume.qualifiedName)",

@@ -25,12 +25,12 @@ package enum VolumeSplitResolution {
         // Wait to see whether the volumes get blocked.
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeoutMilliseconds
         try hosts.runner.wait(deadline: deadline) { () throws(CommandError) in
-            let details: HostStatus.Details? = try hosts.volumeView().status(of: host)?.details
-            return try BlockedVolume(among: group.volumes, home: host, hosts) != nil
+            let details: HostStatus.Details? = try hosts.fetchDomainVolumeView().status(of: host)?.details
+            return try BlockedVolumeDiagnosis(among: group.volumes, home: host, hosts) != nil
                 || details?.volumeRecord(of: split.volume)?.epoch ?? 0 > group.epoch
                 || group.members.allSatisfy(\.isStopped)
         }
-        if try BlockedVolume(among: group.volumes, home: host, hosts) != nil {
+        if try BlockedVolumeDiagnosis(among: group.volumes, home: host, hosts) != nil {
             try VolumeRecovery.acceptCurrentData(group, .held, on: host, hosts.runner.paths)
         }
     }
@@ -52,14 +52,14 @@ package enum VolumeSplitResolution {
     private static func validateChosenHost(
         _ group: VolumeGroup, of split: VolumeHomeConflict, on host: String, _ hosts: DomainHosts
     ) throws(CommandError) {
-        let view: DomainVolumeView = try hosts.volumeView()
+        let view: DomainVolumeView = try hosts.fetchDomainVolumeView()
         guard split.hosts.contains(host), view.isAlive(host), let status = view.status(of: host) else {
             throw CommandError(
                 "\(host) is not a home host of \(split.volume), or is not responding; nothing was changed",
                 fix: "specify a reachable host among \(split.hosts.joined(separator: ", "))")
         }
         for spec in group.members.map(\.spec) where spec.placement.home != host {
-            guard hosts.mayOperate(spec.workload), HomeGroup([spec]).meetsConditions(status),
+            guard hosts.mayDeployWorkload(spec.workload), HomeGroup([spec]).meetsConditions(status),
                 !spec.mounts.contains(where: \.pinsWorkloadToHost)
             else {
                 throw CommandError(

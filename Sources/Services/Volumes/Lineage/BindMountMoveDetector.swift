@@ -14,7 +14,7 @@ struct BindMountMoveDetector {
     private let record: String
 
     init(_ volume: ManagedVolume, _ paths: MeshPaths) {
-        record = LineageRecords(paths: paths).bindParentSymlinkPath(of: volume.qualifiedName)
+        record = VolumeLineageStore(paths: paths).symlinkPathToBindMountParent(of: volume.qualifiedName)
     }
 
     private var recordedParent: String? { ManagedVolume.target(ofLink: record) }

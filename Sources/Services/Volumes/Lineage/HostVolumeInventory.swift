@@ -19,8 +19,8 @@ package enum HostVolumeInventory {
     static func localInventory(_ paths: MeshPaths) -> HostStatus {
         var status = HostStatus(host: ImageServerWorkload.localHostName(paths) ?? "", begun: 0)
         status.details.copiesVolumes = true
-        status.details.lineages = LineageRecords(paths: paths).all
-        status.details.volumeRecords = VolumeRecords(paths: paths).all.map { stored in
+        status.details.lineages = VolumeLineageStore(paths: paths).all
+        status.details.volumeRecords = VolumeRecordStore(paths: paths).all.map { stored in
             var record: VolumeRecord = stored
             // Omit the backup details, which not every host may read.
             record.backups = VolumeRecord.BackupStatus()
@@ -40,7 +40,7 @@ package enum HostVolumeInventory {
             ManagedVolume.all(in: paths).map(\.qualifiedName).filter {
                 ManagedVolume.laterWritesAdvice(forVersion: $0) != nil
             })
-        let records = LineageRecords(paths: paths)
+        let records = VolumeLineageStore(paths: paths)
         for volume in (status.details.lineages ?? [:]).keys {
             status.details.lineages?[volume] = records.withLock(volume) {
                 guard var record = records.record(of: volume) else { return nil }
@@ -66,11 +66,11 @@ package enum HostVolumeInventory {
     }
 
     static func fetchInventory(_ host: String, _ paths: MeshPaths) throws -> HostStatus {
-        let link = try HostLink(to: host, paths)
+        let link = try AuthenticatedHostConnection(to: host, paths)
         try link.send(.inventory)
         guard
             let status = try? HostStatus(
-                canonical: try link.receiveBytesResponse(within: HostLink.silenceSeconds)),
+                canonical: try link.receiveBytesResponse(within: AuthenticatedHostConnection.silenceSeconds)),
             status.host == host
         else { throw HostMessage.unexpected }
         return status
@@ -94,7 +94,7 @@ package enum HostVolumeInventory {
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeoutMilliseconds
         var children: [pid_t] = stale.compactMap { host in
             try? FileBytes.replace("\(directory)/\(host)", with: [], isDurable: false)
-            return WorkerProcess.start(SIGKILL) {
+            return VolumeWorkerSpawner.start(SIGKILL) {
                 close(lock)
                 return fetchAndCacheInventory(
                     host, in: directory, until: holders.contains(host) || holders.isEmpty ? deadline : 0,

@@ -69,7 +69,8 @@ package enum MarkerAttribute {
 
     private static func runInUserNamespace(_ words: [String]) throws(CommandError) -> [UInt8]? {
         guard geteuid() != 0 else { return nil }
-        let run = try UserNamespaceCommands.run([try ProgramSearch.requireMeshProgram(), subcommand] + words)
+        let run = try UserNamespaceRunner.runInUserNamespace(
+            [try ProgramSearch.requireMeshProgram(), subcommand] + words)
         return run.hasSucceeded ? run.output : nil
     }
 

@@ -9,14 +9,14 @@ import Workloads
 struct OutgoingLineages {
     private let volumes: [String]
     private let paths: MeshPaths
-    private let records: LineageRecords
+    private let records: VolumeLineageStore
     /// The version of the content that is being sent, by volume. The version is created when the content is first offered.
     private var points: [String: VolumeVersion] = [:]
 
     init(of volumes: [String], _ paths: MeshPaths) {
         self.volumes = volumes
         self.paths = paths
-        records = LineageRecords(paths: paths)
+        records = VolumeLineageStore(paths: paths)
     }
 
     /// Records that the volumes' content is being offered to `host`.

@@ -15,7 +15,7 @@ import Workloads
 package struct VolumeExaminer {
     private let requests: [VolumeCheckRequest]
     private let paths: MeshPaths
-    private let records: LineageRecords
+    private let records: VolumeLineageStore
     private let own: String
     private let epoch: UInt64
 
@@ -29,7 +29,7 @@ package struct VolumeExaminer {
     private init(_ requests: [VolumeCheckRequest], _ paths: MeshPaths) {
         self.requests = requests
         self.paths = paths
-        records = LineageRecords(paths: paths)
+        records = VolumeLineageStore(paths: paths)
         own = ImageServerWorkload.localHostName(paths) ?? ""
         epoch = requests.map(\.epoch).max() ?? 0
     }
@@ -92,8 +92,9 @@ package struct VolumeExaminer {
         // Refuse to start if the volumes were handed over to another host. Each service has its own deployment order, so this
         // service's order may be stale although the rest of its volume group has moved.
         return isStandaloneHost
-            || (try? DomainHosts.connectIfSynced(paths)?.volumeView())?.hasMovedToAnotherHome(
-                volumes, after: epoch)
+            || (try? DomainHosts.connectIfDomainStateReceived(paths)?.fetchDomainVolumeView())?
+                .hasMovedToAnotherHome(
+                    volumes, after: epoch)
                 != true
     }
 
@@ -112,7 +113,9 @@ package struct VolumeExaminer {
                 && FileStatus(ManagedVolume($0, in: paths).directory) == nil
         }
         guard !new.isEmpty else { return true }
-        guard let view = try? DomainHosts.connectIfSynced(paths)?.volumeView() else { return false }
+        guard let view = try? DomainHosts.connectIfDomainStateReceived(paths)?.fetchDomainVolumeView() else {
+            return false
+        }
         return new.allSatisfy { view.mayCreate($0, in: epoch) }
     }
 
@@ -144,7 +147,7 @@ package struct VolumeExaminer {
                 fix: isInUse(volume) ? "mesh restart \(group.workloads[0]) shows the choices" : "see mesh ps")
         }
         guard !isStandaloneHost else { return }
-        let stored = VolumeRecords(paths: paths)
+        let stored = VolumeRecordStore(paths: paths)
         for volume in group.volumes where FileStatus(ManagedVolume(volume, in: paths).directory) != nil {
             guard stored.record(of: volume).map({ $0.epoch < epoch }) ?? true else { continue }
             try stored.update(volume) { $0.epoch = epoch }
@@ -152,7 +155,7 @@ package struct VolumeExaminer {
     }
 
     /// Accepts the volumes' directories in their current state, so that their programs can start.
-    package func acceptCurrentData(_ acceptance: HostMessage.AcceptedVolumeScope) throws {
+    package func acceptCurrentData(_ acceptance: HostMessage.VolumeAcceptanceScope) throws {
         for volume in volumes where acceptance != .held || records.record(of: volume)?.hold != nil {
             let managed = ManagedVolume(volume, in: paths)
             try records.withLock(volume) {
@@ -175,7 +178,9 @@ package struct VolumeExaminer {
     static func highestEpoch(of volume: String, _ paths: MeshPaths) -> UInt64 {
         let stored: UInt64 = VolumeGroup.highestEpoch(
             of: [volume], [HostVolumeInventory.localInventory(paths)])
-        guard let hosts = DomainHosts.connectIfSynced(paths), let view = try? hosts.volumeView() else {
+        guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
+            let view = try? hosts.fetchDomainVolumeView()
+        else {
             return stored
         }
         let ordered: [UInt64] = view.list.works.filter { $0.volumes.contains(volume) }.map(
@@ -191,7 +196,9 @@ package struct VolumeExaminer {
     }
 
     private func otherHostStatuses() -> [HostStatus]? {
-        (try? DomainHosts.connectIfSynced(paths)?.allHosts())?.map(\.hostStatus).filter { $0.host != own }
+        (try? DomainHosts.connectIfDomainStateReceived(paths)?.allHosts())?.map(\.hostStatus).filter {
+            $0.host != own
+        }
     }
 
     private func examineVolumes(
@@ -303,7 +310,7 @@ package struct VolumeExaminer {
             sighting: try MarkerAttribute.observedState(of: origin ?? volume.directory))
         let first: Mount.OriginalDataLocation? = mount(of: volume)?.origin
         gate.wasHere =
-            VolumeRecords(paths: paths).record(of: volume.qualifiedName).map {
+            VolumeRecordStore(paths: paths).record(of: volume.qualifiedName).map {
                 !isStandaloneHost || $0.backups.time > 0
             }
             == true

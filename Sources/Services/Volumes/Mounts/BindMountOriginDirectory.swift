@@ -15,7 +15,7 @@ package enum BindMountOriginDirectory {
     static func link(_ volume: ManagedVolume, to path: String, _ paths: MeshPaths) throws {
         guard volume.linkTarget != path else { return }
         let parent: String = FilePath.directory(of: volume.directory)
-        try PrivateDirectory.make(parent, in: paths)
+        try PrivateDirectory.createWithParents(parent, inStateDirectoryOf: paths)
         let draft = "\(parent)/.link.\(getpid())"
         unlink(draft)
         guard symlink(path, draft) == 0, DurableFileOperations.rename(draft, to: volume.directory) else {
@@ -26,10 +26,10 @@ package enum BindMountOriginDirectory {
     /// Creates the directory of a new bind mount, as Docker does.
     package static func createDirectory(_ path: String, _ paths: MeshPaths) throws {
         if path.isWithin(path: paths.volumesDirectory) {
-            try PrivateDirectory.make(FilePath.directory(of: path), in: paths)
+            try PrivateDirectory.createWithParents(FilePath.directory(of: path), inStateDirectoryOf: paths)
         }
         do { try Directory.createDurably(path, mode: 0o755) } catch {
-            throw WriteFailure.unwritable(error.path, code: error.code)
+            throw FileWriteErrors.unwritable(error.path, code: error.code)
         }
     }
 
@@ -78,9 +78,11 @@ package enum BindMountOriginDirectory {
             undelivered =
                 "; your edits of \(bind.abbreviatedPathList(of: found.files)) were not applied, and are only in that directory"
         }
-        let records = LineageRecords(paths: paths)
+        let records = VolumeLineageStore(paths: paths)
         try records.withLock(volume.qualifiedName) {
-            let run = try UserNamespaceCommands.run(["sh", "-c", script, "sh", volume.directory, real, stale])
+            let run = try UserNamespaceRunner.runInUserNamespace([
+                "sh", "-c", script, "sh", volume.directory, real, stale,
+            ])
             guard run.hasSucceeded else {
                 throw CommandError(ImageToolErrors.lastErrorMessage(run.errorOutput), fix: "")
             }

@@ -19,7 +19,7 @@ package struct BindMountPathMap {
         {
             all[volume.qualifiedName] = volume.linkTarget
         }
-        for spec in StoredOrders.specs(in: paths).values {
+        for spec in DeploymentOrderDiskReader.specs(in: paths).values {
             for mount in spec.mounts where mount.role == .data {
                 guard let path = mount.origin?.path, !path.isEmpty else { continue }
                 all[spec.qualifiedName(ofVolume: mount.volume)] = path

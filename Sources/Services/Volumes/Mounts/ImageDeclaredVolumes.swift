@@ -28,9 +28,9 @@ package enum ImageDeclaredVolumes {
         .first { FileStatus($0, followsLink: false)?.isDirectory == true }
         guard let former, FileStatus(volume.directory) == nil else { return }
         let parent: String = FilePath.directory(of: volume.directory)
-        try PrivateDirectory.make(parent, in: paths)
+        try PrivateDirectory.createWithParents(parent, inStateDirectoryOf: paths)
         guard !isInUse || deviceID(of: former) == deviceID(of: parent) else { return }
-        let moved = try UserNamespaceCommands.run(["mv", "-T", "--", former, volume.directory])
+        let moved = try UserNamespaceRunner.runInUserNamespace(["mv", "-T", "--", former, volume.directory])
         guard moved.hasSucceeded else {
             throw CommandError(
                 "cannot convert \(target) of \(owner) to the volume \(volume.name): "
@@ -46,7 +46,9 @@ package enum ImageDeclaredVolumes {
     /// stay in place.
     static func setAsideAfterRemoval(_ request: VolumeCheckRequest, _ paths: MeshPaths) throws {
         guard !request.isProtected else { return }
-        let others: [String] = StoredOrders.specs(in: paths).filter { $0.key != request.workload }.values
+        let others: [String] = DeploymentOrderDiskReader.specs(in: paths).filter {
+            $0.key != request.workload
+        }.values
             .flatMap(\.volumes)
         for mount in request.mounts where mount.source == .image {
             let volume = ManagedVolume("\(request.workload.namespace)/\(mount.volume)", in: paths)

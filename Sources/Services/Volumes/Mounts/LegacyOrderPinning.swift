@@ -72,11 +72,13 @@ package enum LegacyOrderPinning {
 
     /// Returns the notes that `mesh upgrade` prints: one line for each service that is about to be pinned to its current host.
     package static func upgradeNotes(_ paths: MeshPaths) -> [String] {
-        guard let domain = DomainHosts.connectIfSynced(paths), let pin = try? makePinningFunction(domain)
+        guard let domain = DomainHosts.connectIfDomainStateReceived(paths),
+            let pin = try? makePinningFunction(domain)
         else {
             return []
         }
-        return StoredOrders.specs(in: paths).values.filter(\.mounts.isEmpty).map(pin).compactMap { spec in
+        return DeploymentOrderDiskReader.specs(in: paths).values.filter(\.mounts.isEmpty).map(pin).compactMap
+        { spec in
             spec.mounts.first.map {
                 "note: \(spec.workload) stays on \(spec.placement.home) with \($0.displayName); apply its file again once all hosts are upgraded"
             }

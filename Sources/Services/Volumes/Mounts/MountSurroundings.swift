@@ -19,7 +19,7 @@ extension MountRoles.HostContext {
             bindPaths = bindPaths ?? BindMountPathMap(paths)
             return bindPaths?.all[title]
         }
-        standing = StoredOrders.specs(in: paths).sorted { $0.key < $1.key }.map(\.value)
+        standing = DeploymentOrderDiskReader.specs(in: paths).sorted { $0.key < $1.key }.map(\.value)
         for host in hosts {
             for slot in host.assignments.keys {
                 running[slot.workload, default: []].insert(host.host)

@@ -11,7 +11,8 @@ package enum MovedBindMountReport {
     ///
     /// - Parameter names: the workloads to report on, or nil for all.
     package static func unusedDirectoryMessages(of names: [WorkloadName]?, _ paths: MeshPaths) -> [String] {
-        guard let hosts = DomainHosts.connectIfSynced(paths), let view = try? hosts.volumeView(),
+        guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
+            let view = try? hosts.fetchDomainVolumeView(),
             let groups = try? hosts.volumeGroups()
         else { return [] }
         var lines: Set<String> = []

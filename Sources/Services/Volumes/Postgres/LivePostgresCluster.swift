@@ -16,11 +16,11 @@ final class LivePostgresCluster {
 
     private let volumes: [String]
     /// The open log segments, which stay readable after the server has removed or renamed them.
-    private var segments: [String: SnapshotFile] = [:]
+    private var segments: [String: OpenSnapshotFile] = [:]
     private var identity: [UInt8] = []
 
     // The clusters found by the current scan.
-    private var clusters: [SnapshotFile] = []
+    private var clusters: [OpenSnapshotFile] = []
     private var others = 0
     /// The time of the last change to a file outside the cluster, in milliseconds since 1970.
     private var changed = 0
@@ -29,7 +29,7 @@ final class LivePostgresCluster {
     init(in volumes: [String]) { self.volumes = volumes }
 
     func readLogBatch(from start: PostgresLogPosition) -> PostgresLogBatch {
-        let time = VolumeRecords.currentMilliseconds
+        let time = VolumeRecordStore.currentMilliseconds
         scanVolumes()
         guard clusters.count == 1, others <= LivePostgresCluster.othersMaximum,
             let control = LivePostgresCluster.readControlData(of: clusters[0]),
@@ -60,7 +60,7 @@ final class LivePostgresCluster {
             pages: found.pages)
     }
 
-    private static func readControlData(of cluster: SnapshotFile) -> PostgresControlData? {
+    private static func readControlData(of cluster: OpenSnapshotFile) -> PostgresControlData? {
         PostgresControlData(
             control: cluster.openChild("global")?.openChild("pg_control")?.readPrefix(
                 PostgresControlData.bytesRead) ?? [],
@@ -72,11 +72,11 @@ final class LivePostgresCluster {
         others = 0
         changed = 0
         for volume in volumes {
-            if let top = try? SnapshotFile(volume, O_RDONLY | O_NONBLOCK) { scanEntry(top, depth: 0) }
+            if let top = try? OpenSnapshotFile(volume, O_RDONLY | O_NONBLOCK) { scanEntry(top, depth: 0) }
         }
     }
 
-    private func scanEntry(_ file: SnapshotFile, depth: Int) {
+    private func scanEntry(_ file: OpenSnapshotFile, depth: Int) {
         if file.openChild("global")?.openChild("pg_control") != nil { return clusters.append(file) }
         var status = stat()
         fstat(file.descriptor, &status)

@@ -56,7 +56,7 @@ struct PostgresLog {
 
     let control: PostgresControlData
     /// Opens a segment by its number.
-    let segment: (Int) -> SnapshotFile?
+    let segment: (Int) -> OpenSnapshotFile?
 
     /// Returns the log position stored in a page's header.
     static func position(of page: some Collection<UInt8>) -> Int? {

@@ -67,7 +67,7 @@ package struct PostgresLogSender {
             ["log"] + part.volumes.map { ManagedVolume($0, in: paths).directory })
         guard let (_, view) = try groupAndViewIfJobNeeded() else { return }
         let hasLineages: Bool = view.status(of: host)?.details.lineages != nil
-        let link = try HostLink(to: host, paths)
+        let link = try AuthenticatedHostConnection(to: host, paths)
         try link.send(.log(volume: group.volumes[0], hasLineages: hasLineages))
         var points: OutgoingLineages?
         var checksAt = MonotonicTime.millisecondsExcludingSuspend() + PostgresLogSender.checkMilliseconds
@@ -75,7 +75,7 @@ package struct PostgresLogSender {
         var rest = UInt32(0)
         var former = [[UInt8]]()
         while PostgresLogSender.isPostgresProcess(server) {
-            let position = try link.receiveBytesResponse(within: HostLink.silenceSeconds)
+            let position = try link.receiveBytesResponse(within: AuthenticatedHostConnection.silenceSeconds)
             points?.recordReceipt(by: host)
             points = nil
             sleep(rest)
@@ -111,12 +111,12 @@ package struct PostgresLogSender {
 
     /// Returns the current state of the volume group and the hosts, or nil if this job is no longer needed.
     private func groupAndViewIfJobNeeded() throws -> (VolumeGroup, DomainVolumeView)? {
-        guard let domain = DomainHosts.connectIfSynced(paths),
+        guard let domain = DomainHosts.connectIfDomainStateReceived(paths),
             let now = try domain.volumeGroups().first(where: {
                 $0.volumes == group.volumes && $0.home == group.home
             }), now.epoch == group.epoch
         else { return nil }
-        let view: DomainVolumeView = try domain.volumeView()
+        let view: DomainVolumeView = try domain.fetchDomainVolumeView()
         return now.logShippingTargets(in: view.hosts).contains(host)
             && PostgresLogSender.serverProcess(of: now, paths) == server
             ? (now, view) : nil

@@ -23,9 +23,9 @@ struct SnapshotPostgresCluster {
             let bytes = Array(name.utf8)
             return parent.flatMap { parent in entries.firstIndex { $0.parent == parent && $0.name == bytes } }
         }
-        func openEntry(_ entry: Int?) -> SnapshotFile? {
+        func openEntry(_ entry: Int?) -> OpenSnapshotFile? {
             entry.flatMap {
-                try? SnapshotFile(
+                try? OpenSnapshotFile(
                     SnapshotStore.contentFilePath(ofNode: entries[$0].node, in: directory), O_RDONLY)
             }
         }
@@ -38,7 +38,7 @@ struct SnapshotPostgresCluster {
                 control: openEntry(found[0])?.readPrefix(PostgresControlData.bytesRead) ?? [],
                 pidFile: openEntry(childEntryIndex("postmaster.pid", of: top))?.readPrefix(8_192) ?? [])
         else { return nil }
-        var segments: [Int: SnapshotFile?] = [:]
+        var segments: [Int: OpenSnapshotFile?] = [:]
         let log = PostgresLog(control: control) { number in
             if let known = segments[number] { return known }
             segments = segments.filter { $0.key >= number - 1 }
@@ -69,19 +69,19 @@ struct SnapshotPostgresCluster {
             throw DiskSpace.writeError(path)
         }
         for start in stride(from: 0, to: files.count, by: 1_000) {
-            let run = try ExternalToolRun.run(
+            let run = try ExternalToolResult.run(
                 ["cp", "--reflink=auto", "-t", target + "/files", "--"] + files[start...].prefix(1_000))
             guard run.hasSucceeded else {
                 throw CommandError(run.errorOutput, fix: "check free disk space")
             }
         }
-        try KeyFiles.replace(target + "/index", part.encoded())
+        try KeyFiles.writeAtomically(target + "/index", part.encoded())
         return try SnapshotPostgresCluster(in: target)
     }
 
-    func openSegment(_ number: Int) -> SnapshotFile? {
+    func openSegment(_ number: Int) -> OpenSnapshotFile? {
         entry(ofSegment: number).flatMap {
-            try? SnapshotFile(SnapshotStore.contentFilePath(ofNode: $0.node, in: directory), O_RDONLY)
+            try? OpenSnapshotFile(SnapshotStore.contentFilePath(ofNode: $0.node, in: directory), O_RDONLY)
         }
     }
 
@@ -111,6 +111,6 @@ struct SnapshotPostgresCluster {
 
     func saveIndex() throws {
         try DiskSpace.syncFile(directory + "/files")
-        try KeyFiles.replace(directory + "/index", index.encoded())
+        try KeyFiles.writeAtomically(directory + "/index", index.encoded())
     }
 }

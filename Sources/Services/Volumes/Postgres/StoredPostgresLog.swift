@@ -42,7 +42,7 @@ package struct StoredPostgresLog {
     var position: PostgresLogPosition { state?.end ?? PostgresLogPosition() }
 
     private var record: VolumeRecord? {
-        VolumeRecords(paths: paths).copyRecords(containing: volumes).first { $0.volumes == volumes }
+        VolumeRecordStore(paths: paths).recordsOfCopies(containing: volumes).first { $0.volumes == volumes }
     }
 
     private var state: State? {
@@ -60,7 +60,7 @@ package struct StoredPostgresLog {
             .bytes(state.end.encoded()), .unsigned(UInt64(state.start)),
             .unsigned(UInt64(state.segmentBytes)),
         ]
-        try KeyFiles.replace(stateFile, CBOR.array(parts).encoded())
+        try KeyFiles.writeAtomically(stateFile, CBOR.array(parts).encoded())
     }
 
     /// Returns the log's saved state if the log continues the snapshot, or nil otherwise. The log must come from the same run of
@@ -85,7 +85,7 @@ package struct StoredPostgresLog {
             after: snapshot.lineages, over: self.record?.lineages ?? [:])
         guard let cluster = try SnapshotPostgresCluster(in: directory) else {
             remove()
-            return try VolumeRecords(paths: paths).write(record)
+            return try VolumeRecordStore(paths: paths).saveRecord(record)
         }
         var end = PostgresLogPosition(
             identity: cluster.control.identity, page: cluster.end, snapshotTime: snapshot.time)
@@ -98,7 +98,7 @@ package struct StoredPostgresLog {
         try store.createDirectories()
         try save(State(end: end, start: cluster.end, segmentBytes: cluster.control.segmentBytes))
         SnapshotStore.removeContentFiles(store.directory) { $0 >= cluster.end / cluster.control.segmentBytes }
-        try VolumeRecords(paths: paths).write(record)
+        try VolumeRecordStore(paths: paths).saveRecord(record)
     }
 
     /// Appends a batch of log pages. Ignores a batch that doesn't start where the stored log ends.
@@ -117,12 +117,12 @@ package struct StoredPostgresLog {
             // Store the lineages (version histories) even if the batch is ignored below. The home host treats this host's next
             // response as an acknowledgment.
             record.lineages.merge(lineages) { $1 }
-            try VolumeRecords(paths: paths).write(record)
+            try VolumeRecordStore(paths: paths).saveRecord(record)
         }
         guard batch.start.identity == state.end.identity, batch.start.page == state.end.page,
             !batch.pages.isEmpty
         else { return }
-        var written: [Int: SnapshotFile] = [:]
+        var written: [Int: OpenSnapshotFile] = [:]
         for (number, page) in batch.pages.enumerated() {
             let last = state.end.page
             let next = [last + PostgresLog.pageBytes, (last / state.segmentBytes + 1) * state.segmentBytes]
@@ -130,7 +130,8 @@ package struct StoredPostgresLog {
                 number == 0 ? position == last : next.contains(position)
             else { throw HostMessage.unexpected }
             let (segment, offset) = position.quotientAndRemainder(dividingBy: state.segmentBytes)
-            let file = try written[segment] ?? SnapshotFile(self.segmentFilePath(segment), O_RDWR | O_CREAT)
+            let file =
+                try written[segment] ?? OpenSnapshotFile(self.segmentFilePath(segment), O_RDWR | O_CREAT)
             state.end.page = position
             guard number > 0 || StoredPostgresLog.pageHasMoreData(page, than: file, at: offset) else {
                 continue
@@ -148,11 +149,12 @@ package struct StoredPostgresLog {
         }
         guard batch.outcome == .complete, batch.time > record.time, !record.hasSeveralParts else { return }
         record.time = batch.time
-        try VolumeRecords(paths: paths).write(record)
+        try VolumeRecordStore(paths: paths).saveRecord(record)
     }
 
     /// Returns whether `page` has more data than the page stored at `offset`. A log page grows by overwriting its trailing zeros.
-    private static func pageHasMoreData(_ page: [UInt8], than file: SnapshotFile, at offset: Int) -> Bool {
+    private static func pageHasMoreData(_ page: [UInt8], than file: OpenSnapshotFile, at offset: Int) -> Bool
+    {
         guard let held = try? file.read(page.count, at: offset), held.prefix(16) == page.prefix(16) else {
             return true
         }
@@ -182,7 +184,7 @@ package struct StoredPostgresLog {
             })
         else { return }
         let draft: String = store.directory + "/later"
-        _ = try UserNamespaceCommands.removeTrees([draft])
+        _ = try UserNamespaceRunner.removeTrees([draft])
         guard let cluster = try original.duplicate(into: draft) else { return }
         try writeLogPages(state, into: cluster)
         let place: String = volume.unusedSetAsidePath(
@@ -194,7 +196,7 @@ package struct StoredPostgresLog {
         guard state.end.page == cluster.end else { return true }
         let (number, offset): (Int, Int) = cluster.end.quotientAndRemainder(dividingBy: state.segmentBytes)
         guard
-            let page = try? SnapshotFile(segmentFilePath(number), O_RDONLY).read(
+            let page = try? OpenSnapshotFile(segmentFilePath(number), O_RDONLY).read(
                 PostgresLog.pageBytes, at: offset),
             PostgresLog.position(of: page) == cluster.end, let held = cluster.openSegment(number)
         else { return false }
@@ -205,9 +207,9 @@ package struct StoredPostgresLog {
         var cluster: SnapshotPostgresCluster = original
         let size = state.segmentBytes
         for number in state.start / size...state.end.page / size {
-            guard let source = try? SnapshotFile(segmentFilePath(number), O_RDONLY) else { continue }
+            guard let source = try? OpenSnapshotFile(segmentFilePath(number), O_RDONLY) else { continue }
             let path = cluster.addSegmentIfMissing(number)
-            let target = try SnapshotFile(path, O_RDWR | O_CREAT)
+            let target = try OpenSnapshotFile(path, O_RDWR | O_CREAT)
             try target.resize(size)
             let first = max(state.start, number * size)
             let last = min(state.end.page, (number + 1) * size - 1)
@@ -233,7 +235,7 @@ package struct StoredPostgresLog {
 
     /// Receives log batches from the copy's source host until that host disconnects.
     package static func receiveLogStream(
-        _ volume: String, hasLineages: Bool, over link: HostLink, _ paths: MeshPaths
+        _ volume: String, hasLineages: Bool, over link: AuthenticatedHostConnection, _ paths: MeshPaths
     )
         throws
     {
@@ -241,10 +243,11 @@ package struct StoredPostgresLog {
         var lineages: [String: VolumeLineage] = [:]
         while true {
             do {
-                let volumes = VolumeRecords(paths: paths).copyRecords(containing: [volume]).first?.volumes
+                let volumes = VolumeRecordStore(paths: paths).recordsOfCopies(containing: [volume]).first?
+                    .volumes
                 let log = try volumes.map { try StoredPostgresLog(of: $0, paths) }
                 guard let log, let record = log.record, record.source == link.peer.host,
-                    link.peer.mayRun(record.workloads)
+                    link.peer.mayRunAll(record.workloads)
                 else {
                     throw CommandError(
                         "no copy of \(volume) from \(link.peer.host) was found", fix: "see mesh volume list")

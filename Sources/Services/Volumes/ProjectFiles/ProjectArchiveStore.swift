@@ -46,7 +46,7 @@ package struct ProjectArchiveStore {
             utimes(location, nil)
             return
         }
-        try PrivateDirectory.make(paths.projectsDirectory, in: paths)
+        try PrivateDirectory.createWithParents(paths.projectsDirectory, inStateDirectoryOf: paths)
         let draft: String = "\(location).\(getpid())"
         defer { _ = try? removeTree(draft) }
         do throws(FileError) {
@@ -55,7 +55,7 @@ package struct ProjectArchiveStore {
                 try unpack(archive, temporaryPath: draft, to: paths.unpackedProjectDirectory(digest))
             }
             try FileBytes.replace(location, with: bytes, draft: draft)
-        } catch { throw WriteFailure.unwritable(location, code: error.code) }
+        } catch { throw FileWriteErrors.unwritable(location, code: error.code) }
     }
 
     private func unpack(_ archive: FileArchive, temporaryPath draft: String, to tree: String)
@@ -72,7 +72,7 @@ package struct ProjectArchiveStore {
 
     /// The specs that may refer to archives: the specs of current and previous deployment orders, and of this host's instances.
     package var specs: [WorkloadSpec] {
-        StoredOrders.currentAndPreviousSpecs(in: paths)
+        DeploymentOrderDiskReader.currentAndPreviousSpecs(in: paths)
             + FileBytes.entryNames(inDirectory: paths.managedDirectory).flatMap { namespace in
                 let directory: String = "\(paths.managedDirectory)/\(namespace)"
                 return FileBytes.entryNames(inDirectory: directory).filter { $0.contains(".") }.compactMap {

@@ -30,7 +30,7 @@ package struct ProjectArchiveTransfer {
 
     /// Returns the other reachable hosts whose release supports project files.
     private func eligibleHosts() throws -> [HostStatus] {
-        guard let domain = DomainHosts.connectIfSynced(paths),
+        guard let domain = DomainHosts.connectIfDomainStateReceived(paths),
             let own = ImageServerWorkload.localHostName(paths)
         else {
             return []
@@ -40,8 +40,10 @@ package struct ProjectArchiveTransfer {
         }
     }
 
-    private func connect(to host: String, using socket: HostAgentSocketProvider) throws -> HostLink {
-        try HostLink(
+    private func connect(to host: String, using socket: HostAgentSocketProvider) throws
+        -> AuthenticatedHostConnection
+    {
+        try AuthenticatedHostConnection(
             try socket.dial(host, milliseconds: ProjectArchiveTransfer.connectMilliseconds, retries: true),
             to: host,
             paths)
@@ -51,21 +53,23 @@ package struct ProjectArchiveTransfer {
     ///
     /// - Parameter workloads: the workloads that mount the archived directory. Used only if the archive holds a mounted directory.
     private func archiveIfPermitted(
-        digest: String, for peer: HostPeer, mountedBy workloads: @autoclosure () -> [String]
+        digest: String, for peer: AuthenticatedHost, mountedBy workloads: @autoclosure () -> [String]
     ) -> [UInt8]? {
         guard let bytes = store.bytes(of: digest), let archive = try? FileArchive(canonical: bytes) else {
             return nil
         }
         let mayRead: Bool =
-            archive.source.map { peer.mayOperate($0.workloads) }
-            ?? workloads().contains { peer.mayRun([$0]) || peer.mayOperate([$0]) }
+            archive.source.map { peer.mayOperateAll($0.workloads) }
+            ?? workloads().contains { peer.mayRunAll([$0]) || peer.mayOperateAll([$0]) }
         return mayRead ? bytes : nil
     }
 
     // MARK: Serving and fetching archives
 
     /// Handles a request for, or an offer of, project files. Returns nil for any other request.
-    package func handleArchiveRequest(_ request: HostMessage, over link: HostLink) throws -> HostMessage? {
+    package func handleArchiveRequest(_ request: HostMessage, over link: AuthenticatedHostConnection) throws
+        -> HostMessage?
+    {
         switch request {
         case .projectFiles(let digest):
             let users = {
@@ -77,7 +81,7 @@ package struct ProjectArchiveTransfer {
             }
             return .bytes(bytes)
         case .offerFiles(let digest, let workloads):
-            guard link.peer.mayOperate(workloads) else {
+            guard link.peer.mayOperateAll(workloads) else {
                 throw CommandError(
                     "\(link.peer.host) has no operator key for these files", fix: "see mesh hosts")
             }
@@ -95,11 +99,12 @@ package struct ProjectArchiveTransfer {
 
     /// Fetches the missing archives of all deployment orders, except the archives that this host isn't authorized to have.
     package func fetchMissingArchives() throws {
-        let standing = Set(StoredOrders.specs(in: paths).values.flatMap(\.archiveDigests))
+        let standing = Set(DeploymentOrderDiskReader.specs(in: paths).values.flatMap(\.archiveDigests))
         let specs: [WorkloadSpec] = store.specs
-        let domain: DomainHosts? = DomainHosts.connectIfSynced(paths)
+        let domain: DomainHosts? = DomainHosts.connectIfDomainStateReceived(paths)
         let foreign = Set(
-            specs.filter { domain?.mayOperate($0.workload) != true }.compactMap(\.appliedSource?.digest))
+            specs.filter { domain?.mayDeployWorkload($0.workload) != true }.compactMap(
+                \.appliedSource?.digest))
         let missing: Set<String> = try fetchArchives(
             Set(specs.flatMap(\.archiveDigests)).subtracting(foreign))
         // Fail only if a current deployment order lacks an archive, because nothing waits for the archives of previous orders.
@@ -164,7 +169,9 @@ package struct ProjectArchiveTransfer {
         } catch { return [CommandError(error).what] }
     }
 
-    private func pushArchives(_ archives: [String: [WorkloadName]], over link: HostLink) throws {
+    private func pushArchives(_ archives: [String: [WorkloadName]], over link: AuthenticatedHostConnection)
+        throws
+    {
         for (digest, names) in archives {
             let workloads: [String] = names.map(\.description)
             guard let bytes = archiveIfPermitted(digest: digest, for: link.peer, mountedBy: workloads) else {

@@ -8,12 +8,16 @@ import Placement
 import Workloads
 
 package enum ProjectFileChecks {
-    package static func findings(_ paths: MeshPaths) -> [Finding] {
-        guard let view = try? DomainHosts.connectIfSynced(paths)?.volumeView(), view.hosts.count > 1 else {
+    package static func findings(_ paths: MeshPaths) -> [CheckFinding] {
+        guard let view = try? DomainHosts.connectIfDomainStateReceived(paths)?.fetchDomainVolumeView(),
+            view.hosts.count > 1
+        else {
             return []
         }
-        let specs: [WorkloadSpec] = StoredOrders.specs(in: paths).values.sorted { $0.workload < $1.workload }
-        var found: [Finding] = lostCheckoutFindings(specs, view)
+        let specs: [WorkloadSpec] = DeploymentOrderDiskReader.specs(in: paths).values.sorted {
+            $0.workload < $1.workload
+        }
+        var found: [CheckFinding] = lostCheckoutFindings(specs, view)
         for (project, _) in latestSources(specs) {
             let holders: [String] = view.hosts.filter {
                 $0.isAlive && $0.hostStatus.details.filesOf.contains(project)
@@ -47,15 +51,17 @@ package enum ProjectFileChecks {
 
     /// Returns the notes that `mesh ps` prints about projects that were applied on a host that is now unreachable.
     package static func lostCheckoutNotes(_ paths: MeshPaths) -> String {
-        guard let view = try? DomainHosts.connectIfSynced(paths)?.volumeView(),
+        guard let view = try? DomainHosts.connectIfDomainStateReceived(paths)?.fetchDomainVolumeView(),
             !view.hosts.allSatisfy(\.isAlive) || !view.list.formerHosts.isEmpty
         else { return "" }
-        return lostCheckoutFindings(Array(StoredOrders.specs(in: paths).values), view).map {
+        return lostCheckoutFindings(Array(DeploymentOrderDiskReader.specs(in: paths).values), view).map {
             Table.sanitized("note: \($0.text); \($0.fix)") + "\n"
         }.joined()
     }
 
-    private static func lostCheckoutFindings(_ specs: [WorkloadSpec], _ view: DomainVolumeView) -> [Finding] {
+    private static func lostCheckoutFindings(_ specs: [WorkloadSpec], _ view: DomainVolumeView)
+        -> [CheckFinding]
+    {
         latestSources(specs).compactMap { project, source in
             let hosts: [HostStatusAndLiveness] = view.hosts.filter(\.isAlive)
             guard !source.host.isEmpty, !hosts.contains(where: { $0.hostStatus.host == source.host }),

@@ -43,7 +43,7 @@ struct ProgramPause {
                 + ProgramPause.usableMilliseconds(limitSeconds: seconds)
         )
         marks = seconds > 1 ? writers.launches.map(paths.pauseMarkerFile) : []
-        holder = WorkerProcess.start(nil) { [deadline, marks] in
+        holder = VolumeWorkerSpawner.start(nil) { [deadline, marks] in
             for mark in marks { flock(open(mark, O_RDONLY | O_CREAT, 0o600), LOCK_EX) }
             close(own.descriptor)
             return ProgramPause.holdThreads(writers, until: deadline, other)

@@ -41,7 +41,9 @@ package final class SnapshotStore {
     package init(_ purpose: Purpose, of volumes: [String], in paths: MeshPaths) throws {
         self.purpose = purpose
         directory = SnapshotStore.directory(purpose, of: volumes, in: paths)
-        if purpose != .live { try PrivateDirectory.make(paths.snapshotsDirectory, in: paths) }
+        if purpose != .live {
+            try PrivateDirectory.createWithParents(paths.snapshotsDirectory, inStateDirectoryOf: paths)
+        }
         lock = open(directory + ".lock", O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
         guard lock >= 0, flock(lock, LOCK_EX) == 0 else { throw DiskSpace.writeError(directory) }
     }
@@ -93,6 +95,6 @@ package final class SnapshotStore {
     }
 
     package func remove() {
-        if FileStatus(directory) != nil { _ = try? UserNamespaceCommands.removeTrees([directory]) }
+        if FileStatus(directory) != nil { _ = try? UserNamespaceRunner.removeTrees([directory]) }
     }
 }

@@ -17,7 +17,7 @@ enum SnapshotUnpacking {
     /// Unpacks the snapshot in `directory`, and returns the directory that contains each volume under its name.
     static func unpack(_ directory: String) throws -> String {
         let script = #"rm -rf -- "$3/tree" && mkdir -- "$3/tree" && exec "$1" "$2" unpack "$3""#
-        let run = try UserNamespaceCommands.runUnpackScript(
+        let run = try UserNamespaceRunner.runUnpackScript(
             script, [try ProgramSearch.requireMeshProgram(), SnapshotWorker.subcommand, directory],
             into: directory)
         guard run.hasSucceeded else {

@@ -78,7 +78,10 @@ package struct VolumeWriters: Equatable {
     /// Returns the longest time, in seconds, for which all of the writing workloads allow their programs to be paused.
     func pauseSeconds(_ paths: MeshPaths) -> Int {
         Int(
-            workloads.map { StoredOrders.spec(of: $0, in: paths)?.placement.data.pauseSeconds ?? 1 }.min()
+            workloads.map {
+                DeploymentOrderDiskReader.readWorkloadSpec(of: $0, in: paths)?.placement.data.pauseSeconds
+                    ?? 1
+            }.min()
                 ?? 1)
     }
 

@@ -14,9 +14,9 @@ package enum HomeHostOrderWriter {
     /// Fails a service over to `host`. Returns a line for the log, or nil if the job no longer applies, as when another host
     /// acted first.
     package static func failOver(_ job: VolumeJob, to host: String, _ paths: MeshPaths) throws -> String? {
-        guard let hosts = DomainHosts.connectIfSynced(paths),
+        guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
             let group = try hosts.volumeGroups().first(where: job.matchesGroup),
-            let copy = try hosts.volumeView().failoverCopy(of: group), copy.host == host
+            let copy = try hosts.fetchDomainVolumeView().failoverCopy(of: group), copy.host == host
         else { return nil }
         if let held = copy.held {
             try LostHostFailover.requestCopyAdoption(held, of: group, on: host, paths, tries: 1)
@@ -31,35 +31,38 @@ package enum HomeHostOrderWriter {
     package static func updateGroupKeys(_ job: VolumeJob, to keys: [WorkloadName: String], _ paths: MeshPaths)
         throws
     {
-        guard let hosts = DomainHosts.connectIfSynced(paths), let signer = hosts.key,
+        guard let hosts = DomainHosts.connectIfDomainStateReceived(paths), let signer = hosts.key,
             try hosts.volumeGroups().contains(where: job.matchesGroup)
         else { return }
         for (name, key) in keys.sorted(by: { $0.key < $1.key }) {
-            guard var order = try hosts.order(of: name), !order.isPause,
+            guard var order = try hosts.deploymentOrder(of: name), !order.isPause,
                 case .run(var spec, let isStopped, let turn) = order.subject, spec.placement.home == job.home
             else { continue }
-            let former: PlacementOrder = try hosts.order(of: name, former: true) ?? order
+            let former: PlacementOrder = try hosts.deploymentOrder(of: name, previous: true) ?? order
             // Skip a version that is still in its trial period. In that case `former`, the deployment order for a rollback, has
-            // the timestamp right after that of `order`.
+            // the timestamp right after that of `deploymentOrder`.
             guard former.issuedAt <= order.issuedAt else { continue }
             spec.placement.data.group = key
             order.subject = .run(spec, isStopped: isStopped, turn: turn)
-            _ = try hosts.sendToRunner(.place(signer.orderSignedAgain(order)))
+            _ = try hosts.sendToRunner(.place(signer.signDeploymentOrderAgain(order)))
             // Resubmit `former` as the previous deployment order, because a rollback needs it. Otherwise the runner would treat
             // the order that was just replaced as the previous one.
-            _ = try hosts.sendToRunner(.placeFormer(signer.orderSignedAgain(former)))
+            _ = try hosts.sendToRunner(.placeFormer(signer.signDeploymentOrderAgain(former)))
         }
     }
 
     package static func reassignHomeHost(_ job: VolumeJob, to home: String, _ paths: MeshPaths) throws
         -> String?
     {
-        guard let hosts = DomainHosts.connectIfSynced(paths),
+        guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
             let first = try hosts.volumeGroups().first(where: job.matchesGroup)
         else { return nil }
         // Unless the service has a failover lease, verify that the new home host may run the service. This job is based on a
         // single host's status report, and any host can write such a report.
-        guard try first.takesOver || HostLink(to: home, paths).peer.mayRun(first.workloads) else {
+        guard
+            try first.takesOver
+                || AuthenticatedHostConnection(to: home, paths).peer.mayRunAll(first.workloads)
+        else {
             throw CommandError(
                 "\(home) claims newer data, but wasn't invited to run the service, "
                     + "so the service was not moved",

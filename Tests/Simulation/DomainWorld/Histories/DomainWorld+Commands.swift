@@ -81,12 +81,13 @@ extension DomainWorld {
     func changeAsEarlierRelease(_ names: [WorkloadName], isStopped: Bool, on host: DomainMachine) {
         type(isStopped ? "stop" : "restart", on: host) { hosts in
             for name in names {
-                guard let last = try hosts.order(of: name), case .run(var spec, _, let turn) = last.subject
+                guard let last = try hosts.deploymentOrder(of: name),
+                    case .run(var spec, _, let turn) = last.subject
                 else { continue }
                 (spec.placement.data.homeMachine, spec.placement.data.group) = (0, "")
                 let next = PlacementOrder.DeploymentAction.run(
                     spec, isStopped: isStopped, turn: isStopped ? turn : turn + 1)
-                _ = try hosts.submitBatch([DomainHosts.BatchEntry(next, expecting: last.subject)])
+                _ = try hosts.submitBatch([DomainHosts.OrderBatchEntry(next, expecting: last.subject)])
             }
         }
     }
@@ -121,7 +122,7 @@ extension DomainWorld {
         let view: DomainVolumeView = host.view
         let copies: [RankedVolumeCopies] = waiting.map { view.copies(of: $0.volumes, home: name) }
         let ages: [String?] = copies.map { all in
-            all.newestOnLiveHost(excluding: name).map(all.acceptAgeArgument)
+            all.newestOnLiveHost(excluding: name).map(all.acceptAgeOptionValue)
         }
         let pairs: [(String?, String)] = Array(zip(ages, waiting.map { $0.workloads[0] }))
         if !view.isAlive(name) { ledger.declaredOff.insert(name) }
@@ -170,7 +171,9 @@ extension DomainWorld {
     func accept(_ volume: String, on host: DomainMachine) -> SimulatedProcess {
         type("volume accept \(volume)", as: .acceptance, on: host) { [unowned self] hosts in
             let group: VolumeGroup = try hosts.volumeGroup(withVolume: volume)
-            guard try BlockedVolume(among: group.volumes, home: group.home, hosts) != nil else { return }
+            guard try BlockedVolumeDiagnosis(among: group.volumes, home: group.home, hosts) != nil else {
+                return
+            }
             try VolumeRecovery.acceptBlockedVolumes(group, hosts)
             count(.acceptance)
         }

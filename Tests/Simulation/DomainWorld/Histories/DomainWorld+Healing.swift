@@ -92,7 +92,7 @@ extension DomainWorld {
         }
     }
 
-    /// Types one of the commands of `BlockedVolume.advice`.
+    /// Types one of the commands of `BlockedVolumeDiagnosis.advice`.
     private func decide(about volume: String, of group: VolumeGroup, on host: DomainMachine) {
         let hasCopy: Bool = host.view.copies(of: [volume], home: group.home).all.contains {
             $0.held != nil

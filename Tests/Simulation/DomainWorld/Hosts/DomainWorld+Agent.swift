@@ -47,9 +47,9 @@ extension DomainWorld {
     }
 
     private func reconcile(_ jobs: inout VolumeJobs, _ state: AgentState, as agent: SimulatedProcess) throws {
-        let domain: DomainHosts? = DomainHosts.connectIfSynced(DomainWorld.paths)
+        let domain: DomainHosts? = DomainHosts.connectIfDomainStateReceived(DomainWorld.paths)
         let wanted: [AgentJob] = jobs.desiredJobs(
-            for: try domain?.volumeGroups() ?? [], domain, try domain?.volumeView())
+            for: try domain?.volumeGroups() ?? [], domain, try domain?.fetchDomainVolumeView())
         guard !agent.isKilled else { return }
         agent.outside { for job in wanted { start(job, state, of: agent) } }
     }
@@ -88,12 +88,12 @@ extension DomainWorld {
 
     // MARK: Calls
 
-    /// Makes every later `HostLink` ask `SimulatedProcess.agentDescriptor` for its connection.
+    /// Makes every later `AuthenticatedHostConnection` ask `SimulatedProcess.agentDescriptor` for its connection.
     func enterJobs() {
         let process = SimulatedProcess(
             "set-up", on: hosts[0], origin: .init(.other, at: 0), in: self, body: nil)
         process.files = [:]
-        process.enter { SharedHostDialer(DomainWorld.paths).prepareForkedJob() }
+        process.enter { AgentOutboundDialer(DomainWorld.paths).useSharedWorkloadAfterFork() }
         precondition(Array(process.files.keys) == [SimulatedProcess.agentDescriptor])
     }
 

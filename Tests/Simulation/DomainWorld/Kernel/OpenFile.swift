@@ -38,7 +38,7 @@ final class SocketEnd {
     /// A part of the world that answers at once, in place of a peer.
     enum Service {
         case node
-        /// Lends the channel of `mesh/host-call`, as `SharedHostDialer` does.
+        /// Lends the channel of `mesh/host-call`, as `AgentOutboundDialer` does.
         case agent
         /// That channel, which connects to other hosts' agents.
         case caller

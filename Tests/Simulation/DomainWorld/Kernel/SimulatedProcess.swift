@@ -12,7 +12,7 @@ import HostSupport
 import InterceptedCalls
 
 final class SimulatedProcess: @unchecked Sendable {
-    /// The descriptor by which every process reaches its agent's `SharedHostDialer`.
+    /// The descriptor by which every process reaches its agent's `AgentOutboundDialer`.
     static let agentDescriptor: Int32 = 4
 
     unowned let world: DomainWorld
@@ -61,7 +61,7 @@ final class SimulatedProcess: @unchecked Sendable {
             Unmanaged<SimulatedProcess>.fromOpaque(process).takeUnretainedValue()
                 .answer(call, CallArguments(values: arguments))
         }
-        WorkerProcess.start = { _, body in
+        VolumeWorkerSpawner.start = { _, body in
             guard let pointer = intercepted_enter(nil) else { preconditionFailure("no process is running") }
             defer { intercepted_enter(pointer) }
             let parent: SimulatedProcess = Unmanaged.fromOpaque(pointer).takeUnretainedValue()
@@ -103,7 +103,8 @@ final class SimulatedProcess: @unchecked Sendable {
         if let body = body.take() {
             guard !isKilled else { return end(code: 137) }
             thread = ProcessThread.idle { [self] in
-                let code: Int32 = UserNotices.withReceiver({ text in self.outside { self.say(text) } }) {
+                let code: Int32 = UserNotices.deliverNotices(to: { text in self.outside { self.say(text) } })
+                {
                     enter { body(self) }
                 }
                 end(code: code)

@@ -15,12 +15,13 @@ import Testing
         let answers = AdminClient.send([
             (socket, .get("/a")), (socket, .post("/b", [1, 2])), (socket, .get("/c")),
         ])
-        #expect(answers[0] == .success(AdminAnswer(status: 200, body: Array(text.utf8))))
-        #expect(answers[1] == .success(AdminAnswer(status: 409, body: Array(text.utf8))))
-        #expect(answers[2] == .success(AdminAnswer(status: 200, body: [])))
+        #expect(answers[0] == .success(SidecarAdminResponse(status: 200, body: Array(text.utf8))))
+        #expect(answers[1] == .success(SidecarAdminResponse(status: 409, body: Array(text.utf8))))
+        #expect(answers[2] == .success(SidecarAdminResponse(status: 200, body: [])))
         #expect(sidecar.body(of: "POST /b") == [1, 2])
-        let toTheEnd = AdminAnswer.parse(Array("HTTP/1.0 200 OK\r\n\r\nall".utf8), isEndOfStream: true)
-        #expect(toTheEnd == .complete(AdminAnswer(status: 200, body: Array("all".utf8))))
+        let toTheEnd = SidecarAdminResponse.parse(
+            Array("HTTP/1.0 200 OK\r\n\r\nall".utf8), isEndOfStream: true)
+        #expect(toTheEnd == .complete(SidecarAdminResponse(status: 200, body: Array("all".utf8))))
     }
 
     @Test("an answer is the same however it is cut, and never complete too early")
@@ -28,11 +29,11 @@ import Testing
         let whole = Array(
             "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\nA;x=y\r\n0123456789\r\n0\r\n\r\n"
                 .utf8)
-        let expected = AdminAnswer(status: 200, body: Array("abc0123456789".utf8))
+        let expected = SidecarAdminResponse(status: 200, body: Array("abc0123456789".utf8))
         // The last chunk's line says that it is the end; what follows it is nothing.
         let enough = whole.count - 2
         for count in 0..<whole.count {
-            let reading = AdminAnswer.parse(Array(whole[..<count]), isEndOfStream: false)
+            let reading = SidecarAdminResponse.parse(Array(whole[..<count]), isEndOfStream: false)
             #expect(reading == (count >= enough ? .complete(expected) : .incomplete), "\(count)")
         }
     }
@@ -48,7 +49,7 @@ import Testing
             "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n-3\r\nabc",
         ])
     func refuses(text: String) {
-        #expect(AdminAnswer.parse(Array(text.utf8), isEndOfStream: true) == .malformed)
+        #expect(SidecarAdminResponse.parse(Array(text.utf8), isEndOfStream: true) == .malformed)
     }
 
     @Test("no damage to an answer ends the process")
@@ -61,7 +62,7 @@ import Testing
             for _ in 0...Int(random.next() % 4) {
                 bytes[Int(random.next() % UInt64(bytes.count))] = UInt8(truncatingIfNeeded: random.next())
             }
-            _ = AdminAnswer.parse(bytes, isEndOfStream: random.next() % 2 == 0)
+            _ = SidecarAdminResponse.parse(bytes, isEndOfStream: random.next() % 2 == 0)
         }
     }
 

@@ -78,7 +78,7 @@ import Testing
     private func rehearse(_ change: RotationDryRun.Change, _ report: String) throws -> RotationDryRun {
         let mesh = FakeMesh()
         mesh.start("default/web", ["/identity": .init(200, report)])
-        return RotationDryRun(change, SidecarCertificateReport.fetch(try Instance.all(in: mesh.paths)))
+        return RotationDryRun(change, SidecarCertificateReport.fetch(try Instance.allRunning(in: mesh.paths)))
     }
 
     @Test("a dry run of a root's removal reports each certificate and peer that depends on that root")
@@ -107,7 +107,7 @@ import Testing
         let mesh = FakeMesh()
         mesh.start("default/web", ["/identity": .init(500, "broken")])
         let rehearsal = RotationDryRun(
-            .roots(["aa"]), SidecarCertificateReport.fetch(try Instance.all(in: mesh.paths)))
+            .roots(["aa"]), SidecarCertificateReport.fetch(try Instance.allRunning(in: mesh.paths)))
         #expect(rehearsal.problems.count == 1)
     }
 

@@ -49,7 +49,7 @@ import Testing
         let mesh = FakeMesh()
         mesh.start("default/web")
         _ = try mesh.write(RecordFixture.file(["{}"]), to: "state/records/shop/old/3f9a.jsonl")
-        let names = KnownWorkloadNames(mesh.paths, try Instance.all(in: mesh.paths))
+        let names = KnownWorkloadNames(mesh.paths, try Instance.allRunning(in: mesh.paths))
         func has(_ text: String) throws -> Bool {
             names.contains(try IdentityPattern(parsing: text, namespace: "default", trustDomain: nil))
         }

@@ -57,9 +57,9 @@ struct RetirementTests {
 
     @Test("the wait is reported once, and fails at the stop timeout plus its margin")
     func bound() {
-        var wait = ReplacedInstanceWait(stopTimeout: .seconds(10), limit: nil, at: 0)
-        let end: Int = 10_000 + ReplacedInstanceWait.marginMilliseconds
-        let steps: [ReplacedInstanceWait.Step] = [0, 2_001, end - 1, end].map {
+        var wait = ReplacedInstanceExitWaiter(stopTimeout: .seconds(10), limit: nil, at: 0)
+        let end: Int = 10_000 + ReplacedInstanceExitWaiter.marginMilliseconds
+        let steps: [ReplacedInstanceExitWaiter.WaitDecision] = [0, 2_001, end - 1, end].map {
             wait.nextStep(hosts: ["b"], silentHosts: [], at: $0)
         }
         #expect(steps == [.wait, .report(hosts: ["b"]), .wait, .timedOut(hosts: ["b"])])
@@ -67,14 +67,14 @@ struct RetirementTests {
 
     @Test("the command's own deadline ends the wait earlier")
     func limit() {
-        var wait = ReplacedInstanceWait(stopTimeout: .seconds(10), limit: 500, at: 0)
+        var wait = ReplacedInstanceExitWaiter(stopTimeout: .seconds(10), limit: 500, at: 0)
         #expect(wait.nextStep(hosts: ["b"], silentHosts: [], at: 499) == .wait)
         #expect(wait.nextStep(hosts: ["b"], silentHosts: [], at: 500) == .timedOut(hosts: ["b"]))
     }
 
     @Test("a host that falls silent during the wait ends it, and is named")
     func silence() {
-        var wait = ReplacedInstanceWait(stopTimeout: .seconds(10), limit: nil, at: 0)
+        var wait = ReplacedInstanceExitWaiter(stopTimeout: .seconds(10), limit: nil, at: 0)
         #expect(wait.nextStep(hosts: ["b"], silentHosts: ["c"], at: 0) == .wait)
         #expect(wait.nextStep(hosts: [], silentHosts: ["b", "c"], at: 1) == .done(silentHosts: ["b"]))
     }

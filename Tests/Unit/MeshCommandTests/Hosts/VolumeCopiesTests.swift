@@ -74,7 +74,7 @@ struct VolumeCopiesTests {
         let equal = copies(
             [(hostStatus("a", usedAt: nil), true), (hostStatus("b", usedAt: nil), true)], home: "b")
         #expect(equal.all.map(\.host) == ["b", "a"])
-        #expect(equal.acceptAgeArgument(of: equal.all[0]) == "any")
+        #expect(equal.acceptAgeOptionValue(for: equal.all[0]) == "any")
     }
 
     @Test(
@@ -86,11 +86,12 @@ struct VolumeCopiesTests {
             on: [DomainHosts.Host(hostStatus: hostStatus("a", usedAt: 1), isAlive: true)],
             former: [], seen: [:], home: "", now: 1 + seconds)
         let copy = copies.all[0]
-        #expect(copies.acceptAgeArgument(of: copy) == typed)
-        #expect(try copies.isAccepted(copy, by: RankedVolumeCopies.parseAcceptedAge(typed)))
-        #expect(try copies.isAccepted(copy, by: RankedVolumeCopies.parseAcceptedAge("1s")) == (seconds <= 1))
+        #expect(copies.acceptAgeOptionValue(for: copy) == typed)
+        #expect(try copies.isAccepted(copy, by: RankedVolumeCopies.parseAcceptAgeOption(typed)))
+        #expect(
+            try copies.isAccepted(copy, by: RankedVolumeCopies.parseAcceptAgeOption("1s")) == (seconds <= 1))
         #expect(throws: CommandError.self) {
-            try copies.isAccepted(copy, by: RankedVolumeCopies.parseAcceptedAge("soon"))
+            try copies.isAccepted(copy, by: RankedVolumeCopies.parseAcceptAgeOption("soon"))
         }
     }
 

@@ -83,7 +83,7 @@ struct LogSelectionTests {
     @Test("mutated log queries, reports and lines from another host cause no crash")
     func mutations() {
         var random = SeededNumbers(state: 41)
-        let query = HostQuery(
+        let query = HostToHostQuery(
             kind: .logs, name: "web", details: LogSelection(patterns: ["a/*"], last: 9).json
         ).encoded
         let edges = Array(
@@ -97,7 +97,7 @@ struct LogSelectionTests {
                     using: &random)!
                 return bytes
             }
-            if (try? LogSelection(try HostQuery(changed(query)).details)) != nil { understood += 1 }
+            if (try? LogSelection(try HostToHostQuery(changed(query)).details)) != nil { understood += 1 }
             var table = EdgeTable()
             for _ in 0..<2 { table.merge(report: JSON(parsing: changed(edges)) ?? .null) }
             #expect(table.sorted.allSatisfy { $0.flows >= 0 })

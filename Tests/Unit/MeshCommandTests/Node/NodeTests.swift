@@ -113,7 +113,9 @@ private func framed(_ message: NodeMessage) -> [UInt8] {
     func cutOff() throws {
         let mesh = FakeMesh()
         try startNode(mesh) { $0 == .status ? [0, 0, 0, 9, 1] : nil }
-        guard let client = try NodeQuery(mesh.paths) else { throw CommandError("no node", fix: "start it") }
+        guard let client = try NodeQueryConnection(mesh.paths) else {
+            throw CommandError("no node", fix: "start it")
+        }
         client.send(.status)
         #expect(client.receive(within: 0) == .silence)
         client.send(.stop)

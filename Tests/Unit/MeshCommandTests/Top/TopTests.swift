@@ -46,7 +46,7 @@ import Testing
     func rates() throws {
         let mesh = FakeMesh()
         mesh.start("default/web", ["/metrics": .init(200, TopTests.metrics)])
-        let instance = try #require(try Instance.all(in: mesh.paths).first)
+        let instance = try #require(try Instance.allRunning(in: mesh.paths).first)
         let first = TopSample(instance, metrics: TopTests.metrics, at: 1_000)
         let more = TopTests.metrics.replacingOccurrences(of: "745000", with: "845000")
         let second = TopSample(instance, metrics: more, at: 3_000)

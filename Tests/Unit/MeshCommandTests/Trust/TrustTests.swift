@@ -72,12 +72,12 @@ import Testing
     func ownDomain() throws {
         let mesh = FakeMesh()
         try write(mesh)
-        #expect(TrustFiles.trustDomainName(mesh.paths) == "example.org")
-        #expect(TrustFiles.trustDomainName(FakeMesh().paths) == nil)
+        #expect(StoredTrustState.trustDomainName(mesh.paths) == "example.org")
+        #expect(StoredTrustState.trustDomainName(FakeMesh().paths) == nil)
         let file = try mesh.write("mesh: 1\nworkload: w\ncalls: [other.org/default/db]\n", to: "w.yaml")
         let failure = #expect(throws: ConfigurationFailure.self) {
             try ConfigurationSource.workloadConfiguration(
-                file: file, trustDomain: TrustFiles.trustDomainName(mesh.paths))
+                file: file, trustDomain: StoredTrustState.trustDomainName(mesh.paths))
         }
         #expect(
             failure?.description.contains("\"other.org\", but the local trust domain is \"example.org\"")

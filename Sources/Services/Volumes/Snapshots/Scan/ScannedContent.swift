@@ -18,7 +18,7 @@ final class ScannedContent {
     private let makeClone: (Int32, Int32) -> Bool
     /// The file clones (reflinks) made while the programs were paused, by node ID. The clones are unlinked, so that a crash
     /// leaves none behind.
-    private var clones: [UInt64: (file: SnapshotFile, size: Int)] = [:]
+    private var clones: [UInt64: (file: OpenSnapshotFile, size: Int)] = [:]
 
     init(of index: PagedIndex, makeClone: @escaping (Int32, Int32) -> Bool) {
         self.index = index
@@ -111,10 +111,10 @@ final class ScannedContent {
     /// Clones `source` into `target` with the `FICLONE` ioctl.
     static func clone(_ source: Int32, to target: Int32) -> Bool { ioctl(target, 0x4004_9409, source) == 0 }
 
-    private func makeUnlinkedFile() -> SnapshotFile? {
+    private func makeUnlinkedFile() -> OpenSnapshotFile? {
         let path = index.directory + "/clone"
         defer { unlink(path) }
-        return try? SnapshotFile(path, O_RDWR | O_CREAT | O_TRUNC)
+        return try? OpenSnapshotFile(path, O_RDWR | O_CREAT | O_TRUNC)
     }
 
     /// The store's device if its file system supports cloning, or nil otherwise.

@@ -29,7 +29,7 @@ extension SnapshotScan {
     func visitChangedEntries() throws -> Bool {
         tree.suspects.formUnion(tree.unsettled)
         for attempt in 0..<3 {
-            guard let changes = tree.watch?.takeChanges() else { return false }
+            guard let changes = tree.watch?.takeChangedNamesByDirectory() else { return false }
             for (id, names) in changes {
                 tree.suspects.insert(id)
                 dirty[id, default: []].formUnion(names.subtracting([[]]))

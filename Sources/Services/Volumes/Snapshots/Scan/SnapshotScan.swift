@@ -168,7 +168,7 @@ final class SnapshotScan {
         (trustedUntil, visitsAll, dirty) = (nil, true, [:])
         number += 1
         tree.areStampsDue = true
-        _ = tree.watch?.takeChanges()
+        _ = tree.watch?.takeChangedNamesByDirectory()
         try visitRoots()
         for (id, directory) in tree.directories where directory.pass != number {
             try tree.forget(directory: id)

@@ -95,7 +95,7 @@ struct CopyReceiver {
         }
         try store.createDirectories()
         let isClean = try !loadIndex(at: indexFile).root.volumes.isEmpty && FileStatus(unfinishedFile) == nil
-        try SnapshotFile(unfinishedFile, O_WRONLY | O_CREAT).resize(isClean ? 0 : 1)
+        try OpenSnapshotFile(unfinishedFile, O_WRONLY | O_CREAT).resize(isClean ? 0 : 1)
     }
 
     /// Loads the index at `path`, converting the format of 0.2.0 to pages. Returns an empty index if the file is missing or damaged.
@@ -107,10 +107,10 @@ struct CopyReceiver {
         }
         guard let whole = try? SnapshotIndex(canonical: bytes) else { return emptyIndex }
         try store.createDirectories()
-        _ = try SnapshotFile(unfinishedFile, O_WRONLY | O_CREAT)
+        _ = try OpenSnapshotFile(unfinishedFile, O_WRONLY | O_CREAT)
         let paged = try PagedIndex(whole, in: store.directory)
         try syncToDisk(pages: paged, since: emptyIndex, files: [], otherPaths: [])
-        try KeyFiles.replace(path, paged.root.encoded())
+        try KeyFiles.writeAtomically(path, paged.root.encoded())
         return paged
     }
 
@@ -143,12 +143,12 @@ struct CopyReceiver {
                 // of an interrupted initial transfer.
                 unlink(indexFile)
                 try DiskSpace.syncFile(store.directory)
-                try SnapshotFile(unfinishedFile, O_WRONLY).resize(1)
+                try OpenSnapshotFile(unfinishedFile, O_WRONLY).resize(1)
                 old = emptyIndex
                 wanted = try planTransfer(new, since: old, isDraft: isDraft, link)
             }
         }
-        let journal = try SnapshotFile(journalFile, O_WRONLY | O_CREAT | O_TRUNC)
+        let journal = try OpenSnapshotFile(journalFile, O_WRONLY | O_CREAT | O_TRUNC)
         var end = 0
         let asked = wanted.filter { !$0.blocks.isEmpty }
         if isPaged {
@@ -165,7 +165,7 @@ struct CopyReceiver {
         // Preallocate the blocks, so that the journal replay can't run out of space midway.
         for file in wanted where !file.isNew {
             let node = try new.node(file.id)?.node
-            let target = try? SnapshotFile(
+            let target = try? OpenSnapshotFile(
                 SnapshotStore.contentFilePath(ofNode: file.id, in: store.directory), O_WRONLY)
             for block in file.blocks {
                 try target?.preallocate(node?.length(of: block) ?? 0, at: block * SnapshotIndex.blockBytes)
@@ -174,7 +174,7 @@ struct CopyReceiver {
         try syncToDisk(
             pages: new, since: old, files: wanted.filter(\.isNew).map(\.id), otherPaths: [journalFile])
         try willCommit()
-        try KeyFiles.replace(nextFile, new.root.encoded())
+        try KeyFiles.writeAtomically(nextFile, new.root.encoded())
         try replayJournal()
         unlink(unfinishedFile)
     }
@@ -241,13 +241,13 @@ struct CopyReceiver {
     ///
     /// - Parameter end: the current length of the journal.
     private func receiveBlocks(
-        _ wanted: RequestedFile, of index: PagedIndex, isDraft: Bool, _ journal: SnapshotFile,
+        _ wanted: RequestedFile, of index: PagedIndex, isDraft: Bool, _ journal: OpenSnapshotFile,
         _ end: inout Int,
         _ link: some SnapshotLink
     ) throws {
         guard let node = try index.node(wanted.id)?.node else { throw HostMessage.unexpected }
         let path = SnapshotStore.contentFilePath(ofNode: wanted.id, in: store.directory)
-        let file = wanted.isNew ? try SnapshotFile(path, O_WRONLY) : journal
+        let file = wanted.isNew ? try OpenSnapshotFile(path, O_WRONLY) : journal
         for block in wanted.blocks {
             let content = try link.receive(atMost: SnapshotIndex.blockBytes)
             // Skip the hash check for a draft (an inconsistent first pass), whose files change while they are sent. The next
@@ -267,7 +267,7 @@ struct CopyReceiver {
         let path = SnapshotStore.contentFilePath(ofNode: id, in: store.directory)
         var node = wanted
         node.size = (FileStatus(path)?.size ?? 0) > 0 ? wanted.size : 0
-        let file = try SnapshotFile(path, O_RDWR | O_CREAT)
+        let file = try OpenSnapshotFile(path, O_RDWR | O_CREAT)
         try file.resize(node.size)
         node.content = try (0..<node.blocks).flatMap { block in
             try file.read(node.length(of: block), at: block * SnapshotIndex.blockBytes).withUnsafeBytes(
@@ -286,7 +286,7 @@ struct CopyReceiver {
             throw CommandError("\(nextFile) is damaged", fix: "remove its directory")
         }
         let old = try loadIndex(at: indexFile)
-        let journal = try SnapshotFile(journalFile, O_RDONLY)
+        let journal = try OpenSnapshotFile(journalFile, O_RDONLY)
         var offset = 0
         var changed: [UInt64] = []
         var gone: [UInt64] = []
@@ -299,7 +299,7 @@ struct CopyReceiver {
             let blocks = former == nil ? [] : node.changedBlocks(since: former)
             let path = SnapshotStore.contentFilePath(ofNode: id, in: store.directory)
             guard !blocks.isEmpty || (former?.size ?? FileStatus(path)?.size) != node.size else { return }
-            let file = try SnapshotFile(path, O_WRONLY)
+            let file = try OpenSnapshotFile(path, O_WRONLY)
             try file.resize(node.size)
             for block in blocks {
                 let length = node.length(of: block)

@@ -1,6 +1,6 @@
 import HostClient
 
-/// The part of a `HostLink` that the transfer of a snapshot uses.
+/// The part of a `AuthenticatedHostConnection` that the transfer of a snapshot uses.
 protocol SnapshotLink {
     var otherHost: String { get }
 
@@ -11,9 +11,11 @@ protocol SnapshotLink {
 }
 
 extension SnapshotLink {
-    func awaitResponse() throws -> HostMessage { try receiveResponse(within: HostLink.workSeconds) }
+    func awaitResponse() throws -> HostMessage {
+        try receiveResponse(within: AuthenticatedHostConnection.workSeconds)
+    }
 }
 
-extension HostLink: SnapshotLink {
+extension AuthenticatedHostConnection: SnapshotLink {
     var otherHost: String { peer.host }
 }

@@ -81,8 +81,9 @@ struct SnapshotOwners: Equatable {
         unlink(trial)
         defer { unlink(trial) }
         do throws(FileError) { try FileBytes.create(trial, with: [], isDurable: false) } catch {
-            throw WriteFailure.unwritable(trial, code: error.code)
+            throw FileWriteErrors.unwritable(trial, code: error.code)
         }
-        return try UserNamespaceCommands.run(["chown", "+\(user):+\(group)", "--", trial]).hasSucceeded
+        return try UserNamespaceRunner.runInUserNamespace(["chown", "+\(user):+\(group)", "--", trial])
+            .hasSucceeded
     }
 }

@@ -91,7 +91,7 @@ struct SnapshotSender {
             }
             return
         }
-        let file = try SnapshotFile(
+        let file = try OpenSnapshotFile(
             SnapshotStore.contentFilePath(ofNode: numbers[0], in: index.directory), O_RDONLY)
         for block in blocks {
             try body(try file.read(node.length(of: block), at: block * SnapshotIndex.blockBytes))

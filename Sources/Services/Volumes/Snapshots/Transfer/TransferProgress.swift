@@ -33,18 +33,18 @@ package struct TransferProgress {
     /// Runs `work`, and is called on the volume's home host. If `isWanted`, the user notices that `work` emits are sent over
     /// `link` to the requesting host.
     package static func forwardNotices<Value>(
-        to link: HostLink, if isWanted: Bool, during work: () throws -> Value
+        to link: AuthenticatedHostConnection, if isWanted: Bool, during work: () throws -> Value
     )
         rethrows -> Value
     {
         guard isWanted else { return try work() }
         // This is safe because a job runs on a single thread.
         nonisolated(unsafe) let link = link
-        return try UserNotices.withReceiver({ try? link.send(.notice($0)) }, during: work)
+        return try UserNotices.deliverNotices(to: { try? link.send(.notice($0)) }, during: work)
     }
 }
 
-extension HostLink {
+extension AuthenticatedHostConnection {
     /// Sends `HostMessage.renew` to the volume's home host, and prints the progress that it reports.
     package func requestCopyUpdate(_ volume: String, to host: String, isLast: Bool, workloads: [String] = [])
         throws

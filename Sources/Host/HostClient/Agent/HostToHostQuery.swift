@@ -1,0 +1,62 @@
+// A query that one host sends another over their `AuthenticatedHostConnection`. The query is evaluated remotely, so that whole logs and records
+// needn't be transferred.
+
+import HostSupport
+
+package struct HostToHostQuery: Equatable {
+    package enum Kind: String {
+        // Queries with a single response, handled by `InspectionQueryHandler`.
+        case flows, endedFlows, refusals, edges, status, ends, processes
+        // Queries whose responses are streamed until the caller disconnects.
+        case logs, watch, top
+        // Requests that run a program and forward its standard streams.
+        case exec, run
+        // A query with a single response, handled by `ClosedPortCheck`.
+        case ports
+        // A query with a single response, handled by `ContainerLayerData`.
+        case ownFiles
+        // A request that carries a `DataDiscardRequest`.
+        case discard
+        // A query with a single response, handled by `OneOffRunRegistry`.
+        case runs
+        // A request that carries an `UpgradeRequest`.
+        case upgrade
+    }
+
+    package let kind: Kind
+    /// The workload's name as the user typed it; nil for all workloads.
+    package var name: String?
+    package var details = JSON.null
+
+    package init(kind: Kind, name: String? = nil, details: JSON = JSON.null) {
+        self.kind = kind
+        self.name = name
+        self.details = details
+    }
+
+    package var encoded: [UInt8] {
+        JSON.object(["kind": .text(kind.rawValue), "name": name.map(JSON.text) ?? .null, "details": details])
+            .bytes
+    }
+}
+
+extension HostToHostQuery {
+    package init(_ bytes: [UInt8]) throws(CommandError) {
+        guard bytes.count <= HostToHostQuery.bytesMaximum, let json = JSON(parsing: bytes),
+            let kind = json["kind"].text.flatMap(Kind.init)
+        else { throw HostMessage.unexpected }
+        self.init(kind: kind, name: json["name"].text, details: json["details"])
+    }
+
+    /// The maximum size of an encoded query, which fits the longest command line in hexadecimal digits.
+    private static let bytesMaximum = 8 << 20
+}
+
+extension JSON {
+    package var bytes: [UInt8] { Array(description.utf8) }
+
+    /// Adds the reporting host to this entry; unchanged for the local host.
+    package func taggedWithHost(_ host: String?) -> JSON {
+        host.map { addingMembers(["host": .text($0)]) } ?? self
+    }
+}

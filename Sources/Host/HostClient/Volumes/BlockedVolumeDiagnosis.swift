@@ -1,0 +1,106 @@
+// Describes a blocked volume, and how the user can unblock it. A volume is blocked if it doesn't contain the data that its
+// service last had. No program may start on such a volume.
+
+import AgentLogic
+import HostSupport
+import Orders
+import Placement
+import Workloads
+
+package struct BlockedVolumeDiagnosis {
+    /// The volume's name, as `NAMESPACE/NAME`.
+    package let volume: String
+    package let hold: VolumeIdentityRecord.StartBlocker
+    /// The user's directory if the volume is a bind mount; otherwise empty.
+    package let location: String
+    private let disks: [String]
+    /// The volume's home host; empty on a standalone host.
+    private let home: String
+    private let copies: RankedVolumeCopies
+    private let copy: RankedVolumeCopies.Copy?
+    /// Whether the volume has since been used with another host as its home (in a later epoch), for example after a restore on
+    /// the other side of a network partition.
+    private let hasLaterHome: Bool
+
+    /// Describes the first of `volumes` that is blocked on the host `home`. Returns nil if none is blocked.
+    package init?(among volumes: [String], home: String, _ hosts: DomainHosts) throws(CommandError) {
+        guard !volumes.isEmpty else { return nil }
+        let own: String = try hosts.placedWorkloads().host
+        let isHere: Bool = home.isEmpty || home == own
+        let published: [String: VolumeIdentityRecord]? =
+            isHere
+            ? nil
+            : try hosts.allHosts().first { $0.hostStatus.host == home && $0.isAlive }?.hostStatus.details
+                .lineages
+        let local = VolumeLineageStore(paths: hosts.runner.paths)
+        let records = volumes.lazy.map { ($0, isHere ? local.record(of: $0) : published?[$0]) }
+        guard let (volume, record) = records.first(where: { $0.1?.hold != nil }), let record,
+            let hold = record.hold
+        else { return nil }
+        self.volume = volume
+        self.hold = hold
+        self.home = home
+        location = record.location
+        disks = record.disks
+        let view: DomainVolumeView = try hosts.fetchDomainVolumeView()
+        copies = view.copies(of: [volume], home: home)
+        copy = view.restorableCopy(of: [volume], home: home)
+        let epoch: UInt64? = record.lineage?.point.epoch
+        hasLaterHome = view.hosts.map(\.hostStatus).contains { other in
+            guard let epoch, other.host != (home.isEmpty ? own : home), other.volumes.contains(volume) else {
+                return false
+            }
+            return (other.details.lineages?[volume]?.lineage?.point.epoch ?? 0) > epoch
+        }
+    }
+
+    /// Whether no host has another version of the volume that this directory could be compared with.
+    package var isOnlyVersion: Bool {
+        hold.host.isEmpty && hold.reason != .unreadable && copy == nil
+            && !copies.hasAdoptedData(excludingHost: home)
+            && !hasLaterHome
+    }
+
+    /// Why the volume is blocked, such as `shop/data on a is empty, but previously had files`.
+    package var reason: String {
+        let subject: String =
+            volume + (location.isEmpty ? "" : " (\(location))") + (home.isEmpty ? "" : " on \(home)")
+        switch hold.reason {
+        case .missing:
+            return "\(subject) is missing"
+                + (copy == nil && !hold.host.isEmpty ? ", and was on \(hold.host)" : "")
+        case .foreign: return "\(subject) is not the directory that held the volume's data"
+        case .unmounted:
+            return
+                "\(subject) lacks the disk that was mounted at \(disks.map { "." + $0 }.joined(separator: " or "))"
+        case .older: return "\(subject) has reverted to an older state"
+        case .emptied: return "\(subject) is empty, but previously had files"
+        case .behind: return "\(subject) lacks writes that \(hold.host) has"
+        case .unreadable: return "\(subject) can't be examined; see the runner's log on that host"
+        }
+    }
+
+    package var advice: [String] {
+        // For the reasons `behind` and `emptied`, the directory still has its marker file, which shows that the right disk is mounted.
+        let mayLackDisk: Bool = ![.behind, .emptied].contains(hold.reason)
+        let mount: [String] =
+            mayLackDisk ? ["if a disk isn't mounted, mount it, and the service resumes automatically"] : []
+        let accept: String =
+            hold.reason == .missing ? "to start without data" : "to continue with the directory as it is"
+        var choices: [String] = [
+            "from a backup: mesh volume restore \(volume) FILE, or with --backup",
+            "\(accept): mesh volume accept \(volume)",
+        ]
+        if let copy {
+            let silence: String = copy.standing == .here ? "" : "once that host is reachable, "
+            choices = [
+                "\(copy.host) has a copy, which \(copies.ageDescription(of: copy)); "
+                    + "\(silence)to continue from that copy: mesh volume restore \(volume)",
+                "\(accept), and set that copy aside: mesh volume accept \(volume)",
+            ]
+        }
+        // For a bind mount, put the advice to mount a disk last. Users replace project directories more often than they mount
+        // disks there.
+        return location.isEmpty || hold.reason == .unmounted ? mount + choices : choices + mount
+    }
+}

@@ -1,0 +1,79 @@
+// Reads and writes this host's `VolumeIdentityRecord` files, which the runner reports to the other hosts.
+
+import Glibc
+import HostSupport
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+package struct VolumeLineageStore {
+    private let paths: MeshPaths
+
+    package init(paths: MeshPaths) { self.paths = paths }
+
+    package var all: [String: VolumeIdentityRecord] {
+        var records: [String: VolumeIdentityRecord] = [:]
+        for namespace in FileBytes.entryNames(inDirectory: paths.lineageDirectory) {
+            for name in FileBytes.entryNames(inDirectory: recordPath(namespace)) where !name.hasPrefix(".") {
+                records["\(namespace)/\(name)"] = record(of: "\(namespace)/\(name)")
+            }
+        }
+        return records
+    }
+
+    /// Returns a volume's record.
+    ///
+    /// - Parameter volume: the name as `NAMESPACE/NAME`.
+    package func record(of volume: String) -> VolumeIdentityRecord? {
+        FileBytes.read(recordPath(volume)).flatMap { try? VolumeIdentityRecord(try CBOR(canonical: $0)) }
+    }
+
+    /// Returns the lineage (history) of each of `volumes`, omitting volumes that are blocked from use.
+    package func lineages(of volumes: [String]) -> [String: VolumeLineage] {
+        var lineages: [String: VolumeLineage] = [:]
+        for volume in volumes {
+            if let record = record(of: volume), record.hold == nil { lineages[volume] = record.lineage }
+        }
+        return lineages
+    }
+
+    /// Runs `body` with a lock that covers the records and marker files of all volumes in the namespace of `volume`.
+    package func withLock<Value>(_ volume: String, _ body: () throws -> Value) rethrows -> Value {
+        let directory: String = FilePath.directory(of: recordPath(volume))
+        try? PrivateDirectory.createWithParents(directory, inStateDirectoryOf: paths)
+        let lock = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        defer { if lock >= 0 { close(lock) } }
+        flock(lock, LOCK_EX)
+        return try body()
+    }
+
+    /// Writes a volume's record. An existing file can be overwritten without free space, so that data can be moved off a full disk.
+    package func write(_ record: VolumeIdentityRecord, of volume: String) throws(CommandError) {
+        let path: String = recordPath(volume)
+        let bytes: [UInt8] = record.item.encoded()
+        let directory: String = FilePath.directory(of: path)
+        try PrivateDirectory.createWithParents(directory, inStateDirectoryOf: paths)
+        let draft = "\(directory)/.\(getpid())"
+        do { try FileBytes.replace(path, with: bytes, draft: draft) } catch {
+            guard FileBytes.replaceOrOverwrite(path, with: bytes), DurableFileOperations.sync(path) else {
+                throw FileWriteErrors.unwritable(path, code: error.code)
+            }
+        }
+    }
+
+    func removeRecord(_ volume: String) {
+        unlink(symlinkPathToBindMountParent(of: volume))
+        if unlink(recordPath(volume)) == 0 {
+            _ = DurableFileOperations.syncDirectoryEntry(recordPath(volume))
+        }
+    }
+
+    /// Returns the path of a symlink that records where a bind mount was at its last start. The symlink points to the real
+    /// directory that contained the mount.
+    package func symlinkPathToBindMountParent(of volume: String) -> String {
+        "\(FilePath.directory(of: recordPath(volume)))/.\(volume.drop { $0 != "/" }.dropFirst()).parent"
+    }
+
+    private func recordPath(_ volume: String) -> String { "\(paths.lineageDirectory)/\(volume)" }
+}
