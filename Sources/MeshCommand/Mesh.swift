@@ -28,12 +28,12 @@ package enum MeshProcess {
             exit(ExitCodes.exitCode { try ComposeCommand.run(words) })
         }
         if CommandLine.arguments.dropFirst().first == StateRelayCommandLine.subcommand {
-            StateRelay.run(Array(CommandLine.arguments.dropFirst(2)))
+            StateRelay.run(forwardingTo: Array(CommandLine.arguments.dropFirst(2)))
         }
         if CommandLine.arguments.count == 3, CommandLine.arguments[1] == ImageServerWorkload.subcommand {
             BlobServer.run(CommandLine.arguments[2])
         }
-        DockerAPI.runIfRequested(Array(CommandLine.arguments.dropFirst()))
+        DockerAPI.serveIfSubcommandMatches(Array(CommandLine.arguments.dropFirst()))
         if CommandLine.arguments.dropFirst().elementsEqual([AlertMessage.subcommand]) {
             AlertDelivery.runDeliveryProcess()
         }
@@ -41,7 +41,7 @@ package enum MeshProcess {
             CDIDeviceCatalog.printContainerEditsAndExit(forDevices: Array(CommandLine.arguments.dropFirst(2)))
         }
         ImageTreeDeduplicator.runIfRequested(Array(CommandLine.arguments.dropFirst()))
-        HostUpgrade.runIfRequested(Array(CommandLine.arguments.dropFirst()))
+        HostUpgradeExecutor.runIfUpgradeSubcommand(arguments: Array(CommandLine.arguments.dropFirst()))
         AgentSubcommandDispatcher.runIfRequested(Array(CommandLine.arguments.dropFirst()))
         exit(ExitCodes.exitCode { try runCommand(Array(CommandLine.arguments.dropFirst())) })
     }

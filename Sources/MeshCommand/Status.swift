@@ -84,7 +84,7 @@ struct Status: Command {
                 || workload.map({ (try? Instance.instances(matching: $0, in: paths)) == nil }) == true
         else { return nil }
         var view = try DomainQuerySession(hosts.value, paths, about: workload)
-        let reports = try view.gatherRemoteReports(HostToHostQuery(kind: .status, name: workload)).filter {
+        let reports = try view.queryRemoteHosts(HostToHostQuery(kind: .status, name: workload)).filter {
             !$0.report["instances"].list.isEmpty
         }
         guard !reports.isEmpty else {
@@ -95,8 +95,8 @@ struct Status: Command {
         let list = JSON.list(
             reports.flatMap { host, report in report["instances"].list.map { $0.taggedWithHost(host) } })
         let texts = reports.map { Table.sanitizedLines("On \($0.host):\n\($0.report["text"].text ?? "")") }
-        return view.addingHostWarnings(
-            CommandOutput(
+        return view.addingUnqueriedHostWarnings(
+            to: CommandOutput(
                 text: options.json ? Self.statusJSON(list, guests) : texts.joined(separator: "\n"),
                 exitCode: reports.allSatisfy { $0.report["ready"].bool == true } ? 0 : 1))
     }

@@ -128,7 +128,7 @@ struct Whois: Command {
             instance, flow in
             (
                 Table.sanitized(
-                    "flow \(flow.id.prefix(16)) is \(flow.endDescription("src")) -> \(flow.endDescription("dst")), \(flow.verdict), "
+                    "flow \(flow.id.prefix(16)) is \(flow.describeFlowEnd(jsonKey: "src")) -> \(flow.describeFlowEnd(jsonKey: "dst")), \(flow.verdict), "
                         + "\(flow.json["direction"].text ?? "?") of \(instance.workload) (\(instance.label))"),
                 flow.json.addingMembers([
                     "workload": .text(instance.workload), "instance": .text(instance.id),
@@ -141,19 +141,22 @@ struct Whois: Command {
     private func findClosedFlows() -> [Finding] {
         let wanted = Array("\"flow_id\":\"\(subject.lowercased())".utf8)
         var last: [String: Finding] = [:]
-        _ = Array(FlowRecordFile.all(in: options.directories.paths).reversed()).forEachLine { file, line in
-            guard wanted.withUnsafeBytes({ line.index(of: $0) }) != nil, last.count < Whois.flowsMaximum,
-                let flow = JSON(parsing: Array(line)).map(FlowRecordJSON.init)
-            else { return }
-            let told =
-                "flow \(flow.id.prefix(16)) was \(flow.endDescription("src")) -> \(flow.endDescription("dst")), "
-                + "\(flow.verdict), \(flow.event) at \(flow.json["time"].text ?? "-"), recorded by "
-                + "\(file.workload)"
-            last[file.instance + flow.id] = (
-                Table.sanitized(told),
-                flow.json.addingMembers(["workload": .text(file.workload), "instance": .text(file.instance)])
-            )
-        }
+        _ = Array(FlowRecordFile.all(in: options.directories.paths).reversed())
+            .forEachLineReturningUnreadablePaths { file, line in
+                guard wanted.withUnsafeBytes({ line.index(of: $0) }) != nil, last.count < Whois.flowsMaximum,
+                    let flow = JSON(parsing: Array(line)).map(FlowRecordJSON.init)
+                else { return }
+                let told =
+                    "flow \(flow.id.prefix(16)) was \(flow.describeFlowEnd(jsonKey: "src")) -> \(flow.describeFlowEnd(jsonKey: "dst")), "
+                    + "\(flow.verdict), \(flow.event) at \(flow.json["time"].text ?? "-"), recorded by "
+                    + "\(file.workload)"
+                last[file.instance + flow.id] = (
+                    Table.sanitized(told),
+                    flow.json.addingMembers([
+                        "workload": .text(file.workload), "instance": .text(file.instance),
+                    ])
+                )
+            }
         return last.sorted { $0.key < $1.key }.map(\.value)
     }
 

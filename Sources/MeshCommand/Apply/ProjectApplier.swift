@@ -287,7 +287,7 @@ final class ProjectApplier: ProjectSource {
                 \.spec.workload))
         if workloads.contains(where: { !$0.spec.placement.sites.isEmpty }) { names.insert(.sites) }
         guard !names.isEmpty else { return [] }
-        return ClosedPortCheck.findings(of: names, paths).map {
+        return ClosedPortCheck.findClosedPorts(of: names, paths).map {
             "warning: \($0.subject): \($0.text); \($0.fix)"
         }
     }

@@ -33,7 +33,7 @@ struct Check: Command {
         if let limits = HostResourceLimitSupport.probe() { findings.append(limits.finding) }
         findings += DirectoryChecks.findings(paths)
         findings += ReachabilityChecks.findings(paths)
-        findings += ClosedPortCheck.findings(of: nil, paths)
+        findings += ClosedPortCheck.findClosedPorts(of: nil, paths)
         findings += ClockChecks.findings(paths)
         findings += OperatorRoleDiagnostics.findings(paths)
         findings += GuestTokenChecks.findings(paths)
@@ -41,23 +41,24 @@ struct Check: Command {
         findings += InstanceChecks.findings(paths) + InstanceChecks.addressClashes(paths)
         findings += VolumeChecks.findings(paths)
         findings += ProjectFileChecks.findings(paths)
-        findings += EmbeddedFileOrderRepair.findings(paths)
+        findings += LegacyEmbeddedFileRepair.findingsForUnpinnedWorkloads(paths)
         findings += IneffectiveProtectionSettings.findings(paths)
         findings += ReservedNamespaceChecks.findings(paths)
-        findings += SiteReport.findings(paths)
+        findings += SiteStatusReport.findings(paths)
         findings += PolicyChecks.findings(paths)
         findings += StoredAlerts.findings(paths)
         findings += DomainDiagnostics.findings(paths)
         var forecast: [HostLossReport.ServiceImpactRow] = []
         do {
             var report = try HostLossReport(paths)
-            let (found, unchecked) = ContainerLayerData.queryHosts(paths)
+            let (found, unchecked) = WritableLayerData.findOnHosts(paths)
             findings += unchecked.map {
                 .note(
-                    "own files", ContainerLayerData.uncheckedWarning(on: $0), fix: "run mesh check on \($0)")
+                    "own files", WritableLayerData.unresponsiveHostWarning(for: $0),
+                    fix: "run mesh check on \($0)")
             }
             for (host, files) in found {
-                findings.append(.note("own files", files.warning(on: host), fix: files.advice))
+                findings.append(.note("own files", files.dataLossWarning(onHost: host), fix: files.advice))
                 report.addContainerDataLossWarning(
                     directory: files.directory, workload: files.workload, lostHost: host, fix: files.advice)
             }

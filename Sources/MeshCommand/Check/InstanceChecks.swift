@@ -21,7 +21,7 @@ enum InstanceChecks {
     }
 
     private static func checkEgress(_ instances: [Instance]) -> [CheckFinding] {
-        EgressProblem.problems(in: instances.compactMap(\.configuration)).map {
+        UnusableEgressRule.problems(in: instances.compactMap(\.configuration)).map {
             .note("egress", $0.summary, fix: $0.error.fix)
         }
     }

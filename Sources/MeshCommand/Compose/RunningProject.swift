@@ -73,7 +73,7 @@ struct RunningProject {
 
     /// Returns the project's one-off runs on the hosts that respond.
     func oneOffRuns() throws -> [OneOffRun] {
-        let runs = try OneOffRuns(
+        let runs = try OneOffRunList(
             in: outline.namespace, try runner.flatMap { try DomainHosts($0) }, directories.paths)
         for host in runs.silentHosts.sorted() {
             UserNotices.send("warning: \(host) doesn't answer, so its one-off runs aren't listed\n")
@@ -144,8 +144,8 @@ struct RunningProject {
             .map(\.host))
         return try hosts.sorted { $0 ?? "" < $1 ?? "" }.flatMap { host -> [JSON] in
             var view = try DomainQuerySession(
-                HostSelection(local: host == nil, host: host), directories.paths)
-            let reports: [(host: String?, report: JSON)] = try view.gatherReports(query)
+                HostQueryScope(local: host == nil, host: host), directories.paths)
+            let reports: [(host: String?, report: JSON)] = try view.queryLocalAndRemoteHosts(query)
             guard !reports.isEmpty else {
                 UserNotices.send(view.warning)
                 throw CommandError(

@@ -165,7 +165,7 @@ struct DockerImageSync {
 
     private func meshImageInfo(_ name: ContainerImageName, of workload: WorkloadName) -> ImageComparisonInfo?
     {
-        if let image = store.dockerImportedImage(name, for: workload) ?? store.image(name) {
+        if let image = store.pinnedDockerImport(of: name, for: workload) ?? store.image(name) {
             return ImageComparisonInfo(image, request.paths)
         }
         // This host doesn't have the image. If the workload's deployment order lists the image, another host in the domain has it.

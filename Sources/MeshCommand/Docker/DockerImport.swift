@@ -295,7 +295,7 @@ struct DockerImport {
             imports.append(ImportedVolume(name: name, title: title, digest: digest))
             lines +=
                 ["\(title): copied from docker's volume \(name)"]
-                + (try VolumeRecovery.activateRestoredData(of: title, paths).lines)
+                + (try VolumeRecovery.switchServiceToRestoredData(of: title, paths).lines)
         }
         try engine.removeTemporaries()
         try waitUntilHostListsVolumes(Set(volumes.keys))
@@ -305,7 +305,8 @@ struct DockerImport {
     /// Waits until the host status lists the new volumes, because home hosts are chosen from the statuses.
     private func waitUntilHostListsVolumes(_ volumes: Set<String>) throws {
         guard DomainHosts.isEligibleForDomainScheduling(paths) else { return }
-        try VolumeRecovery.waitUntilHostReports(volumes.sorted(), try DomainHosts.connectOrStart(directories))
+        try VolumeRecovery.waitUntilHostStatusShowsVolumes(
+            volumes.sorted(), try DomainHosts.connectOrStart(directories))
     }
 
     // MARK: Rollback

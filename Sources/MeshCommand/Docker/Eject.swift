@@ -68,7 +68,7 @@ struct Eject: Command {
         var ejection = ProjectEjector(
             project, to: try DockerClient(docker), options.directories.value, replaces: replace, isDry: dryRun
         )
-        let ownFiles: [String] = ContainerLayerData.queryHosts(paths).found.map(\.files).filter {
+        let ownFiles: [String] = WritableLayerData.findOnHosts(paths).found.map(\.files).filter {
             $0.workload.hasPrefix(file.plan.namespace + "/")
         }.map {
             "\($0.workload) has files in \($0.directory), which isn't a volume, so they stay in mesh; mesh cp copies them"
@@ -134,7 +134,7 @@ private struct ProjectEjector {
     private let isDry: Bool
     /// The docker volumes that this run has created.
     private var made: [String] = []
-    private var pauses: [ServicePause] = []
+    private var pauses: [TemporaryServiceStop] = []
 
     init(
         _ project: EjectedProject, to docker: DockerClient, _ directories: MeshDirectories, replaces: Bool,
@@ -188,7 +188,9 @@ private struct ProjectEjector {
             try pauseServices()
             try moveVolumesHere()
             for (volume, path, _) in project.binds {
-                if !isDry, let line = try BindMountOriginDirectory.moveVolume(volume, to: path, paths) {
+                if !isDry,
+                    let line = try BindMountSourceDirectory.moveVolumeDataToUserPath(volume, to: path, paths)
+                {
                     notes.append(line)
                 }
                 recordStep("bind", volume.qualifiedName, "put at \(path)")
@@ -236,14 +238,15 @@ private struct ProjectEjector {
                 try hosts.fetchDeploymentOrderFromRunner(.order($0))?.spec
             }
             for level in StartDependency.shutdownLevels(of: names, among: specs) where !isDry {
-                let pause = try ServicePause(of: level, hosts)
+                let pause = try TemporaryServiceStop(of: level, hosts)
                 pauses.append(pause)
                 try pause.pauseServices()
                 try hosts.waitUntilInstancesExit(level)
             }
             for name in names { recordStep("service", name.description, "stopped") }
         }
-        guard !isDry, !VolumeWriters(of: project.volumes.map(\.title), in: paths).launches.isEmpty else {
+        guard !isDry, !VolumeWriterProcesses(of: project.volumes.map(\.title), in: paths).launches.isEmpty
+        else {
             return
         }
         throw CommandError(
@@ -260,7 +263,9 @@ private struct ProjectEjector {
             // Look the volume's group up again, because its deployment orders have changed, and it may already have moved here
             // with another volume.
             let group = try domain.volumeGroup(withVolume: title)
-            if !isDry, group.home != own { _ = try GroupMove(group, to: own, domain).perform() }
+            if !isDry, group.home != own {
+                _ = try VolumeGroupMover(group, to: own, domain).moveAndWaitForServices()
+            }
             recordStep("move", title, "moved here from \(former.home)")
         }
     }

@@ -48,7 +48,7 @@ struct RemoteParticipantLookup {
             name == WorkloadName.outsideClients.description
         }
         defer { warning = view.warning }
-        return try view.gatherReports(HostToHostQuery(kind: .ends, name: name)).map(
+        return try view.queryLocalAndRemoteHosts(HostToHostQuery(kind: .ends, name: name)).map(
             \.report)
     }
 

@@ -41,12 +41,12 @@ struct Flows: Command {
     func run() throws {
         guard watch else { return try makeOutput().emit() }
         var view = try self.makeDomainView()
-        var own = FlowWatch(paths: view.paths, workload: workload)
+        var own = FlowRecordFollower(paths: view.paths, workload: workload)
         let query = HostToHostQuery(kind: .watch, name: workload)
         let calls = try view.startRemoteQuery(query, isLongRunning: true)
         // Loop until interrupted, or until the reader of standard output closes it.
         while true {
-            var records = view.includesOwn ? own.readNewRecords() : []
+            var records = view.includesOwn ? own.readNewFlowRecords() : []
             if let calls {
                 calls.retryQueriesToLiveHosts { _ in query }
                 for (host, event) in calls.pollEvents(from: calls.hostsWithOpenCalls, milliseconds: 200) {
@@ -74,7 +74,7 @@ struct Flows: Command {
 
     func makeOutput() throws -> CommandOutput {
         var view = try makeDomainView()
-        let reports = try view.gatherReports(
+        let reports = try view.queryLocalAndRemoteHosts(
             HostToHostQuery(
                 kind: ended ? .endedFlows : .flows, name: workload, details: .object(["last": .number(last)]))
         )
@@ -86,8 +86,8 @@ struct Flows: Command {
                     + "\n"
             }
         }
-        return view.addingHostWarnings(
-            CommandOutput(
+        return view.addingUnqueriedHostWarnings(
+            to: CommandOutput(
                 text: formattedFlows(ended ? FlowRecordJSON.newestRecords(last, of: flows) : flows),
                 exitCode: silent.isEmpty ? 0 : 1,
                 warning: silent.joined() + subject.guestNote("flows", options.directories.paths)))

@@ -102,7 +102,8 @@ struct ForwardStatus {
         }
         let status = AdminClient.send(instance.socket, .get("/status"))
         if let report = (try? status.get())?.json {
-            list.updateCounts(Instance(directory: instance.directory, status: .success(report)))
+            list.updateCountsFromSidecar(
+                of: Instance(directory: instance.directory, status: .success(report)))
         }
         var text = ""
         for refusal in RefusedConnectionList.deduplicated(list.all).reversed() {
@@ -110,7 +111,7 @@ struct ForwardStatus {
             // Report a refusal again only when its count has doubled, because a client may retry indefinitely.
             guard refusal.count >= max(1, 2 * (told[key] ?? 0)) else { continue }
             told[key] = refusal.count
-            text += refusal.text(at: WallTime.currentSeconds())
+            text += refusal.formattedMessage(at: WallTime.currentSeconds())
         }
         return text
     }

@@ -60,7 +60,7 @@ struct HostsBackup: Command {
         }
         // After the state directory's archive, append a separate tar archive for each group of volumes that are in use.
         for volumes in groups {
-            let moment = PointInTimeVolumes(of: volumes, paths)
+            let moment = VolumeSnapshotView(of: volumes, paths)
             let location = "--transform=s,^,./volumes/\(volumes[0].namespace)/,S"
             try appendArchive(
                 [location, "--directory", moment.directory, "--"] + moment.members, into: sealed)
@@ -90,7 +90,7 @@ struct HostsBackup: Command {
     private static func volumesInUse(_ paths: MeshPaths) -> [[ManagedVolume]] {
         var groups: [(launches: Set<pid_t>, volumes: [ManagedVolume])] = []
         for volume in ManagedVolume.all(in: paths) where !volume.isBindMountLink {
-            let launches = Set(VolumeWriters(of: [volume.qualifiedName], in: paths).launches)
+            let launches = Set(VolumeWriterProcesses(of: [volume.qualifiedName], in: paths).launches)
             guard !launches.isEmpty || volume.isLinked else { continue }
             let joined = groups.filter { !$0.launches.isDisjoint(with: launches) }
             groups.removeAll { !$0.launches.isDisjoint(with: launches) }
@@ -116,7 +116,7 @@ struct HostsBackup: Command {
         guard run.hasSucceeded || run.status >> 8 == 1 else {
             throw CommandError(
                 "cannot read \(options.directories.paths.state): "
-                    + "\(ImageToolErrors.lastErrorMessage(run.errorOutput))",
+                    + "\(ImageToolErrorTranslator.lastErrorMessage(inToolOutput: run.errorOutput))",
                 fix: "run this command as the owner of that directory")
         }
         return run.errorOutput

@@ -59,7 +59,7 @@ struct HostsList: Command {
     }
 
     private func hostListOutput() throws -> CommandOutput {
-        let report = try HostsReport(options.directories.paths)
+        let report = try KnownHostsReport(options.directories.paths)
         if options.json { return CommandOutput(text: "\(report.json)\n") }
         let hosts: [KnownHost] = report.hosts
         let isMissing = hosts.contains { !$0.isHere && !$0.isOwn }

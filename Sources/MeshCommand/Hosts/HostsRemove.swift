@@ -102,8 +102,8 @@ struct HostsRemove: Command {
             unsignedWorkloads: left,
             unrevokedKeys: doubtful + (try SignatureRenewal.unattributedKeys(paths, besides: removal.hosts)))
         answer.warning += exposed + failure
-        let (work, areRunning) = LostHostFailover.startServicesAfterRemoval(
-            of: host.name, services: services, paths)
+        let (work, areRunning) = LostHostFailover.restartServicesOfRemovedHost(
+            host.name, services: services, paths)
         if !areRunning || !failure.isEmpty { answer.exitCode = 1 }
         guard !options.json else {
             if let tokens = guests.json, let report = JSON(parsing: Array(answer.text.utf8)) {

@@ -108,7 +108,7 @@ struct HostsRestore: Command {
             ["--only", draft, "sh", "-c", script, "sh", draft], through: pipe)
         guard run.hasSucceeded else {
             throw CommandError(
-                "cannot unpack \(file): \(ImageToolErrors.lastErrorMessage(run.errorOutput)); nothing has changed",
+                "cannot unpack \(file): \(ImageToolErrorTranslator.lastErrorMessage(inToolOutput: run.errorOutput)); nothing has changed",
                 fix: "check the free disk space in \(options.directories.paths.state)")
         }
     }

@@ -80,7 +80,7 @@ struct RemoteHostInstaller {
             throw CommandError("\(name) runs \(facts["system"] ?? "?")", fix: "mesh needs Linux")
         }
         printProgress("connected, architecture \(facts["processor"] ?? "?")")
-        guard !release.isInstalled(onMachineWith: facts) else {
+        guard !release.isInstalled(onMachineWithProperties: facts) else {
             return printProgress("this release of mesh is already installed")
         }
         try release.checkCompatibility(facts, of: name)
@@ -89,7 +89,7 @@ struct RemoteHostInstaller {
                 "\(name): this user is not root, and sudo is not installed",
                 fix: "log in as root, or install mesh there first")
         }
-        let file: OpenReleaseFile = try OpenReleaseFile(try release.packedFilePath())
+        let file: ReleaseFileHandle = try ReleaseFileHandle(try release.archivePathPackingIfNeeded())
         let upload = ExternalToolResult.Pipe(STDIN_FILENO) { (pipe) throws(CommandError) in
             let next: () throws -> [UInt8] = file.chunkReader()
             while let piece = try? next(), !piece.isEmpty, FileBytes.write(piece, to: pipe) {}

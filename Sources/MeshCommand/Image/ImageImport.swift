@@ -18,7 +18,7 @@ struct ImageImport: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        let wanted = try name.map(ImageArgument.parseImageName)
+        let wanted = try name.map(ImageNameArgument.parseImageName)
         let store = ImageStore(paths: options.directories.paths)
         let saved = try ImageArchiveContents(path, store)
         defer { saved.removeTemporaryLink() }

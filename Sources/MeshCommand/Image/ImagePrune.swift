@@ -25,7 +25,7 @@ struct ImagePrune: Command {
             .compactMap {
                 (try? ContainerImageName(parsing: $0.name))?.fullName
             })
-        let unused = store.images().filter { !needed.contains($0.name) && !store.isRunning($0) }
+        let unused = store.images().filter { !needed.contains($0.name) && !store.isInUse($0) }
         var outcomes = ImageOutcomes()
         for image in unused {
             do throws(CommandError) {

@@ -27,7 +27,7 @@ struct ImagePull: Command {
     }
 
     func makeOutput() throws -> CommandOutput {
-        _ = try names.map(ImageArgument.parseImageName)
+        _ = try names.map(ImageNameArgument.parseImageName)
         let login: RegistryLogin? = try login.map { (user) throws(CommandError) in
             try RegistryLogin(asking: user)
         }
@@ -39,16 +39,16 @@ struct ImagePull: Command {
         throws
         -> ImageOutcomes
     {
-        let wanted: [ContainerImageName] = try names.map(ImageArgument.parseImageName)
+        let wanted: [ContainerImageName] = try names.map(ImageNameArgument.parseImageName)
         let store = ImageStore(paths: paths)
         var outcomes = ImageOutcomes()
         for name in wanted {
             var source = ImageSource(of: name)
             source.timeout = timeout
             do throws(CommandError) {
-                let image = try store.fetchFromAnySource(source, as: name, login: login)
+                let image = try store.fetchFromRegistryOrOtherHost(source, as: name, login: login)
                 let access = RegistryCredentialStore(store.paths)
-                if let login, access.isFollowedForUpdates(name) {
+                if let login, access.isRepositoryTrackedForUpdates(name) {
                     try access.storeLoginAndProxy(login, for: name)
                 }
                 outcomes.add(image, "pulled, \(HumanReadable.bytes(Int(clamping: image.bytes)))")

@@ -138,8 +138,8 @@ private struct WorkloadImageUpdater {
             let result =
                 newest[image]
                 ?? Result { () throws(CommandError) in
-                    if case .digest(let index) = RegistryTagProbe.queryDigest(for: image, paths),
-                        let known = store.image(image, index: index)
+                    if case .digest(let index) = RegistryTagProbe.queryTagDigest(for: image, paths),
+                        let known = store.image(image, indexDigest: index)
                     {
                         return known
                     }
@@ -150,7 +150,9 @@ private struct WorkloadImageUpdater {
             // Store the registry login for later scheduled updates. If `--once` wasn't given, a user ran this command instead of
             // the schedule, and that user's login has just worked.
             let access = RegistryCredentialStore(paths)
-            if !isOnce, access.isFollowedForUpdates(image) { try access.storeLoginAndProxy(for: image) }
+            if !isOnce, access.isRepositoryTrackedForUpdates(image) {
+                try access.storeLoginAndProxy(for: image)
+            }
         }
     }
 
@@ -158,8 +160,9 @@ private struct WorkloadImageUpdater {
         var (spec, digests) = (old, old.images)
         for name in old.imageNames {
             guard case .success(let image)? = newest[name] else { continue }
-            (digests[name], spec.imageOrigins[name.fullName]) = ImageStore(paths: paths).digestForOrder(
-                of: image, named: name, currentSpec: old)
+            (digests[name], spec.imageOrigins[name.fullName]) = ImageStore(paths: paths)
+                .digestAndOriginToDeploy(
+                    of: image, named: name, currentSpec: old)
             if old.healthOfImage != nil, name.shortName == old.decodedConfiguration?.image.name {
                 spec.health = image.healthCheck
             }

@@ -115,7 +115,7 @@ struct Logs: ParsableCommand {
             report.containerLabels[String(pair[0])] = String(pair[1])
         }
         report.workloadsOfFile = Logs.workloads(ofFile:)
-        let exitCode: Int32 = try report.write(options.directories.paths) { text, remarks in
+        let exitCode: Int32 = try report.writeLogs(paths: options.directories.paths) { text, remarks in
             try StandardOutput.write(text)
             if !remarks.isEmpty { StandardError.write(remarks) }
         }

@@ -61,7 +61,9 @@ struct Ps: Command, ServiceCommand {
     func makeOutput() throws -> CommandOutput {
         var answer: CommandOutput = try workloadListOutput().addingFailure(
             HostMembership.exclusionOrExpiryFinding(options.directories.paths))
-        if !options.json { answer.warning += ProjectFileChecks.lostCheckoutNotes(options.directories.paths) }
+        if !options.json {
+            answer.warning += ProjectFileChecks.unreachableCheckoutNotes(options.directories.paths)
+        }
         return answer
     }
 
@@ -82,8 +84,8 @@ struct Ps: Command, ServiceCommand {
             return CommandOutput(
                 text: options.json ? "\(list.json)\n" : list.text, exitCode: list.waiting.isEmpty ? 0 : 1)
         }
-        return try PsReport.commandOutput(
-            runner, options.directories.paths, hosts: hosts.value, isJSON: options.json,
+        return try PsReport.makeOutput(
+            runner: runner, paths: options.directories.paths, hosts: hosts.value, isJSON: options.json,
             showsPorts: isatty(STDOUT_FILENO) == 1)
     }
 }

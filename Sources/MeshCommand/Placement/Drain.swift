@@ -73,10 +73,10 @@ struct Drain: Command {
             return try declareHostOff(hosts)
         }
         let before = try hosts.allHosts().first { $0.hostStatus.host == host }?.hostStatus
-        let (found, unchecked) = ContainerLayerData.queryHosts(only: host, options.directories.paths)
+        let (found, unchecked) = WritableLayerData.findOnHosts(only: host, options.directories.paths)
         for name in unchecked {
             UserNotices.send(
-                Table.sanitized("warning: " + ContainerLayerData.uncheckedWarning(on: name)) + "\n")
+                Table.sanitized("warning: " + WritableLayerData.unresponsiveHostWarning(for: name)) + "\n")
         }
         for (_, files) in found {
             let line: String =
@@ -89,7 +89,8 @@ struct Drain: Command {
         let ejected: Set<String> = try ejectedProjects(hosts)
         var failures =
             try HostStatusLookup.isAlive(host, hosts)
-            ? try HomeHostDrain.drain(host, excludingNamespaces: ejected, hosts) : []
+            ? try HomeHostDrainer.moveWorkloads(offHomeHost: host, excludingNamespaces: ejected, hosts: hosts)
+            : []
         failures += ejected.sorted().map {
             "\($0) was ejected to docker, so its data isn't moved; remove it from mesh with mesh rm"
         }
@@ -190,7 +191,9 @@ struct Drain: Command {
         let specs = try gone.sorted().compactMap { try hosts.deploymentOrder(of: $0)?.spec }
         let paths = hosts.runner.paths
         let lines = specs.flatMap { spec in
-            (spec.decodedConfiguration.map { UnprotectedMount.all(of: $0, spec, paths) } ?? []).map { mount in
+            (spec.decodedConfiguration.map {
+                UnreplicatedWritableMount.findAll(in: $0, spec: spec, paths: paths)
+            } ?? []).map { mount in
                 let rest = if case .bind = mount { "" } else { ", and is set aside there (mesh volume list)" }
                 return
                     "warning: \(spec.workload) moved without \(mount.displayText), which stays on \(host)\(rest)"
@@ -224,7 +227,7 @@ struct Drain: Command {
         let lost = try LostHostFailover(host, empty: empties, accepted: pairs, hosts)
         let services: [WorkloadName] = try LostHostFailover.servicesToRestart(fromHost: host, hosts)
         var (begun, failures) = try lost.declareHostLost(isConfirmed: yes, hosts)
-        failures += try LostHostFailover.waitUntilStarted(services, exceptOn: host, hosts)
+        failures += try LostHostFailover.waitUntilServicesStart(services, skippingHomeHost: host, hosts)
         let waiting = try WaitingWorkload.all(hosts).filter { $0.home == host }
         let exitCode: Int32 = failures.isEmpty && waiting.isEmpty ? 0 : 1
         guard !options.json else {

@@ -269,7 +269,7 @@ extension PolicyChanges {
         }
         for lost in lost {
             lines.append(
-                "\(isAudit ? "would cut" : "cuts") \(lost.flow.endDescription("src")) -> \(lost.flow.endDescription("dst"))"
+                "\(isAudit ? "would cut" : "cuts") \(lost.flow.describeFlowEnd(jsonKey: "src")) -> \(lost.flow.describeFlowEnd(jsonKey: "dst"))"
                     + (lost.flow.id.isEmpty ? "" : ", flow \(lost.flow.id.prefix(12))") + ", by \(lost.rule)")
         }
         let how = isAudit ? "would be cut; audit mode cuts none" : "would be cut"
@@ -295,8 +295,8 @@ extension PolicyChanges {
             "flows_lost": .list(
                 lost.map {
                     .object([
-                        "flow_id": .text($0.flow.id), "from": .text($0.flow.endDescription("src")),
-                        "to": .text($0.flow.endDescription("dst")), "rule": .text($0.rule),
+                        "flow_id": .text($0.flow.id), "from": .text($0.flow.describeFlowEnd(jsonKey: "src")),
+                        "to": .text($0.flow.describeFlowEnd(jsonKey: "dst")), "rule": .text($0.rule),
                     ])
                 }),
         ])

@@ -49,7 +49,7 @@ struct RecordsVerify: Command {
         let bundles = try trustBundles()
         let verdicts = try selectedRecordSeries().map { (series) throws(CommandError) in
             try SeriesVerdict(
-                OpenRecordFiles(series.base), written: written.count(of: series), bundles: bundles,
+                FlowRecordSeriesReader(series.base), written: written.count(of: series), bundles: bundles,
                 mustEnd: strict && !written.isRunning(series))
         }
         let isIntact = verdicts.allSatisfy(\.isIntact)
@@ -74,13 +74,13 @@ struct RecordsVerify: Command {
         }
     }
 
-    private func selectedRecordSeries() throws(CommandError) -> [RotatedRecordFiles] {
+    private func selectedRecordSeries() throws(CommandError) -> [RotatedFlowRecordFiles] {
         let files = FlowRecordFile.all(in: options.directories.paths)
-        guard let subject else { return RotatedRecordFiles.series(from: files) }
+        guard let subject else { return RotatedFlowRecordFiles.groupedByInstance(files) }
         if let status = FileStatus(subject), !status.isDirectory {
-            return [RotatedRecordFiles(holding: subject)]
+            return [RotatedFlowRecordFiles(holding: subject)]
         }
-        let found = RotatedRecordFiles.series(from: files.filter { $0.matchesName(subject) })
+        let found = RotatedFlowRecordFiles.groupedByInstance(files.filter { $0.matchesName(subject) })
         guard !found.isEmpty else {
             throw CommandError(
                 "\"\(subject)\" is neither a records file nor a workload with records in "
@@ -113,16 +113,16 @@ struct WrittenLineCounts {
     }
 
     /// Returns the number of lines that the series' sidecar has written, or nil if no running sidecar reports it.
-    func count(of series: RotatedRecordFiles) -> Int? { counts[String(series.instance.prefix(16))] }
+    func count(of series: RotatedFlowRecordFiles) -> Int? { counts[String(series.instance.prefix(16))] }
 
-    func isRunning(_ series: RotatedRecordFiles) -> Bool {
+    func isRunning(_ series: RotatedFlowRecordFiles) -> Bool {
         running.contains(String(series.instance.prefix(16)))
     }
 }
 
 /// The result of verifying a series of rotated flow record files.
 struct SeriesVerdict {
-    private let series: RotatedRecordFiles
+    private let series: RotatedFlowRecordFiles
     private let chain: RecordChainVerifier
     private let signatures: RecordSignatureVerifier
     private let missingAtEnd: Int
@@ -137,15 +137,15 @@ struct SeriesVerdict {
     ///   - written: the number of lines that the sidecar reports having written, or nil if no running sidecar reports it.
     ///   - mustEnd: whether verification fails if the closing signature is missing.
     init(
-        _ open: OpenRecordFiles, written: Int?, bundles: [TrustBundle], mustEnd: Bool
+        _ open: FlowRecordSeriesReader, written: Int?, bundles: [TrustBundle], mustEnd: Bool
     ) throws(CommandError) {
         series = open.series
         var chain = RecordChainVerifier(mayLackBeginning: series.mayLackBeginning)
         var signatures = RecordSignatureVerifier(
             bundles: bundles, instance: series.instance, mayLackBeginning: series.mayLackBeginning)
         var removals: [String] = []
-        try open.readLines { line, end, file, number in
-            if RecordLine.isRemovalNotice(line), removals.count < SeriesVerdict.removalsMaximum {
+        try open.forEachNumberedLine { line, end, file, number in
+            if FlowRecordLine.isRecordsRemovedNotice(line), removals.count < SeriesVerdict.removalsMaximum {
                 removals.append(SeriesVerdict.removalNote(JSON(parsing: Array(line)) ?? .null))
             }
             let before = chain.previous ?? RecordChainVerifier.beginning
@@ -157,8 +157,8 @@ struct SeriesVerdict {
         self.removals = removals
         lacksEnd = mustEnd && chain.lines > 0 && !signatures.isEnded
         if chain.needsPredecessorSearch {
-            try open.readLines { line, _, file, number in
-                chain.matchPredecessor(line, file: file, number: number)
+            try open.forEachNumberedLine { line, _, file, number in
+                chain.markMovedLines(chainedTo: line, file: file, number: number)
             }
         }
         self.chain = chain

@@ -130,7 +130,7 @@ struct PreparedRun {
         if isSent, !spec.images.isEmpty {
             setenv(MeshPaths.orderedImageName, spec.images.text, 1)
         } else if let image = try? ContainerImageName(parsing: configuration.image.name),
-            let digest = ImageStore(paths: paths).dockerImportedImage(image, for: run.name)?.digest
+            let digest = ImageStore(paths: paths).pinnedDockerImport(of: image, for: run.name)?.digest
         {
             var digests = ImageDigests()
             digests[image] = digest

@@ -138,7 +138,7 @@ final class ProjectServicesCommand: ProjectSource {
         guard case .removeData(let volumes) = operation else {
             preconditionFailure("unexpected operation in mesh \(request.verb)")
         }
-        removedVolumes = try VolumeRemoval(of: volumes, request.directories).makeOutput(json: false)
+        removedVolumes = try VolumeRemover(of: volumes, request.directories).makeOutput(json: false)
     }
 
     func generatedFiles(of volume: String) throws -> [EmbeddedFile] { try project.generatedFiles(of: volume) }

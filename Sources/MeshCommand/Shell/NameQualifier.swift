@@ -37,7 +37,8 @@ enum NameQualifier {
         for case (let position, let name?) in command.subjectNames.enumerated() {
             guard
                 let full = isBindMountPath(name, of: command)
-                    ? BindMountPathMap(.current()).volume(at: name, namespace: project?.namespace)
+                    ? BindMountPathMap(.current()).volumeName(
+                        forBindPath: name, namespace: project?.namespace)
                         ?? project?.volumeName(forBindPath: name)
                     : command is any VolumeNamingCommand
                         ? project?.qualifiedVolumeName(for: name) : project?.qualifiedWorkloadName(for: name)

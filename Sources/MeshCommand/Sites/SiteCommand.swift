@@ -24,12 +24,12 @@ struct SiteList: Command {
     func makeOutput() throws -> CommandOutput {
         SiteList.makeOutput(
             for: try RunnerClient.connectOrStartIfWorkloadsExist(options.directories.value).map {
-                try SiteReport($0).rows
+                try SiteStatusReport($0).rows
             } ?? [],
             json: options.json)
     }
 
-    static func makeOutput(for rows: [SiteReport.Row], json: Bool) -> CommandOutput {
+    static func makeOutput(for rows: [SiteStatusReport.Row], json: Bool) -> CommandOutput {
         var table = Table(["SITE", "WORKLOAD", "CERTIFICATE", "ENDS", "STATE"])
         var members: [JSON] = []
         for row in rows {
@@ -80,18 +80,18 @@ struct SiteRenew: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        var report = try SiteReport(try RunnerClient.connectOrStart(options.directories.value))
+        var report = try SiteStatusReport(try RunnerClient.connectOrStart(options.directories.value))
         guard AuthenticatedHost.localHost(options.directories.paths)?.mayRunEverything ?? true else {
             throw CertificateRenewalScheduler.withoutKeys
         }
         let plan = report.plan
         let wanted = names.map { $0.lowercased() }
-        if let name = wanted.first(where: { CertificateOrder($0, in: plan) == nil }) {
+        if let name = wanted.first(where: { ACMECertificateOrder($0, in: plan) == nil }) {
             throw CommandError(
                 "no site has a certificate for \(name) from an ACME authority", fix: "see mesh site list")
         }
-        let isChosen = { (row: SiteReport.Row) in
-            wanted.isEmpty ? CertificateOrder(row.name, in: plan) != nil : wanted.contains(row.name)
+        let isChosen = { (row: SiteStatusReport.Row) in
+            wanted.isEmpty ? ACMECertificateOrder(row.name, in: plan) != nil : wanted.contains(row.name)
         }
         try report.requestCertificates(report.rows.filter(isChosen), isForced: !wanted.isEmpty)
         let rows = try report.waitUntilSettled(
@@ -115,7 +115,7 @@ struct SiteAuthority: Command {
 
     func makeOutput() throws -> CommandOutput {
         let directories = options.directories
-        let store = try SiteRecordStore(directories.paths)
+        let store = try SiteCredentialStore(directories.paths)
         guard let root = store[.authority] else {
             throw CommandError(
                 "the domain has no certificate authority of its own yet",

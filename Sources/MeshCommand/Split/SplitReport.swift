@@ -46,8 +46,8 @@ struct SplitReport {
 
     private mutating func countOpenedFlows(since: String, _ paths: MeshPaths) {
         var counts = opened
-        _ = FlowRecordFile.all(in: paths).forEachLine { _, bytes in
-            guard let line = RecordLine(bytes), line.isEqual(line.event, "open"),
+        _ = FlowRecordFile.all(in: paths).forEachLineReturningUnreadablePaths { _, bytes in
+            guard let line = FlowRecordLine(bytes), line.hasBytes(in: line.event, equalTo: "open"),
                 line.text(line.time) >= since,
                 ConnectionEdge.displayName(ofIdentity: line.text(line.destination)) == name.description,
                 let start = line.bytes.index(of: #""version":""#, from: line.destination.upperBound)
@@ -55,7 +55,7 @@ struct SplitReport {
             let first = start + 11
             let end = line.bytes[first...].firstIndex(of: UInt8(ascii: "\"")) ?? first
             let version = line.text(first..<end)
-            if line.isEqual(line.direction, "outbound") {
+            if line.hasBytes(in: line.direction, equalTo: "outbound") {
                 counts[version, default: (0, 0)].atCaller += 1
             } else {
                 counts[version, default: (0, 0)].atCallee += 1

@@ -36,7 +36,7 @@ struct FlowRecordTail {
     private let workload: String
     private let paths: MeshPaths
     private let json: Bool
-    private var followers: [String: (file: FlowRecordFile, follower: RecordFileFollower)] = [:]
+    private var followers: [String: (file: FlowRecordFile, follower: FlowRecordFileFollower)] = [:]
 
     /// Starts following the existing record files from their current end.
     init(workload: String, paths: MeshPaths, json: Bool) throws(CommandError) {
@@ -55,7 +55,7 @@ struct FlowRecordTail {
             }
         }
         for file in files {
-            followers[file.path] = (file, RecordFileFollower(path: file.path, fromEnd: true))
+            followers[file.path] = (file, FlowRecordFileFollower(path: file.path, fromEnd: true))
         }
     }
 
@@ -66,7 +66,7 @@ struct FlowRecordTail {
     /// Returns the formatted events that were recorded since the last call.
     mutating func newLines() -> String {
         for file in FlowRecordTail.activeRecordFiles(workload, paths) where followers[file.path] == nil {
-            followers[file.path] = (file, RecordFileFollower(path: file.path, fromEnd: false))
+            followers[file.path] = (file, FlowRecordFileFollower(path: file.path, fromEnd: false))
         }
         var text = ""
         for path in followers.keys.sorted() {

@@ -42,7 +42,7 @@ struct Top: Command {
         if once || options.json { return try makeOutput().emit() }
         let isTerminal = isatty(STDOUT_FILENO) == 1
         var view = try makeDomainView()
-        var own = TopSampler(paths: view.paths, workload: subject.workload)
+        var own = TopReportSampler(paths: view.paths, workload: subject.workload)
         let milliseconds = Int(interval * 1_000)
         let query = HostToHostQuery(
             kind: .top, name: subject.workload, details: .object(["milliseconds": .number(milliseconds)]))
@@ -88,22 +88,22 @@ struct Top: Command {
 
     func makeOutput() throws -> CommandOutput {
         var view = try makeDomainView()
-        let reports: [(host: String?, report: JSON)] = try TopSampler.collectReports(
+        let reports: [(host: String?, report: JSON)] = try TopReportSampler.collectReports(
             of: subject.workload, in: &view)
         let list = JSON.list(
             reports.flatMap { host, report in report["instances"].list.map { $0.taggedWithHost(host) } })
         let json = JSON.object([
             "instances": list, "machine": reports.first?.report["machine"] ?? .null,
             "machines": .list(reports.map { $0.report["machine"] }),
-            "requests": .list(RequestsReport.rows(in: reports)),
+            "requests": .list(RequestsReport.mergedRows(fromHostReports: reports)),
         ])
-        return view.addingHostWarnings(
-            CommandOutput(text: options.json ? "\(json)\n" : tableText(reports, localHost: view.own)))
+        return view.addingUnqueriedHostWarnings(
+            to: CommandOutput(text: options.json ? "\(json)\n" : tableText(reports, localHost: view.own)))
     }
 
     /// Formats the table.
     ///
-    /// - Parameter reports: each host's `TopSampler` report. Cells are looked up by column title, because another release may have
+    /// - Parameter reports: each host's `TopReportSampler` report. Cells are looked up by column title, because another release may have
     ///   different columns.
     private func tableText(_ reports: [(host: String?, report: JSON)], localHost own: String) -> String {
         let hasHosts = reports.contains { $0.host != nil }
@@ -124,10 +124,10 @@ struct Top: Command {
             HostMetrics.summaryLine
         )
         .joined()
-        var table = Table(TopSampler.titles + (hasHosts ? ["HOST"] : []))
+        var table = Table(TopReportSampler.titles + (hasHosts ? ["HOST"] : []))
         let shown: [JSON] = rows.filter { subject.workload != nil || !fold.hides($0["WORKLOAD"].text ?? "") }
         for row in shown {
-            table.addRow((TopSampler.titles + (hasHosts ? ["host"] : [])).map { row[$0].text ?? "-" })
+            table.addRow((TopReportSampler.titles + (hasHosts ? ["host"] : [])).map { row[$0].text ?? "-" })
         }
         let open = reports.flatMap { $0.report["instances"].list }.reduce(0) {
             $0 &+ ($1["flows_open"].integer ?? 0)
@@ -135,7 +135,8 @@ struct Top: Command {
         return machines + troubles
             + "\(rows.count) instances, \(open) flows open, \(WallTime.rfc3339(seconds: WallTime.currentSeconds()))\n"
             + table.text + fold.hiddenWorkloadsNote(count: rows.count - shown.count)
-            + RequestsReport.tableText(RequestsReport.rows(in: reports), ownHost: hasHosts ? own : nil)
+            + RequestsReport.tableText(
+                RequestsReport.mergedRows(fromHostReports: reports), ownHost: hasHosts ? own : nil)
     }
 
     /// Crops the text to the terminal's size, and makes each line erase the rest of the previous frame's line.

@@ -55,15 +55,17 @@ struct Trace: Command {
     private func searchFlows() throws -> (search: FlowSearch, unread: [String]) {
         var search = FlowSearch(prefix: flow)
         let wanted = Array("\"flow_id\":\"\(flow.lowercased())".utf8)
-        let unread = records.recordFiles(options.directories.paths).forEachLine { file, line in
+        let unread = records.recordFiles(options.directories.paths).forEachLineReturningUnreadablePaths {
+            file, line in
             let isWanted = wanted.withUnsafeBytes { line.index(of: $0) != nil }
             guard isWanted, let json = JSON(parsing: Array(line)) else { return }
-            search.addIfMatching(json, workload: file.workload, instance: file.instance)
+            search.addRecordIfFlowIDMatches(json, workload: file.workload, instance: file.instance)
         }
         for (instance, flow) in FlowRecordJSON.openFlows(
             of: try Instance.allRunning(in: options.directories.paths))
         {
-            search.addIfMatching(flow.json, workload: instance.workload, instance: instance.id, isLive: true)
+            search.addRecordIfFlowIDMatches(
+                flow.json, workload: instance.workload, instance: instance.id, isLive: true)
         }
         return (search, unread)
     }

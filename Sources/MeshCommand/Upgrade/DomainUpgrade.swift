@@ -17,8 +17,8 @@ final class DomainUpgrade {
     /// How long a host may be unresponsive while its node and its runner restart.
     private static let silenceMilliseconds = 120_000
 
-    private let request: UpgradeRequest
-    private let source: ReleaseSource
+    private let request: UpgradeStepRequest
+    private let source: UpgradeSourceFiles
     private let paths: MeshPaths
     private let own: String
     private var hosts: [String] = []
@@ -43,7 +43,10 @@ final class DomainUpgrade {
 
     var isComplete: Bool { notes.isEmpty && staying == 0 }
 
-    init(_ request: UpgradeRequest, from source: ReleaseSource, _ options: ViewOptions, _ paths: MeshPaths)
+    init(
+        _ request: UpgradeStepRequest, from source: UpgradeSourceFiles, _ options: ViewOptions,
+        _ paths: MeshPaths
+    )
         throws
     {
         self.request = request
@@ -135,16 +138,16 @@ final class DomainUpgrade {
         request.files = files
         request.takesLeaders = takesLeaders
         return try CommandError.withHostPrefix(host) {
-            if !files.isEmpty { try sendRequest(host, request.withStep(.receive)) { _ in } }
-            try sendRequest(host, request.withStep(.start)) { _ in }
-            let end = try followProgress(host, request.withStep(.follow))
+            if !files.isEmpty { try sendRequest(host, request.replacingStep(with: .receive)) { _ in } }
+            try sendRequest(host, request.replacingStep(with: .start)) { _ in }
+            let end = try followProgress(host, request.replacingStep(with: .follow))
             if let what = end["what"].text { throw CommandError(what, fix: end["fix"].text ?? "") }
             return end["leaders"].integer ?? 0
         }
     }
 
     /// Prints a host's upgrade progress until it finishes, and returns its final report.
-    private func followProgress(_ host: String, _ first: UpgradeRequest) throws -> JSON {
+    private func followProgress(_ host: String, _ first: UpgradeStepRequest) throws -> JSON {
         var (request, heardAt) = (first, MonotonicTime.millisecondsExcludingSuspend())
         var end: JSON?
         while true {
@@ -165,12 +168,15 @@ final class DomainUpgrade {
         }
     }
 
-    private func sendRequest(_ host: String, _ request: UpgradeRequest, onReport take: (JSON) throws -> Void)
+    private func sendRequest(
+        _ host: String, _ request: UpgradeStepRequest, onReport take: (JSON) throws -> Void
+    )
         throws
     {
         let pieces = source.chunkReader(of: request.files)
         guard host != own, let socket else {
-            return try UpgradeService(paths: paths).handleRequest(request, nextChunk: pieces, send: take)
+            return try UpgradeRequestHandler(paths: paths).handleRequest(
+                request, nextChunk: pieces, send: take)
         }
         _ = socket.launch.drainStandardError()
         let link = try AuthenticatedHostConnection(

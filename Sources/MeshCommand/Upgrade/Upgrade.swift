@@ -44,26 +44,27 @@ struct Upgrade: Command {
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
-        guard UpgradeRequest.secondsRange.contains(wait) else {
+        guard UpgradeStepRequest.secondsRange.contains(wait) else {
             throw ValidationError("--wait \(wait) isn't between 0 and 3600 seconds")
         }
-        guard readyWithin > 0, UpgradeRequest.secondsRange.contains(readyWithin) else {
+        guard readyWithin > 0, UpgradeStepRequest.secondsRange.contains(readyWithin) else {
             throw ValidationError("--ready-within \(readyWithin) isn't between 1 and 3600 seconds")
         }
     }
 
     func makeOutput() throws -> CommandOutput {
-        let source = try ReleaseSource(release ?? ProgramSearch.ownDirectory, options.directories.paths)
-        var request = UpgradeRequest(
+        let source = try UpgradeSourceFiles(release ?? ProgramSearch.ownDirectory, options.directories.paths)
+        var request = UpgradeStepRequest(
             digests: source.files.mapValues(\.digest), waitSeconds: wait, readySeconds: readyWithin)
         request.debianPackage = source.debianPackage
         let upgrade = try DomainUpgrade(request, from: source, view, options.directories.paths)
         upgrade.isQuiet = options.json
         try upgrade.planAndPrintUpgrades()
-        let pins: String = LegacyOrderPinning.upgradeNotes(options.directories.paths).map {
-            Table.sanitized($0) + "\n"
-        }
-        .joined()
+        let pins: String = LegacyServiceHostPinning.upgradeNotesForPinnedServices(options.directories.paths)
+            .map {
+                Table.sanitized($0) + "\n"
+            }
+            .joined()
         if !plan { try upgrade.upgradeHosts() }
         return CommandOutput(
             text: options.json ? "\(upgrade.json)\n" : "", exitCode: upgrade.isComplete ? 0 : 1,

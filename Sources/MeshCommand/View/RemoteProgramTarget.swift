@@ -38,7 +38,7 @@ extension RemoteProgramTarget {
             // No managed workload has this name, so query the other hosts. The instance may have been started manually, or `name`
             // may be an instance id.
             view.chooseHostsToQuery(for: [])
-            let reports = try view.gatherRemoteReports(HostToHostQuery(kind: .status, name: name))
+            let reports = try view.queryRemoteHosts(HostToHostQuery(kind: .status, name: name))
             guard let (host, report) = reports.first(where: { !$0.report["instances"].list.isEmpty }) else {
                 try RemoteProgramTarget.rejectLocalFallback(view, name: name)
                 return nil

@@ -8,7 +8,7 @@ struct ViewOptions: ParsableArguments {
     @Option(help: ArgumentHelp("Only the given host, as listed by mesh hosts.", valueName: "name")) var host:
         String?
 
-    var value: HostSelection { HostSelection(local: local, host: host) }
+    var value: HostQueryScope { HostQueryScope(local: local, host: host) }
 
     func validate() throws {
         guard !local || host == nil else { throw ValidationError("--local can't be combined with --host") }
@@ -17,5 +17,5 @@ struct ViewOptions: ParsableArguments {
 
 extension DomainQuerySession {
     /// Prints the pending warning to standard error immediately, for long-running commands.
-    mutating func printWarning() { StandardError.write(takeWarning()) }
+    mutating func printWarning() { StandardError.write(takeAccumulatedWarnings()) }
 }

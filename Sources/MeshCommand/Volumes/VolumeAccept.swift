@@ -49,19 +49,20 @@ struct VolumeAccept: Command {
                 "no volume of \(group.title) is blocked on a reachable host "
                     + "by missing or outdated data, so there is nothing to accept", fix: "see mesh ps")
         }
-        try VolumeRecovery.acceptBlockedVolumes(group, hosts)
+        try VolumeRecovery.unblockVolumesWithCurrentData(of: group, hosts)
         return VolumeOutcome(
             ManagedVolume(held.volume, in: options.directories.paths),
             OutcomeText("accepted with its current contents", json: "is accepted as it is")
         ).makeOutput(json: options.json)
     }
 
-    private func resolveSplit(_ split: VolumeHomeConflict, on host: String, _ hosts: DomainHosts) throws
+    private func resolveSplit(_ split: SplitHomeVolume, on host: String, _ hosts: DomainHosts) throws
         -> CommandOutput
     {
         try VolumeSplitResolution.resolve(split, inFavorOf: host, hosts)
         var outcomes = WorkloadOutcomes()
-        for member in try VolumeSplitResolution.connectedGroup(split, hosts).members where !member.isStopped {
+        for member in try VolumeSplitResolution.groupOfServicesSharingVolumes(split, hosts).members
+        where !member.isStopped {
             outcomes.add(member.spec.workload, try hosts.waitUntilPlaced(member.spec.workload), hosts)
         }
         let started: CommandOutput = outcomes.output(json: options.json)

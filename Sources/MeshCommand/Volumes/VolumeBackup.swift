@@ -59,8 +59,8 @@ struct VolumeBackup: Command {
         if let status = FileStatus(file), !status.isRegular || FilePath.directory(of: file) == "/dev" {
             throw CommandError("\(file) is not a regular file", fix: "specify a file's name", exitCode: 64)
         }
-        try volume.requireIntactLink()
-        let moment = PointInTimeVolumes(of: [volume], paths)
+        try volume.requireSymlinkNotBroken()
+        let moment = VolumeSnapshotView(of: [volume], paths)
         defer { withExtendedLifetime(moment) {} }
         let pause = moment.pauseMilliseconds
         var doubt = moment.doubt ?? ""
@@ -98,7 +98,7 @@ struct VolumeBackup: Command {
     }
 
     /// Writes the volume's tar archive. Returns false if a file changed while it was being read.
-    private func writeArchive(_ volume: ManagedVolume, from moment: PointInTimeVolumes, into file: String)
+    private func writeArchive(_ volume: ManagedVolume, from moment: VolumeSnapshotView, into file: String)
         throws
         -> Bool
     {
@@ -115,7 +115,7 @@ struct VolumeBackup: Command {
         guard run.hasSucceeded || run.status >> 8 == 1 else {
             unlink(draft)
             throw CommandError(
-                "cannot write \(volume.qualifiedName) to \(file): \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
+                "cannot write \(volume.qualifiedName) to \(file): \(ImageToolErrorTranslator.lastErrorMessage(inToolOutput: run.errorOutput))",
                 fix: "check the free disk space at the destination")
         }
         guard DurableFileOperations.sync(draft), DurableFileOperations.rename(draft, to: file) else {

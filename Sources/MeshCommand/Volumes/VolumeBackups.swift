@@ -24,7 +24,7 @@ struct VolumeBackups: Command {
 
     func makeOutput() throws -> CommandOutput {
         let backups = try ProjectBackups(of: subject, from: location, options.directories.paths)
-        let newest = Set(backups.selectedBackups(by: .newest).map(\.backup))
+        let newest = Set(backups.backupsToRestore(matching: .newest).map(\.backup))
         guard !options.json else {
             let rows: [JSON] = backups.all.map {
                 .object([

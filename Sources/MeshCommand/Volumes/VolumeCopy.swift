@@ -33,8 +33,8 @@ struct VolumeCopy: Command {
             try AuthenticatedHostConnection(to: group.home, options.directories.paths)
         }
         guard
-            case .renewed(let holders, _, let pause) = try link.requestCopyUpdate(
-                group.volumes[0], to: "", isLast: false)
+            case .renewed(let holders, _, let pause) = try link.requestVolumeCopyUpdate(
+                group.volumes[0], targetHost: "", isFinalPass: false)
         else { throw HostMessage.unexpected }
         let problems: String = holders.compactMap { prefetchImages($0, for: group, hosts) }.joined()
         let facts = JSON.object([

@@ -50,18 +50,22 @@ struct VolumeEdits: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths: MeshPaths = options.directories.paths
-        let target = try EditTarget(volume, paths)
-        let bind: RelocatedBindMount = target.bindMount(in: try editedDirectory(of: target, paths))
-        let edits = BindEdits(bind, paths)
-        if discard { return output(try edits.discardBlockedEdits().map { ($0, "discarded") }, bind) }
+        let target = try BindMountEditTarget(volume, paths)
+        let bind: BindMountWithDataElsewhere = target.relocatedBindMount(
+            forDirectory: try editedDirectory(of: target, paths))
+        let edits = BindMountEditSender(bind, paths)
+        if discard {
+            return output(try edits.resolveConflictsInFavorOfService().map { ($0, "discarded") }, bind)
+        }
         let chosen: [String] = try files.map { try relativePath($0, in: bind) }
-        let found: RelocatedBindMount.Edits = edits.preview(including: chosen)
+        let found: BindMountWithDataElsewhere.LocalEdits = edits.previewEditsAndConflicts(
+            treatingAsEdited: chosen)
         let advice = BlockedEditAdvice(
             bind, target.mount, here: ImageServerWorkload.localHostName(paths) ?? "")
         guard found.obstacle.isEmpty else { throw advice.error(of: found) }
         guard !found.isTooLarge else {
             throw CommandError(
-                "\(bind.directory) has more than \(RelocatedBindMount.Edits.filesMaximum) files",
+                "\(bind.directory) has more than \(BindMountWithDataElsewhere.LocalEdits.filesMaximum) files",
                 fix: "copy the edited files with mesh cp")
         }
         var states: [String: String] = [:]
@@ -76,10 +80,10 @@ struct VolumeEdits: Command {
                 "note: a file that differs without an edit is replaced only with --deliver --file PATH\n"
         }
         guard deliver else { return result }
-        var rest: RelocatedBindMount.Edits = found
+        var rest: BindMountWithDataElsewhere.LocalEdits = found
         (rest.conflicts, rest.reverted, rest.databases) = ([], [], [])
         guard rest.openFiles.isEmpty else { throw advice.error(of: rest) }
-        try edits.deliverOverwritingConflicts(including: chosen)
+        try edits.deliverEditsOverwritingConflicts(treatingAsEdited: chosen)
         rest.databases = found.databases
         if !rest.databases.isEmpty, case (let what, let fix) = advice.blockingProblem(with: rest) {
             result.warning += Table.sanitized("mesh: \(CommandError(what, fix: fix))") + "\n"
@@ -88,7 +92,9 @@ struct VolumeEdits: Command {
         return result
     }
 
-    private func relativePath(_ file: String, in bind: RelocatedBindMount) throws(CommandError) -> String {
+    private func relativePath(_ file: String, in bind: BindMountWithDataElsewhere) throws(CommandError)
+        -> String
+    {
         let typed: String = MountRoles.absolutePath(file, in: FilePath.resolvingSymlinks("."))
         // Resolve only the parent directory, because the file itself may be a symbolic link, which is delivered as a link.
         let path: String =
@@ -102,7 +108,7 @@ struct VolumeEdits: Command {
         return String(path.dropFirst(root.count + 1))
     }
 
-    private func editedDirectory(of target: EditTarget, _ paths: MeshPaths) throws -> String {
+    private func editedDirectory(of target: BindMountEditTarget, _ paths: MeshPaths) throws -> String {
         if let directory { return MountRoles.absolutePath(directory, in: FilePath.resolvingSymlinks(".")) }
         if let project = try CurrentProjectNames(paths), volume.hasPrefix(project.namespace + "/"),
             let checkout = project.checkout,
@@ -121,7 +127,8 @@ struct VolumeEdits: Command {
         return origin.path
     }
 
-    private func output(_ files: [(path: String, state: String)], _ bind: RelocatedBindMount) -> CommandOutput
+    private func output(_ files: [(path: String, state: String)], _ bind: BindMountWithDataElsewhere)
+        -> CommandOutput
     {
         guard !options.json else {
             let rows: [JSON] = files.map { .object(["path": .text($0.path), "state": .text($0.state)]) }

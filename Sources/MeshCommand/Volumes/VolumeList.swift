@@ -81,7 +81,7 @@ struct VolumeList: Command {
             for note in [
                 row.location.map { "is the directory \($0)" } ?? "", trouble,
                 record?.takeover?.takeoverDescription(on: row.host) ?? "", takeover?.line ?? "",
-                ManagedVolume.laterWritesAdvice(forVersion: row.volume) ?? "",
+                ManagedVolume.newerDatabaseWritesAdvice(forVersion: row.volume) ?? "",
             ]
             where !note.isEmpty {
                 notes += Table.sanitized("\(row.volume): \(note)") + "\n"
@@ -111,7 +111,7 @@ struct VolumeList: Command {
             ])
             return Row(
                 volume: volume.qualifiedName, host: own,
-                users: volume.workloadsUsingVolume(kept, in: paths).map(\.workload.description),
+                users: volume.workloadsUsingVolume(among: kept, in: paths).map(\.workload.description),
                 bytes: run.flatMap { Int(String(decoding: $0.output.prefix { $0 != 9 }, as: UTF8.self)) },
                 directory: volume.directory, location: volume.linkTarget)
         }

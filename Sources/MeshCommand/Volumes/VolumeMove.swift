@@ -35,10 +35,11 @@ struct VolumeMove: Command {
                     "cannot move \(group.title) to \(host): \(try group.ineligibilityReason(for: hostStatus, hosts))",
                     fix: "choose another host")
             }
-            outcome = try GroupMove(group, to: host, hosts).perform(
-                returnsToOrigin: group.isReturnToOrigin(to: hostStatus))
-        } else if hosts.scope == .domain, group.isReturnToOrigin(to: hostStatus) {
-            outcome = try GroupMove(group, to: host, hosts).perform(returnsToOrigin: true)
+            outcome = try VolumeGroupMover(group, to: host, hosts).moveAndWaitForServices(
+                replacingOriginalDirectories: group.wouldReturnBindMountToOrigin(on: hostStatus))
+        } else if hosts.scope == .domain, group.wouldReturnBindMountToOrigin(on: hostStatus) {
+            outcome = try VolumeGroupMover(group, to: host, hosts).moveAndWaitForServices(
+                replacingOriginalDirectories: true)
         }
         let facts = JSON.object([
             "volumes": .list(group.volumes.map { .text($0) }),

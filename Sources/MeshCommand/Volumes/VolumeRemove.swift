@@ -15,13 +15,13 @@ struct VolumeRemove: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        let removal: VolumeRemoval = try VolumeRemoval(of: names, options.directories.value)
+        let removal: VolumeRemover = try VolumeRemover(of: names, options.directories.value)
         try removal.waitUntilHostsReportRemoval()
         return removal.makeOutput(json: options.json)
     }
 }
 
-extension VolumeRemoval {
+extension VolumeRemover {
     func makeOutput(json: Bool) -> CommandOutput {
         let lines: [String] = outcomes.map { VolumeOutcome($0.volume, $0.text).makeOutput(json: json).text }
         return CommandOutput(text: lines.joined(), warning: warning)

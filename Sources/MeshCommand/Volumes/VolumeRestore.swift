@@ -47,9 +47,9 @@ struct VolumeRestore: Command {
     }
 
     func makeOutput() throws -> CommandOutput {
-        let source: VolumeRestoration.Source =
+        let source: VolumeRestoration.RestoreSource =
             backup ? .backup(place: file, try backupChoice()) : file.map { .file($0) } ?? .copy
-        if source == .copy, let loss = try RollbackLossWarning(volume, options.directories.paths) {
+        if source == .copy, let loss = try VolumeRollbackWarning(volume, options.directories.paths) {
             try Confirmation.ask(loss.text, isConfirmed: yes)
         }
         let done = try VolumeRestoration(of: volume, from: source, options.directories.value)
@@ -62,7 +62,7 @@ struct VolumeRestore: Command {
             warning: done.remarks.map { Table.sanitized("mesh: \($0)") + "\n" }.joined())
     }
 
-    private func backupChoice() throws -> BackupRules.Choice {
+    private func backupChoice() throws -> BackupCatalog.BackupSelector {
         guard let at else { return .newest }
         let isUnixTime: Bool = at.count == 10 && at.allSatisfy(\.isNumber)
         if at.count >= 6, at.allSatisfy(\.isHexDigit), !isUnixTime { return .id(at.lowercased()) }

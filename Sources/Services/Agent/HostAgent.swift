@@ -31,20 +31,20 @@ final class HostAgent {
     /// The listener for other hosts; nil until the domain has a second host.
     private var socket: HostAgentSocketProvider?
     private let caller = AgentOutboundDialer(.current())
-    private var schedule = JobSchedule<AgentJob.Key>()
+    private var schedule = JobSchedule<AgentSubprocessJob.Key>()
     /// The time of the last reconciliation, on the schedule's clock.
     private var scheduledAt = MonotonicTime.current()
     /// The running jobs. Each pidfd becomes readable when its process exits.
-    private var jobs: [pid_t: (key: AgentJob.Key, pidfd: Int32)] = [:]
+    private var jobs: [pid_t: (key: AgentSubprocessJob.Key, pidfd: Int32)] = [:]
     private var watch: RunnerStateWatcher?
-    private var backoff = ReconcileBackoff(at: MonotonicTime.millisecondsExcludingSuspend())
+    private var backoff = ReconciliationBackoff(at: MonotonicTime.millisecondsExcludingSuspend())
     private var connections: Set<pid_t> = []
-    private let slots = RequestSlots()
-    private var volumes = VolumeJobs(.current())
+    private let slots = AgentRequestLimiter()
+    private var volumes = VolumeJobExecutor(.current())
     private var troubles = DomainAlertMonitor()
 
     static func run() -> Never {
-        do { try HostAgent().serve() } catch { logError("agent exiting", error) }
+        do { try HostAgent().runEventLoop() } catch { logError("agent exiting", error) }
         exit(1)
     }
 
@@ -55,7 +55,7 @@ final class HostAgent {
         AgentLog.write("\(subject): \(CommandError(error))")
     }
 
-    private func serve() throws {
+    private func runEventLoop() throws {
         var (reconciledAt, nextReconcileAt) = (0, 0)
         while true {
             let sources: [Int32] =
@@ -71,7 +71,7 @@ final class HostAgent {
             if polled[0].isReady { acceptHostConnection() }
             if polled[2].isReady { caller.serveRequest() }
             if polled[3].isReady, watch?.waitForChange(milliseconds: 0) == true {
-                backoff.noteChange(at: MonotonicTime.millisecondsExcludingSuspend())
+                backoff.resetAfterChange(at: MonotonicTime.millisecondsExcludingSuspend())
             }
             nextReconcileAt = min(nextReconcileAt, nextReconcileTime(after: reconciledAt))
             guard MonotonicTime.millisecondsExcludingSuspend() >= nextReconcileAt else { continue }
@@ -83,7 +83,7 @@ final class HostAgent {
             if socket != nil, ImageServerWorkload.localHostName(paths) != host { return }
             do { try reconcileJobs() } catch {
                 HostAgent.logError("volumes", error)
-                backoff.noteChange(at: reconciledAt)
+                backoff.resetAfterChange(at: reconciledAt)
             }
             nextReconcileAt = nextReconcileTime(after: reconciledAt)
         }
@@ -97,7 +97,8 @@ final class HostAgent {
         guard !volumes.controller.isWaiting, watch?.isOpen == true else { return reconciledAt + minimum }
         let untilJob: Int =
             schedule.nextDueTime(after: scheduledAt).map { Int(($0 - scheduledAt).milliseconds) + 1 } ?? .max
-        return reconciledAt + max(minimum, min(untilJob, backoff.delay(atLeast: minimum, at: reconciledAt)))
+        return reconciledAt
+            + max(minimum, min(untilJob, backoff.delayUntilNextRun(atLeast: minimum, at: reconciledAt)))
     }
 
     // MARK: Processes
@@ -105,9 +106,10 @@ final class HostAgent {
     private func acceptHostConnection() {
         guard let connection = Socket.acceptBlocking(from: descriptors[0]) else { return }
         defer { close(connection) }
-        guard connections.count < RequestSlots.connectionsMaximum else { return }
+        guard connections.count < AgentRequestLimiter.connectionsMaximum else { return }
         if let child = forkWorker(
-            "request from another host", { try RequestRouter(connection, paths).serve(in: slots) })
+            "request from another host",
+            { try HostRequestRouter(connection, paths).serveRequests(limitedBy: slots) })
         {
             connections.insert(child)
         }
@@ -127,10 +129,11 @@ final class HostAgent {
     }
 
     /// Starts a job, unless it is already running or not yet due.
-    private func startIfDue(_ job: AgentJob) {
+    private func startJobIfDue(_ job: AgentSubprocessJob) {
         guard
-            schedule.beginIfDue(
-                job.key, retry: job.retry, interval: job.interval, pause: job.pause, at: .current())
+            schedule.markRunningIfDue(
+                job.key, retryDelay: job.retry, interval: job.interval, servicePause: job.pause,
+                at: .current())
         else { return }
         guard let process = forkWorker(job.subject, job.body) else {
             return schedule.recordCompletion(job.key, hasSucceeded: false, at: .current())
@@ -138,10 +141,10 @@ final class HostAgent {
         jobs[process] = (job.key, mesh_pidfd_open(process))
     }
 
-    private func startIfDue(
+    private func startJobIfDue(
         _ subject: String, retry: MonotonicTime.Duration = .seconds(15), _ body: @escaping () throws -> Void
     ) {
-        startIfDue(AgentJob(subject, retry: retry, body))
+        startJobIfDue(AgentSubprocessJob(subject, retry: retry, body))
     }
 
     private func reapChildren() {
@@ -152,7 +155,9 @@ final class HostAgent {
             close(pidfd)
             schedule.recordCompletion(key, hasSucceeded: status == 0, at: .current())
             // Finishing a volume job may make another job due.
-            if case .volume = key { backoff.noteChange(at: MonotonicTime.millisecondsExcludingSuspend()) }
+            if case .volume = key {
+                backoff.resetAfterChange(at: MonotonicTime.millisecondsExcludingSuspend())
+            }
         }
     }
 
@@ -165,14 +170,14 @@ final class HostAgent {
         // snapshots of the domain's volume groups would seem unused.
         let domain: DomainHosts? = ownName == nil ? nil : DomainHosts.connectIfDomainStateReceived(paths)
         let groups: [VolumeGroup] = try VolumeGroup.localGroups(paths) + (domain?.volumeGroups() ?? [])
-        let hasSites = SiteAgent.isNeeded(paths)
-        if hasSites { startIfDue("sites", retry: .seconds(0)) { try SiteAgent(paths).run() } }
+        let hasSites = SiteAgent.hasSitesOrLeftoverServer(paths)
+        if hasSites { startJobIfDue("sites", retry: .seconds(0)) { try SiteAgent(paths).run() } }
         // Exit if there is no work, because the agent's queries would keep an idle runner alive.
         if !hasSites, DomainHosts.connectIfRunning(paths) == nil, groups.allSatisfy(\.backups.isEmpty) {
             exit(0)
         }
-        let view: DomainVolumeView? = try domain?.fetchDomainVolumeView()
-        for job in volumes.desiredJobs(for: groups, domain, view) { startIfDue(job) }
+        let view: VolumePlacementView? = try domain?.fetchDomainVolumeView()
+        for job in volumes.desiredJobs(for: groups, domain, view) { startJobIfDue(job) }
         host = ownName ?? ""
         guard let domain, let ownName, let hosts = view?.hosts else { return }
         // The job's key includes a hash of the deployment orders and instance assignments. When either changes, the job therefore
@@ -180,11 +185,11 @@ final class HostAgent {
         var hasher = Hasher()
         hasher.combine(try domain.placedWorkloads().works.map(\.version))
         hasher.combine(hosts.map { Set($0.hostStatus.assignments.keys) })
-        startIfDue("orders of earlier releases (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
+        startJobIfDue("orders of earlier releases (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
             if let domain = DomainHosts.connectIfDomainStateReceived(paths) {
-                try EmbeddedFileOrderRepair.repairOrders(domain)
+                try LegacyEmbeddedFileRepair.repairDeploymentOrders(domain)
             }
-            try EmbeddedFileOrderRepair.setAsideFrozenDirectories(paths)
+            try LegacyEmbeddedFileRepair.setAsideUnusedFrozenVolumes(paths)
         }
         if socket == nil, hosts.count > 1 {
             socket = try HostAgentSocketProvider(listeningAs: ownName, paths)
@@ -192,8 +197,8 @@ final class HostAgent {
         // Add this host's workload refusals to the hash. The refusals change when this host becomes able to decrypt an encrypted
         // (sealed) deployment order, which must also trigger a fetch.
         hasher.combine(view?.status(of: ownName)?.refusals)
-        startIfDue("project files (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
-            ProjectArchiveStore(paths).removeUnreferencedArchives()
+        startJobIfDue("project files (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
+            ProjectFileArchiveStore(paths).removeUnreferencedArchives()
             try ProjectArchiveTransfer(paths).fetchMissingArchives()
         }
         fetchStandbyImages()
@@ -202,10 +207,10 @@ final class HostAgent {
 
     private func fetchStandbyImages() {
         let copies: [VolumeRecord] = VolumeRecordStore(paths: paths).all.filter(\.isCopy)
-        let namespaces: Set<String> = StandbyImages.namespaces(of: copies)
+        let namespaces: Set<String> = FailoverImagePrefetcher.namespaces(ofVolumeCopies: copies)
         guard !namespaces.isEmpty else { return }
-        startIfDue("the images of \(namespaces.sorted().joined(separator: ", "))") { [paths] in
-            try StandbyImages.fetchImages(ofNamespaces: namespaces, paths)
+        startJobIfDue("the images of \(namespaces.sorted().joined(separator: ", "))") { [paths] in
+            try FailoverImagePrefetcher.fetchImages(ofNamespaces: namespaces, paths)
         }
     }
 }
@@ -213,16 +218,19 @@ final class HostAgent {
 /// Dispatches the hidden subcommands that run the agent and its worker processes.
 package enum AgentSubcommandDispatcher {
     package static func runIfRequested(_ words: [String]) {
-        OrphanedLayerCleanup.runIfRequested(words)
+        OrphanedLayerCleanup.runAndExitIfCleanupSubcommand(words)
         switch words.first {
         case HostAgent.subcommand: HostAgent.run()
         case HostAgentSocketProvider.subcommand:
             HostAgentSocketProvider.runHelperProgram(isCaller: words.count > 1)
         case SnapshotWorker.subcommand: SnapshotWorker.runSubcommand(Array(words.dropFirst()))
-        case VolumeCheckRequest.subcommand: VolumeExaminer.runSubcommand(Array(words.dropFirst()))
-        case MeshPaths.ownFilesSubcommand: ContainerLayerData.updateLocalDataMarkers(Set(words.dropFirst()))
-        case VolumeRecord.lastCopiesSubcommand: ShutdownCopySender.run()
-        case MarkerAttribute.subcommand: MarkerAttribute.runSubcommand(Array(words.dropFirst()))
+        case VolumeCheckRequest.subcommand:
+            VolumeDataVerifier.runVolumeCheckSubcommand(arguments: Array(words.dropFirst()))
+        case MeshPaths.ownFilesSubcommand:
+            WritableLayerData.updateMarkerFilesAndExit(movableWorkloads: Set(words.dropFirst()))
+        case VolumeRecord.lastCopiesSubcommand: ShutdownVolumeCopier.run()
+        case VolumeMarkerAttribute.subcommand:
+            VolumeMarkerAttribute.runReadOrWriteMarkerSubcommand(arguments: Array(words.dropFirst()))
         default: return
         }
     }

@@ -26,7 +26,7 @@ extension VolumeRecord.BackupStatus {
     /// Returns this status if its backups were made at the configured destination with the configured key, and otherwise an empty
     /// status. A host that isn't allowed to run the service can't decrypt the backup location, and so trusts the status that the
     /// home host reports.
-    package func resetUnlessMatching(_ settings: BackupSettings) -> VolumeRecord.BackupStatus {
+    package func emptiedIfDestinationOrKeyChanged(_ settings: BackupSettings) -> VolumeRecord.BackupStatus {
         guard [UInt8](hex: location) != nil else { return self }
         var fresh = VolumeRecord.BackupStatus()
         fresh.location = VolumeRecord.shortHash(of: [settings.repository, settings.usedKeyID])
@@ -41,12 +41,14 @@ extension VolumeGroup {
 
     /// Returns when the volume's last backup at the current destination was made, in seconds since 1970, or 0 if there is none.
     func lastBackupTime(of record: VolumeRecord?) -> UInt64 {
-        backups.first.flatMap { record?.backups.resetUnlessMatching($0).time } ?? 0
+        backups.first.flatMap { record?.backups.emptiedIfDestinationOrKeyChanged($0).time } ?? 0
     }
 
     /// Like `lastBackupTime`, but also counts backups made by a host that previously was the volume's home.
     func lastRestorableBackupTime(of record: VolumeRecord?) -> UInt64 {
-        backups.first.flatMap { record?.backups.resetUnlessMatching($0) }.map { max($0.time, $0.formerTime) }
+        backups.first.flatMap { record?.backups.emptiedIfDestinationOrKeyChanged($0) }.map {
+            max($0.time, $0.formerTime)
+        }
             ?? 0
     }
 

@@ -13,12 +13,12 @@ import Placement
 import Workloads
 
 package struct HomeConflictResolver {
-    private let view: DomainVolumeView
+    private let view: VolumePlacementView
     /// The volume groups whose home hosts conflict. Each key is the workloads of one such group. The value lists all groups that
     /// are connected to that group through shared volumes or group keys.
     private var divided: [[String]: [VolumeGroup]] = [:]
 
-    package init(among groups: [VolumeGroup], _ view: DomainVolumeView) {
+    package init(among groups: [VolumeGroup], _ view: VolumePlacementView) {
         self.view = view
         var tied: [String: [VolumeGroup]] = [:]
         for group in groups where !group.home.isEmpty {
@@ -37,10 +37,10 @@ package struct HomeConflictResolver {
     }
 
     /// Returns the home host that new deployment orders for the volume group should name, or nil if no new orders are needed.
-    package func correctedHomeHost(of group: VolumeGroup) -> String? {
+    package func homeHostToRedeployTo(for group: VolumeGroup) -> String? {
         guard let whole = divided[group.workloads] else {
             guard HomeConflictResolver.areLeasesConsistent(of: [group], view) else { return nil }
-            return hasCompetingHomeHost(group) ? group.home : chooseAmongLaterHomeHosts(of: group)
+            return hasCompetingHomeHost(group) ? group.home : chooseHomeAmongNewerEpochHosts(of: group)
         }
         guard HomeConflictResolver.areLeasesConsistent(of: whole, view),
             let winner = winningHomeHost(of: whole),
@@ -53,10 +53,11 @@ package struct HomeConflictResolver {
 
     /// Returns a single home host for connected volume groups, if deployment orders and stale leases would otherwise put the
     /// groups on different hosts. Returns nil if there is no such conflict, or no host wins.
-    func commonHomeHost(of group: VolumeGroup) -> String? {
+    func singleHomeForConnectedGroups(of group: VolumeGroup) -> String? {
         guard let whole = divided[group.workloads] else { return nil }
         let homes: [String] = whole.flatMap(\.members).map { member in
-            let verdict: LeaseAssessment.LeaseHealth? = view.list.lease(of: member.spec.workload, view.hosts)?
+            let verdict: LeaseAssessment.LeaseHealth? = view.list.takeoverLeaseState(
+                of: member.spec.workload, hosts: view.hosts)?
                 .verdict
             return if case .stale(let home)? = verdict { home } else { member.spec.placement.home }
         }
@@ -65,13 +66,13 @@ package struct HomeConflictResolver {
 
     /// Returns whether the volume group is about to be merged with groups on other hosts. Until the merge, every host still needs
     /// all its volumes.
-    package func isAwaitingMerge(_ group: VolumeGroup) -> Bool {
+    package func isAwaitingMergeWithOtherGroups(_ group: VolumeGroup) -> Bool {
         divided[group.workloads].flatMap(winningHomeHost) != nil
     }
 
-    static func areLeasesConsistent(of groups: [VolumeGroup], _ view: DomainVolumeView) -> Bool {
+    static func areLeasesConsistent(of groups: [VolumeGroup], _ view: VolumePlacementView) -> Bool {
         groups.flatMap(\.members).allSatisfy {
-            view.list.lease(of: $0.spec.workload, view.hosts)?.verdict ?? .sound == .sound
+            view.list.takeoverLeaseState(of: $0.spec.workload, hosts: view.hosts)?.verdict ?? .sound == .sound
         }
     }
 
@@ -91,37 +92,41 @@ package struct HomeConflictResolver {
         let (hosts, volumes): ([HostStatus], [String]) = (eligibleLiveHosts(for: group), group.dataVolumes)
         let contested: [String] = volumes.filter { volume in
             hosts.contains { other in
-                guard other.host != group.home, let epoch = other.lastUsedEpoch(of: volume) else {
+                guard other.host != group.home, let epoch = other.lastEpochAsHomeHost(of: volume) else {
                     return false
                 }
-                return epoch == group.epoch || epoch > group.epoch && isLeaseHeld(of: group)
+                return epoch == group.epoch || epoch > group.epoch && isAnyMemberLeaseHeld(in: group)
             }
         }
         guard !contested.isEmpty, let home = hosts.first(where: { $0.host == group.home }) else {
             return false
         }
-        return contested.allSatisfy { home.lastUsedEpoch(of: $0) == group.epoch }
-            && !home.hasBlockedVolume(for: volumes)
+        return contested.allSatisfy { home.lastEpochAsHomeHost(of: $0) == group.epoch }
+            && !home.hasBlockedVolume(among: volumes)
     }
 
-    private func isLeaseHeld(of group: VolumeGroup) -> Bool {
-        group.members.contains { view.list.lease(of: $0.spec.workload, view.hosts)?.isHeld == true }
+    private func isAnyMemberLeaseHeld(in group: VolumeGroup) -> Bool {
+        group.members.contains {
+            view.list.takeoverLeaseState(of: $0.spec.workload, hosts: view.hosts)?.isHeld == true
+        }
     }
 
     /// Chooses a home among several hosts that have used the volumes in a later epoch than the current deployment order's. This
     /// can happen if a stale order has replaced the orders that named those hosts.
-    private func chooseAmongLaterHomeHosts(of group: VolumeGroup) -> String? {
+    private func chooseHomeAmongNewerEpochHosts(of group: VolumeGroup) -> String? {
         let volumes: [String] = group.dataVolumes
         guard !group.takesOver, let first = volumes.first,
-            let latest = view.hosts.compactMap({ $0.hostStatus.lastUsedEpoch(of: first) }).max(),
+            let latest = view.hosts.compactMap({ $0.hostStatus.lastEpochAsHomeHost(of: first) }).max(),
             latest > group.epoch
         else { return nil }
         let rivals: [HostStatus] = eligibleLiveHosts(for: group).filter { host in
-            volumes.allSatisfy { host.lastUsedEpoch(of: $0) == latest }
+            volumes.allSatisfy { host.lastEpochAsHomeHost(of: $0) == latest }
         }
         guard rivals.count > 1 else { return nil }
-        let able: [String] = rivals.filter { !$0.hasBlockedVolume(for: volumes) && group.meetsConditions($0) }
-            .map(\.host)
+        let able: [String] = rivals.filter {
+            !$0.hasBlockedVolume(among: volumes) && group.placementConditionsAreMet(by: $0)
+        }
+        .map(\.host)
         return able.contains(group.home) ? group.home : able.first
     }
 
@@ -144,19 +149,22 @@ package struct HomeConflictResolver {
         let shared: [String] = volumes.filter { volume in
             Set(groups.filter { $0.volumes.contains(volume) }.map(\.home)).count > 1
         }
-        guard !volumes.isEmpty, latest.allSatisfy({ host in shared.allSatisfy(host.wasExplicitlyChosen) })
+        guard !volumes.isEmpty,
+            latest.allSatisfy({ host in shared.allSatisfy(host.wasVolumeDataExplicitlyChosen) })
         else {
             return nil
         }
         func isComplete(_ host: HostStatus) -> Bool {
-            !host.hasBlockedVolume(for: volumes)
+            !host.hasBlockedVolume(among: volumes)
                 && volumes.allSatisfy { host.nextWriteEpoch(of: $0) ?? 0 >= whole.epoch }
         }
         let able: [HostStatus] = eligibleLiveHosts(for: whole).filter { host in
-            latest.contains { $0.host == host.host } && whole.meetsConditions(host) && isComplete(host)
+            latest.contains { $0.host == host.host } && whole.placementConditionsAreMet(by: host)
+                && isComplete(host)
         }
-        if let used = able.first(where: { host in volumes.allSatisfy { host.lastUsedEpoch(of: $0) != nil } })
-        {
+        if let used = able.first(where: { host in
+            volumes.allSatisfy { host.lastEpochAsHomeHost(of: $0) != nil }
+        }) {
             return used.host
         }
         // Volume groups that moved away from a lost home host separately don't compete, even though one group may have adopted an
@@ -172,7 +180,7 @@ extension HostStatus {
 
     /// Returns the epoch in which this host was last the volume's home host, or nil if this host's directory of the volume hasn't
     /// been used.
-    fileprivate func lastUsedEpoch(of volume: String) -> UInt64? {
+    fileprivate func lastEpochAsHomeHost(of volume: String) -> UInt64? {
         guard let record = lineageRecord(of: volume), record.chosenOver == nil,
             let point = record.lineage?.point
         else {
@@ -188,11 +196,11 @@ extension HostStatus {
         }
     }
 
-    fileprivate func wasExplicitlyChosen(_ volume: String) -> Bool {
+    fileprivate func wasVolumeDataExplicitlyChosen(_ volume: String) -> Bool {
         lineageRecord(of: volume).map { $0.chosenOver != nil || $0.wasChosen } == true
     }
 
-    func hasBlockedVolume(for volumes: [String]) -> Bool {
+    func hasBlockedVolume(among volumes: [String]) -> Bool {
         volumes.contains { details.lineages?[$0]?.hold != nil }
     }
 }

@@ -11,7 +11,7 @@ import Placement
 import Workloads
 
 package struct HomeHostSelector {
-    package enum Refusal: Error {
+    package enum SelectionError: Error {
         /// The host runs a local workload with the same name.
         case runsAlone(on: String)
         /// The workload has a mount that must stay on the named host, but its volumes are on another host.
@@ -25,31 +25,32 @@ package struct HomeHostSelector {
         case noHost
         /// No host suits all services that share the volumes. `host` is the one that the volumes are tied to, if any.
         case noCommonHost([WorkloadName], volumes: [String], host: String?)
-        case split(VolumeHomeConflict)
+        case split(SplitHomeVolume)
     }
 
-    private let view: DomainVolumeView
+    private let view: VolumePlacementView
 
-    package init(_ view: DomainVolumeView) { self.view = view }
+    package init(_ view: VolumePlacementView) { self.view = view }
 
     /// Assigns the home host of a spec and its group: the host with their data, else the previous home, else the host with the
     /// fewest workloads.
     package func assignHome(
         _ spec: inout WorkloadSpec, former: WorkloadSpec?, _ homes: inout VolumeHomeAssignments
     )
-        throws(Refusal)
+        throws(SelectionError)
     {
-        if former == nil { try requireNoOtherInstance(of: spec) }
+        if former == nil { try requireNotRunningElsewhere(spec) }
         if homes.decided[spec.workload] == nil {
             // Record the previous home host explicitly. In a dry run, the domain's deployment orders don't yet include a local
             // order that is about to be transferred to the domain.
             if let former { homes.recordHome(former.volumes, on: former.placement.home) }
-            let group: HomeGroup = homes.homeGroup(of: spec)
+            let group: SharedHomeHostGroup = homes.homeGroup(of: spec)
             let home: String = try chooseCommonHome(of: group, former: former, homes)
             for name in group.members { homes.decided[name] = home }
         }
         let home: String = homes.decided[spec.workload] ?? ""
-        let highest: UInt64 = VolumeGroup.highestEpoch(of: spec.volumes, view.hosts.map(\.hostStatus))
+        let highest: UInt64 = VolumeGroup.highestVolumeEpoch(
+            of: spec.volumes, among: view.hosts.map(\.hostStatus))
         let epoch: UInt64 = former?.placement.data.epoch ?? 0
         let keepsData: Bool = former?.volumes.contains(where: spec.volumes.contains) == true
         spec.placement.isExclusive = true
@@ -65,7 +66,7 @@ package struct HomeHostSelector {
 
     /// Assigns home hosts for a rollback. Each spec that is rolled back to gets the host that has the workload's data.
     package func assignHomesForRollback(_ versions: [(earlier: WorkloadSpec, later: WorkloadSpec)])
-        throws(Refusal)
+        throws(SelectionError)
         -> [WorkloadSpec]
     {
         var specs: [WorkloadSpec] = versions.map(\.earlier)
@@ -85,12 +86,13 @@ package struct HomeHostSelector {
 
     /// Throws if a new workload might already be running on another host. A partitioned host may have started the workload from a
     /// copy of its volumes, and after `mesh rm` no deployment order shows whether it did.
-    private func requireNoOtherInstance(of spec: WorkloadSpec) throws(Refusal) {
+    private func requireNotRunningElsewhere(_ spec: WorkloadSpec) throws(SelectionError) {
         let all: [HostStatusAndLiveness] = view.hosts
         if let other = all.first(where: { $0.hostStatus.details.own.contains(spec.workload) }) {
             throw .runsAlone(on: other.hostStatus.host)
         }
-        guard case let voters = all.quorumHosts(for: [spec.workload]), !voters.isMajorityAlive,
+        guard case let voters = all.quorumHostsForFirstPlacement(of: [spec.workload]),
+            !voters.isMajorityAlive,
             let holder = all.first(where: {
                 !$0.isAlive && !$0.hostStatus.details.volumeCopies(containingAnyOf: spec.volumes).isEmpty
             })
@@ -99,44 +101,51 @@ package struct HomeHostSelector {
             living: voters.count(where: \.isAlive), of: voters.count, holder: holder.hostStatus.host)
     }
 
-    private func firstSuitableHost(in names: [String], for group: HomeGroup) -> String? {
-        names.first { view.status(of: $0).map(group.meetsConditions) == true }
+    private func firstSuitableHost(in names: [String], for group: SharedHomeHostGroup) -> String? {
+        names.first { view.status(of: $0).map(group.meetsAllPlacementConstraints) == true }
     }
 
-    private func chooseCommonHome(of group: HomeGroup, former: WorkloadSpec?, _ homes: VolumeHomeAssignments)
-        throws(Refusal)
+    private func chooseCommonHome(
+        of group: SharedHomeHostGroup, former: WorkloadSpec?, _ homes: VolumeHomeAssignments
+    )
+        throws(SelectionError)
         -> String
     {
         let all: [WorkloadName] = (group.members + group.others.keys).sorted()
-        func noCommonHostRefusal(at host: String?) -> Refusal {
+        func noCommonHostError(at host: String?) -> SelectionError {
             .noCommonHost(all, volumes: group.volumes, host: host)
         }
         let home: String
-        do throws(Refusal) { home = try preferredHome(of: group, former: former, homes) } catch {
-            if all.count > 1, case .barredData(let host) = error { throw noCommonHostRefusal(at: host) }
-            if all.count > 1, case .noHost = error { throw noCommonHostRefusal(at: nil) }
+        do throws(SelectionError) {
+            home = try preferredHomeHost(of: group, previousSpec: former, assignments: homes)
+        } catch {
+            if all.count > 1, case .barredData(let host) = error { throw noCommonHostError(at: host) }
+            if all.count > 1, case .noHost = error { throw noCommonHostError(at: nil) }
             throw error
         }
         if let fixed = group.fixedHosts.subtracting([home]).min() {
-            throw all.count > 1 ? noCommonHostRefusal(at: fixed) : .fixedMount(on: fixed)
+            throw all.count > 1 ? noCommonHostError(at: fixed) : .fixedMount(on: fixed)
         }
         // Other services that use the volumes aren't part of this command, so they can't move to another home host.
         if !group.others.isEmpty, !group.others.values.contains(home) {
-            throw noCommonHostRefusal(at: group.others.values.min())
+            throw noCommonHostError(at: group.others.values.min())
         }
         return home
     }
 
-    private func preferredHome(of group: HomeGroup, former: WorkloadSpec?, _ homes: VolumeHomeAssignments)
-        throws(Refusal) -> String
+    private func preferredHomeHost(
+        of group: SharedHomeHostGroup, previousSpec former: WorkloadSpec?,
+        assignments homes: VolumeHomeAssignments
+    )
+        throws(SelectionError) -> String
     {
         let fixed: String? = group.fixedHosts.min()
         if let common = homes.commonHomeHosts(of: group.volumes) {
             let tied: Set<String> =
                 group.currentHomes.isEmpty ? common : common.intersection(group.currentHomes)
-            let split: VolumeHomeConflict? = homes.homeConflict(in: group)
+            let split: SplitHomeVolume? = homes.homeConflict(in: group)
             guard tied.count == 1, let host = tied.first else {
-                throw split.map(Refusal.split) ?? .severalHomes(homes.homeHosts(of: group.volumes))
+                throw split.map(SelectionError.split) ?? .severalHomes(homes.homeHosts(of: group.volumes))
             }
             if host == fixed || firstSuitableHost(in: [host], for: group) != nil { return host }
             if let split { throw .split(split) }
@@ -159,17 +168,19 @@ package struct HomeHostSelector {
                 } == true
         }.map(\.hostStatus.host)
         if let known = firstSuitableHost(in: [before] + first + running, for: group) { return known }
-        if let shared = projectHome(of: group, homes) { return shared }
+        if let shared = homeHostForNewVolumes(of: group, assignments: homes) { return shared }
         return try chooseHost(for: group, previousHome: before, pendingCounts: homes.chosen)
     }
 
     /// Returns a home host for new volumes: the host that has the rest of their project's data, or else the least loaded host
     /// that suits the whole project.
-    private func projectHome(of group: HomeGroup, _ homes: VolumeHomeAssignments) -> String? {
-        guard let project = homes.projectGroup(of: group.members[0]),
-            view.hosts.quorumHosts(for: group.members).isMajorityAlive
+    private func homeHostForNewVolumes(
+        of group: SharedHomeHostGroup, assignments homes: VolumeHomeAssignments
+    ) -> String? {
+        guard let project = homes.projectSnapshotGroup(of: group.members[0]),
+            view.hosts.quorumHostsForFirstPlacement(of: group.members).isMajorityAlive
         else { return nil }
-        return homes.projectHome(of: group.members[0], view)
+        return homes.hostWithMostProjectVolumes(of: group.members[0], in: view)
             ?? (try? HomeHostSelector.leastLoadedHost(for: project, view.hosts, pendingCounts: homes.chosen))
     }
 
@@ -180,20 +191,22 @@ package struct HomeHostSelector {
     ///   - refused: hosts that can't run the group.
     ///   - chosen: how many workloads each host is about to get.
     package func chooseHost(
-        for group: HomeGroup, previousHome former: String = "", excluding refused: Set<String> = [],
+        for group: SharedHomeHostGroup, previousHome former: String = "", excluding refused: Set<String> = [],
         pendingCounts chosen: [String: Int] = [:]
-    ) throws(Refusal) -> String {
+    ) throws(SelectionError) -> String {
         if let there = try hostWithNewestData(of: group, previousHome: former) { return there }
         return try HomeHostSelector.leastLoadedHost(
             for: group, view.hosts, excluding: refused, pendingCounts: chosen)
     }
 
     /// Returns the host with the newest data of the group's volumes, or nil if there is no data yet.
-    private func hostWithNewestData(of group: HomeGroup, previousHome former: String) throws(Refusal)
+    private func hostWithNewestData(of group: SharedHomeHostGroup, previousHome former: String)
+        throws(SelectionError)
         -> String?
     {
         guard !group.volumes.isEmpty else { return nil }
-        let copies: [RankedVolumeCopies.Copy] = view.copies(of: group.volumes, home: former).all
+        let copies: [VolumeDataRanking.DataLocation] = view.rankedCopies(of: group.volumes, homeHost: former)
+            .all
         // If the previous home host is no longer among the known hosts, assume that it still has the data.
         guard
             former.isEmpty || view.status(of: former) != nil || copies.contains(where: { $0.host == former })
@@ -213,14 +226,14 @@ package struct HomeHostSelector {
 
     /// Returns the eligible host with the fewest workloads.
     static func leastLoadedHost(
-        for group: HomeGroup, _ hosts: [HostStatusAndLiveness], excluding refused: Set<String> = [],
+        for group: SharedHomeHostGroup, _ hosts: [HostStatusAndLiveness], excluding refused: Set<String> = [],
         pendingCounts chosen: [String: Int] = [:]
-    ) throws(Refusal) -> String {
-        let voters: [HostStatusAndLiveness] = hosts.quorumHosts(for: group.members)
+    ) throws(SelectionError) -> String {
+        let voters: [HostStatusAndLiveness] = hosts.quorumHostsForFirstPlacement(of: group.members)
         guard voters.isMajorityAlive else {
             throw .minority(living: voters.count(where: \.isAlive), of: voters.count, holder: nil)
         }
-        let free: [HostStatus] = hosts.filter(group.mayBecomeFirstHome).map(\.hostStatus).filter {
+        let free: [HostStatus] = hosts.filter(group.isEligibleAsInitialHomeHost).map(\.hostStatus).filter {
             !refused.contains($0.host)
         }
         func loadSortKey(_ host: HostStatus) -> (Int, String) {

@@ -23,10 +23,10 @@ package struct JobSchedule<Key: Hashable> {
     ///   - interval: the shortest time between two starts, after a success.
     ///   - pause: how long the job may pause a service. The job isn't repeated until ten times the pause has passed.
     /// - Returns: whether the job should be started now.
-    package mutating func beginIfDue(
-        _ key: Key, retry: MonotonicTime.Duration,
+    package mutating func markRunningIfDue(
+        _ key: Key, retryDelay retry: MonotonicTime.Duration,
         interval: MonotonicTime.Duration = VolumeController.renewalInterval,
-        pause: MonotonicTime.Duration = .seconds(0),
+        servicePause pause: MonotonicTime.Duration = .seconds(0),
         at now: MonotonicTime
     ) -> Bool {
         entries = entries.filter { $0.value.isRunning || $0.value.due > now }

@@ -11,18 +11,18 @@ package struct ManualFailoverPlan {
         case older(seconds: Int?)
     }
 
-    package enum Refusal: Error {
+    package enum FailoverRefusal: Error {
         /// Starting with an empty volume would supersede this existing data.
-        case hasData(RankedVolumeCopies.Copy)
+        case hasData(VolumeDataRanking.DataLocation)
         case noData
-        case tooOld(RankedVolumeCopies.Copy)
-        case noHome(HomeHostSelector.Refusal)
+        case tooOld(VolumeDataRanking.DataLocation)
+        case noHome(HomeHostSelector.SelectionError)
     }
 
     package let group: VolumeGroup
     package let home: String
     /// The data with which the group continues; nil if it starts without data.
-    package private(set) var data: RankedVolumeCopies.Copy?
+    package private(set) var data: VolumeDataRanking.DataLocation?
     /// The data loss that the user accepted and that this plan relies on; nil if the plan needed no consent.
     package private(set) var consent: AcceptedDataLoss?
     /// Whether the new home host must be told to accept the current contents of its volume directories as the valid data.
@@ -31,7 +31,8 @@ package struct ManualFailoverPlan {
     /// Chooses the new home host, and the data to continue with. Returns nil if the group has to wait.
     ///
     /// - Parameter consent: the data loss that the user accepts. Throws if this choice can't be carried out.
-    package init?(of group: VolumeGroup, consent: AcceptedDataLoss?, _ view: DomainVolumeView) throws(Refusal)
+    package init?(of group: VolumeGroup, consent: AcceptedDataLoss?, _ view: VolumePlacementView)
+        throws(FailoverRefusal)
     {
         guard group.fixedMount == nil else { return nil }
         self.group = group
@@ -39,15 +40,17 @@ package struct ManualFailoverPlan {
         guard !group.volumes.isEmpty else {
             guard
                 let free = try? HomeHostSelector.leastLoadedHost(
-                    for: HomeGroup(group.members.map(\.spec)), others)
+                    for: SharedHomeHostGroup(group.members.map(\.spec)), others)
             else {
                 return nil
             }
             home = free
             return
         }
-        let copies: RankedVolumeCopies = view.copies(of: group.volumes, home: group.home)
-        if let copy = copies.failoverData(lostHome: group.home, hasConfiguredCopies: group.copies > 1) {
+        let copies: VolumeDataRanking = view.rankedCopies(of: group.volumes, homeHost: group.home)
+        if let copy = copies.copyForUnconfirmedFailover(
+            lostHome: group.home, hasConfiguredCopies: group.copies > 1)
+        {
             (home, data) = (copy.host, copy)
             return
         }
@@ -58,13 +61,14 @@ package struct ManualFailoverPlan {
                 throw .hasData(other)
             }
             do {
-                home = try HomeHostSelector.leastLoadedHost(for: HomeGroup(group.members.map(\.spec)), others)
+                home = try HomeHostSelector.leastLoadedHost(
+                    for: SharedHomeHostGroup(group.members.map(\.spec)), others)
             } catch {
                 throw .noHome(error)
             }
         case .older?:
             guard let copy = copies.bestAcceptableCopy(excludingHost: group.home) else { throw .noData }
-            guard copies.isAccepted(copy, by: consent) else {
+            guard copies.isDataLossAccepted(for: copy, by: consent) else {
                 throw .tooOld(copy)
             }
             (home, data) = (copy.host, copy)
@@ -77,7 +81,7 @@ package struct ManualFailoverPlan {
 
     /// Returns whether the user must confirm the failover. If this host reaches only a minority of the hosts, it is probably the
     /// partitioned one, and the service is still running on its home host.
-    package func needsConfirmation(knownHosts hosts: [HostStatusAndLiveness]) -> Bool {
+    package func needsUserConfirmation(knownHosts hosts: [HostStatusAndLiveness]) -> Bool {
         hosts.isMinorityAlive && data?.held != nil
     }
 }

@@ -20,7 +20,7 @@ package struct OneOffRun: Hashable, Sendable {
 }
 
 /// The one-off runs of a project on all hosts.
-package struct OneOffRuns {
+package struct OneOffRunList {
     package var all: [OneOffRun] = []
     /// The hosts that were queried but didn't respond.
     package var silentHosts: Set<String> = []

@@ -12,7 +12,7 @@ package struct SiteController {
     package private(set) var refusals: [String: String] = [:]
     private var accepted: Set<String> = []
     /// The routes that the server loaded last.
-    private var loaded: [SitePlan.Route] = []
+    private var loaded: [SiteServingPlan.Route] = []
 
     package init() {}
 
@@ -22,32 +22,38 @@ package struct SiteController {
     /// Returns the plan without the routes that the server rejects.
     ///
     /// - Parameter refusal: returns the server's reason for rejecting a plan, or nil if it would accept it.
-    package mutating func removingRejectedRoutes(_ plan: SitePlan, refusal: (SitePlan) -> String?) -> SitePlan
-    {
+    package mutating func removingRejectedRoutes(
+        _ plan: SiteServingPlan, refusal: (SiteServingPlan) -> String?
+    ) -> SiteServingPlan {
         let ids = Set(plan.routes.map(\.id))
         accepted.formIntersection(ids)
         refusals = refusals.filter { ids.contains($0.key) }
-        let new: [SitePlan.Route] = plan.routes.filter { !accepted.contains($0.id) && refusals[$0.id] == nil }
-        if !new.isEmpty, let reason = refusal(SitePlan(new)) {
+        let new: [SiteServingPlan.Route] = plan.routes.filter {
+            !accepted.contains($0.id) && refusals[$0.id] == nil
+        }
+        if !new.isEmpty, let reason = refusal(SiteServingPlan(new)) {
             // Search for rejected routes only if an empty plan passes the check. A check that always fails, as on a full disk,
             // says nothing about the routes.
-            if refusal(SitePlan([])) == nil { bisectRejectedRoutes(new[...], for: reason, refusal) }
+            if refusal(SiteServingPlan([])) == nil {
+                findRejectedRoutesByBisection(new[...], for: reason, refusal)
+            }
         } else {
             accepted.formUnion(new.map(\.id))
         }
         return plan.removingRoutes(Set(refusals.keys))
     }
 
-    private mutating func bisectRejectedRoutes(
-        _ routes: ArraySlice<SitePlan.Route>, for reason: String, _ refusal: (SitePlan) -> String?
+    private mutating func findRejectedRoutesByBisection(
+        _ routes: ArraySlice<SiteServingPlan.Route>, for reason: String,
+        _ refusal: (SiteServingPlan) -> String?
     ) {
         guard routes.count > 1 else {
             refusals[routes[routes.startIndex].id] = reason
             return
         }
         for half in [routes.prefix(routes.count / 2), routes.dropFirst(routes.count / 2)] {
-            if let reason = refusal(SitePlan(Array(half))) {
-                bisectRejectedRoutes(half, for: reason, refusal)
+            if let reason = refusal(SiteServingPlan(Array(half))) {
+                findRejectedRoutesByBisection(half, for: reason, refusal)
             } else {
                 accepted.formUnion(half.map(\.id))
             }
@@ -60,8 +66,8 @@ package struct SiteController {
     ///   - held: the ports that the web server has open.
     ///   - gateway: the ports that the host's gateway publishes, except those that a site claimed earlier.
     ///   - obstacle: returns why the host refuses a port.
-    package static func partitionPorts(
-        of plan: SitePlan, alreadyOpen held: [ServicePort], gateway: [PortPublication],
+    package static func splitIntoOpenAndBlockedPorts(
+        of plan: SiteServingPlan, alreadyOpen held: [ServicePort], gateway: [PortPublication],
         obstacle: (ServicePort) -> ConfigurationError?
     ) -> (open: [ServicePort], blocked: [ServicePort: ConfigurationError]) {
         let wanted: [ServicePort] = plan.isWanted ? Set(plan.routes.flatMap(\.ports)).sorted() : []
@@ -70,7 +76,7 @@ package struct SiteController {
             // A site's claim to a port has no timestamp if an earlier release made the claim. In that case, the web server keeps
             // the port if it already has the port open.
             let isEarlier: Bool = plan.routes.contains {
-                $0.ports.contains(port) && $0.claimTime(of: .sitePort(port)) == 0
+                $0.ports.contains(port) && $0.timeClaimed(.sitePort(port)) == 0
             }
             if let holder = gateway.first(where: { $0.port == port })?.callee,
                 !(isEarlier && held.contains(port))
@@ -88,11 +94,13 @@ package struct SiteController {
     /// Records that the web server has loaded this plan. Requests that are already open finish under the previous plan.
     ///
     /// - Returns: the backend ports whose connections must be closed, because the new plan may no longer allow some of the clients.
-    package mutating func recordLoadedPlan(_ plan: SitePlan) -> [WorkloadConfiguration.OutboundAccessRule] {
+    package mutating func recordPlanAndFindRevokedBackends(_ plan: SiteServingPlan) -> [WorkloadConfiguration
+        .OutboundAccessRule]
+    {
         defer { loaded = plan.routes + plan.closures }
         let known = Set(loaded.map(\.id))
-        let fresh: [SitePlan.Route] = (plan.routes + plan.closures).filter { !known.contains($0.id) }
-        let withdrawn: [SitePlan.Route] = loaded.filter { former in
+        let fresh: [SiteServingPlan.Route] = (plan.routes + plan.closures).filter { !known.contains($0.id) }
+        let withdrawn: [SiteServingPlan.Route] = loaded.filter { former in
             !former.site.deniesAllClients
                 && former.site.names.contains { name in
                     let stays: Bool = plan.byName[name, default: []].contains {
@@ -107,7 +115,8 @@ package struct SiteController {
                         || fresh.contains {
                             $0.workload.namespace == former.workload.namespace && $0.site.names.contains(name)
                                 && $0.site.path.lowercased().hasPrefix(former.site.path.lowercased())
-                                && !$0.site.admitsAllClients(of: former.site) && !hadExactRoute($0, as: name)
+                                && !$0.site.admitsAllClients(of: former.site)
+                                && !loadedPlanHasExactRoute($0, forName: name)
                         }
                 }
         }
@@ -115,7 +124,7 @@ package struct SiteController {
     }
 
     /// Returns whether the previous plan already had a route for exactly this name and path, as opposed to only a wider one.
-    private func hadExactRoute(_ route: SitePlan.Route, as name: String) -> Bool {
+    private func loadedPlanHasExactRoute(_ route: SiteServingPlan.Route, forName name: String) -> Bool {
         loaded.contains {
             $0.site.names.contains(name)
                 && $0.site.claimOnSiteAddress(name: name) == route.site.claimOnSiteAddress(name: name)

@@ -12,7 +12,7 @@
 package struct UpgradeController<Failure: Error> {
     package enum Daemon: Sendable, CaseIterable { case node, runner }
 
-    package enum Step: Hashable, Sendable {
+    package enum UpgradeStep: Hashable, Sendable {
         case keepFormer
         case addDependencies
         /// Test-runs the new executables in the directory where they were unpacked, isolated from the host's workloads.
@@ -35,7 +35,7 @@ package struct UpgradeController<Failure: Error> {
         case restorePackage
     }
 
-    package struct OutdatedProcessSurvey: Sendable {
+    package struct OutdatedDaemonsAndSidecars: Sendable {
         let outdated: Set<Daemon>
         let leads: [Bool]
 
@@ -47,9 +47,9 @@ package struct UpgradeController<Failure: Error> {
         }
     }
 
-    package enum Outcome {
+    package enum StepOutcome {
         case done
-        case surveyed(OutdatedProcessSurvey)
+        case surveyed(OutdatedDaemonsAndSidecars)
         case failed(Failure)
     }
 
@@ -60,17 +60,17 @@ package struct UpgradeController<Failure: Error> {
         case stuck(Failure, onTheWayBack: Failure)
     }
 
-    package enum Source: Sendable { case installed, executables, package }
+    package enum UpgradeSourceKind: Sendable { case installed, executables, package }
 
-    private let source: Source
+    private let source: UpgradeSourceKind
     private let running: [Daemon]
     private let takesLeaders: Bool
-    private var steps: [Step] = [.keepFormer]
+    private var steps: [UpgradeStep] = [.keepFormer]
     /// The result of the upgrade if no further step fails.
     package private(set) var end = UpgradeResult.upgraded(leadersLeft: 0)
 
     /// - Parameter running: the daemons that were running before the upgrade. These daemons must also be running afterwards.
-    package init(source: Source, running: Set<Daemon>, takesLeaders: Bool) {
+    package init(source: UpgradeSourceKind, running: Set<Daemon>, takesLeaders: Bool) {
         self.source = source
         self.running = Daemon.allCases.filter(running.contains)
         self.takesLeaders = takesLeaders
@@ -78,11 +78,11 @@ package struct UpgradeController<Failure: Error> {
         steps += source == .installed ? [] : [.tryNext, .install]
         // Ensure that the daemons run, because the package of an earlier release restarts the daemons without checking that they
         // started.
-        steps += [.tryInstalled] + self.running.map(Step.start) + [.survey]
+        steps += [.tryInstalled] + self.running.map(UpgradeStep.start) + [.survey]
     }
 
     /// The current step; nil once the upgrade is over.
-    package var step: Step? { steps.first }
+    package var step: UpgradeStep? { steps.first }
 
     package var isRollingBack: Bool {
         switch end {
@@ -92,26 +92,27 @@ package struct UpgradeController<Failure: Error> {
     }
 
     /// Records the outcome of the current step, and advances to the next.
-    package mutating func recordOutcome(_ outcome: Outcome) {
+    package mutating func finishCurrentStep(with outcome: StepOutcome) {
         guard let step else { return }
         steps.removeFirst()
         switch outcome {
         case .done: if step == .tryFormer { steps = [] }
-        case .surveyed(let survey): steps = planReplacements(survey) + steps
+        case .surveyed(let survey): steps = planStepsToReplaceProcesses(in: survey) + steps
         case .failed(let failure): handleFailure(step, failure)
         }
     }
 
-    private mutating func planReplacements(_ survey: OutdatedProcessSurvey) -> [Step] {
+    private mutating func planStepsToReplaceProcesses(in survey: OutdatedDaemonsAndSidecars) -> [UpgradeStep]
+    {
         let due: [Int] = survey.leads.indices.filter { takesLeaders || isRollingBack || !survey.leads[$0] }
         if !isRollingBack { end = .upgraded(leadersLeft: survey.leads.count - due.count) }
-        let restarts = { (daemon: Daemon) -> [Step] in
+        let restarts = { (daemon: Daemon) -> [UpgradeStep] in
             survey.outdated.contains(daemon) ? [.restart(daemon)] : []
         }
-        return restarts(.node) + due.map(Step.replaceSidecar) + restarts(.runner)
+        return restarts(.node) + due.map(UpgradeStep.replaceSidecar) + restarts(.runner)
     }
 
-    private mutating func handleFailure(_ step: Step, _ failure: Failure) {
+    private mutating func handleFailure(_ step: UpgradeStep, _ failure: Failure) {
         switch (end, step) {
         case (.stuck, _): break
         case (.wentBack(let first), _): end = .stuck(first, onTheWayBack: failure)
@@ -120,7 +121,7 @@ package struct UpgradeController<Failure: Error> {
         case (_, .tryFormer): end = .upgraded(leadersLeft: 0)
         default:
             end = .wentBack(failure)
-            steps = [.restoreExecutables] + running.map(Step.start)
+            steps = [.restoreExecutables] + running.map(UpgradeStep.start)
             if case .replaceSidecar(let index) = step { steps.append(.reviveSidecar(index)) }
             steps += [.survey, .restorePackage]
         }

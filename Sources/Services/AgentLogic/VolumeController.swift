@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   The agent calls `dueJobs` after each change, and starts each job that its `JobSchedule` allows. A job that isn't equal to any
+//   The agent calls `jobsToRunNow` after each change, and starts each job that its `JobSchedule` allows. A job that isn't equal to any
 //   earlier job runs immediately, so a `VolumeJob` contains every fact whose change makes the job urgent. Jobs consult
-//   `VolumeStartCheck` and `CopyRules` before they send, overwrite or delete data. A deployment order only proposes a home host.
+//   `VolumeDirectoryVerifier` and `VolumeCopyRetentionRules` before they send, overwrite or delete data. A deployment order only proposes a home host.
 //   The home host's lease is what prevents a second host from writing.
 
 import Identity
@@ -22,7 +22,7 @@ package struct VolumeJob: Hashable, Sendable {
         /// `home`, or if the order's epoch is older than the epoch of the data on `home` or the epoch that the lease's voters
         /// have promised.
         case repair(home: String)
-        /// Give these services new group keys, which determine the services that share snapshots (see `SnapshotGroupPlanner`).
+        /// Give these services new group keys, which determine the services that share snapshots (see `SharedSnapshotGroupPlanner`).
         case regroup([WorkloadName: String])
         /// Examine the home host's volumes, because they don't yet have a lineage (identity and version history) or the
         /// deployment order's epoch.
@@ -57,7 +57,7 @@ package struct VolumeJob: Hashable, Sendable {
     }
 
     /// Returns whether the job matches the group's current volumes, home host and epoch.
-    package func matchesGroup(_ group: VolumeGroup) -> Bool {
+    package func matchesVolumesHomeAndEpoch(of group: VolumeGroup) -> Bool {
         group.volumes == volumes && group.home == home && group.epoch == epoch
     }
 
@@ -78,7 +78,7 @@ package struct VolumeJob: Hashable, Sendable {
 
 package struct VolumeController {
     /// The state of this host's disk and processes, which is more recent than its published status.
-    package struct LocalState {
+    package struct LocalVolumeState {
         package var records: [VolumeRecord] = []
         package var lineages: [String: VolumeIdentityRecord] = [:]
         /// The volumes whose directories exist.
@@ -127,8 +127,9 @@ package struct VolumeController {
     /// Returns the jobs that should run now.
     ///
     /// - Parameter view: nil if this host isn't in a domain, or hasn't received its state yet.
-    package mutating func dueJobs(
-        _ groups: [VolumeGroup], _ view: DomainVolumeView?, _ local: LocalState, at now: MonotonicTime
+    package mutating func jobsToRunNow(
+        for groups: [VolumeGroup], _ view: VolumePlacementView?, _ local: LocalVolumeState,
+        at now: MonotonicTime
     )
         -> [VolumeJob]
     {
@@ -139,7 +140,7 @@ package struct VolumeController {
         let shared: [WorkloadSpec] = groups.filter { !$0.home.isEmpty }.flatMap(\.members).map(\.spec)
         let keys: [WorkloadName: String] =
             local.operated.isEmpty
-            ? [:] : SnapshotGroupPlanner(among: view?.hosts ?? []).groupKeys(for: shared)
+            ? [:] : SharedSnapshotGroupPlanner(among: view?.hosts ?? []).groupKeys(for: shared)
         let rivals: HomeConflictResolver? = view.map { HomeConflictResolver(among: groups, $0) }
         for group in groups {
             let isHome: Bool = group.home.isEmpty || group.home == view?.list.host
@@ -152,27 +153,30 @@ package struct VolumeController {
                 isTakeoverPending = true
             }
             if group.members.allSatisfy({ local.operated.contains($0.spec.workload) }),
-                let kind = VolumeController.homeChangeJob(for: group, allGroups: groups, rivals, view)
-                    ?? rivals.correctedHomeHost(of: group).map({ .repair(home: $0) })
-                    ?? VolumeController.regroupJob(for: group, by: keys, view)
+                let kind = VolumeController.homeRepairOrFailoverJob(
+                    for: group, allGroups: groups, rivals, view)
+                    ?? rivals.homeHostToRedeployTo(for: group).map({ .repair(home: $0) })
+                    ?? VolumeController.groupKeyChangeJob(for: group, by: keys, view)
             {
                 let job = VolumeJob(kind, group)
                 let since: MonotonicTime = before[job] ?? now
                 dueSince[job] = since
-                if now - since >= VolumeController.staggerDelay(for: kind, view) { jobs.append(job) }
+                if now - since >= VolumeController.delayUntilThisHostsTurn(for: kind, view) {
+                    jobs.append(job)
+                }
             }
-            if isHome, !isHeld, VolumeController.awaitsFirstStart(group, local) {
+            if isHome, !isHeld, VolumeController.hasDataAwaitingFirstStart(group, local) {
                 let job = VolumeJob(.examine, group)
                 let since: MonotonicTime = before[job] ?? now
                 dueSince[job] = since
                 if now - since < VolumeController.firstStartDuration { continue }
             }
-            guard isHome || !rivals.isAwaitingMerge(group) else { continue }
+            guard isHome || !rivals.isAwaitingMergeWithOtherGroups(group) else { continue }
             let kinds: [VolumeJob.Kind] =
                 isHome
-                ? VolumeController.jobs(atHomeOf: group, view, local, isHeld: isHeld)
-                : VolumeController.jobs(awayFromHomeOf: group, view, local)
-                    + VolumeController.abandonedRestoreJobs(in: group, view, local)
+                ? VolumeController.homeHostJobs(for: group, view, local, isHeld: isHeld)
+                : VolumeController.formerHomeHostJobs(for: group, view, local)
+                    + VolumeController.cleanupJobsForInterruptedRestore(in: group, view, local)
             jobs += kinds.map { VolumeJob($0, group) }
         }
         return jobs
@@ -180,28 +184,30 @@ package struct VolumeController {
 
     // MARK: Changing the home host
 
-    private static func homeChangeJob(
+    private static func homeRepairOrFailoverJob(
         for group: VolumeGroup, allGroups groups: [VolumeGroup], _ rivals: HomeConflictResolver,
-        _ view: DomainVolumeView
+        _ view: VolumePlacementView
     )
         -> VolumeJob.Kind?
     {
-        if let rest = groups.first(where: { hasMovedAway($0, group, view) }) {
+        if let rest = groups.first(where: { hasMovedToOtherHost($0, group, view) }) {
             return .repair(home: rest.home)
         }
         guard group.takesOver else {
-            return group.hostWithLaterData(in: view.hosts).map { .repair(home: $0) }
+            return group.hostWithDataNewerThanOrder(in: view.hosts).map { .repair(home: $0) }
         }
-        let verdicts = group.members.compactMap { view.list.lease(of: $0.spec.workload, view.hosts)?.verdict }
+        let verdicts = group.members.compactMap {
+            view.list.takeoverLeaseState(of: $0.spec.workload, hosts: view.hosts)?.verdict
+        }
         for case .stale(let home) in verdicts {
-            return .repair(home: rivals.commonHomeHost(of: group) ?? home)
+            return .repair(home: rivals.singleHomeForConnectedGroups(of: group) ?? home)
         }
         guard verdicts.contains(.lapsed), !group.members.allSatisfy(\.isStopped) else { return nil }
-        return view.failoverCopy(of: group).map { .takeOver(by: $0.host) }
+        return view.copyForAutomaticFailover(of: group).map { .takeOver(by: $0.host) }
     }
 
-    private static func regroupJob(
-        for group: VolumeGroup, by keys: [WorkloadName: String], _ view: DomainVolumeView
+    private static func groupKeyChangeJob(
+        for group: VolumeGroup, by keys: [WorkloadName: String], _ view: VolumePlacementView
     )
         -> VolumeJob.Kind?
     {
@@ -216,14 +222,16 @@ package struct VolumeController {
     /// Returns whether the services of `rest` have moved to another host and taken the volumes of `group` along. Each service has
     /// its own deployment order. A change of the home host may therefore be interrupted between two services, or be partly undone
     /// by a stale order.
-    private static func hasMovedAway(_ rest: VolumeGroup, _ group: VolumeGroup, _ view: DomainVolumeView)
+    private static func hasMovedToOtherHost(
+        _ rest: VolumeGroup, _ group: VolumeGroup, _ view: VolumePlacementView
+    )
         -> Bool
     {
         guard rest.home != group.home, rest.epoch > group.epoch, view.isAlive(rest.home),
             let there = view.status(of: rest.home), group.volumes.allSatisfy(there.volumes.contains),
             let here = view.status(of: group.home), let lineages = here.details.lineages
         else { return false }
-        func wasVolumeMovedAlong(_ volume: String) -> Bool {
+        func wasVolumeMovedWithServices(_ volume: String) -> Bool {
             guard group.key != nil, rest.key == group.key, let record = there.details.lineages?[volume] else {
                 return false
             }
@@ -233,7 +241,7 @@ package struct VolumeController {
         // Compare lineage IDs, which identify a volume's data, because earlier releases created unrelated volumes of the same
         // name. Such volumes stay separate until a user decides.
         return group.volumes.contains { volume in
-            guard rest.volumes.contains(volume) || wasVolumeMovedAlong(volume),
+            guard rest.volumes.contains(volume) || wasVolumeMovedWithServices(volume),
                 let id = there.details.lineages?[volume]?.lineage?.id
             else { return false }
             guard let own = lineages[volume]?.lineage else {
@@ -244,7 +252,7 @@ package struct VolumeController {
     }
 
     /// Returns how long a job must have been due before this host runs it. The delays make the operator hosts act one after another.
-    private static func staggerDelay(for kind: VolumeJob.Kind, _ view: DomainVolumeView)
+    private static func delayUntilThisHostsTurn(for kind: VolumeJob.Kind, _ view: VolumePlacementView)
         -> MonotonicTime.Duration
     {
         var operators: [String] = view.hosts.filter { $0.isAlive && !$0.hostStatus.details.operates.isEmpty }
@@ -265,14 +273,14 @@ package struct VolumeController {
 
     // MARK: Jobs on the home host
 
-    private static func awaitsFirstStart(_ group: VolumeGroup, _ local: LocalState) -> Bool {
+    private static func hasDataAwaitingFirstStart(_ group: VolumeGroup, _ local: LocalVolumeState) -> Bool {
         group.members.contains { member in
             !member.isStopped && member.spec.volumes.contains { local.lineages[$0]?.chosenOver != nil }
         }
     }
 
-    private static func jobs(
-        atHomeOf group: VolumeGroup, _ view: DomainVolumeView, _ local: LocalState, isHeld: Bool
+    private static func homeHostJobs(
+        for group: VolumeGroup, _ view: VolumePlacementView, _ local: LocalVolumeState, isHeld: Bool
     )
         -> [VolumeJob.Kind]
     {
@@ -288,17 +296,18 @@ package struct VolumeController {
         guard group.copies > 1 else {
             let isLeft: Bool =
                 local.staleSnapshots.contains(group.volumes)
-                || !view.hostsWithStaleCopies(of: group, excluding: []).isEmpty
+                || !view.hostsWithOldCopies(of: group, excludingHosts: []).isEmpty
             return jobs + (isLeft ? [.dropCopies] : [])
         }
         if let server = local.servers[group.volumes] {
-            jobs += group.logShippingTargets(in: view.hosts).map { .sendLog(to: $0, server: server) }
+            jobs += group.postgresLogRecipientHosts(in: view.hosts).map { .sendLog(to: $0, server: server) }
         }
         // Delay the first copy until the service has started, because a copy of a database that is still initializing wouldn't start.
         let isCopied: Bool = view.hosts.contains {
             !$0.hostStatus.details.volumeCopies(containingAnyOf: here).isEmpty
         }
-        guard isCopied || !group.assignments(on: own).contains(where: { $0.standing == .starting }) else {
+        guard isCopied || !group.memberAssignments(on: own).contains(where: { $0.standing == .starting })
+        else {
             return jobs
         }
         return jobs + [
@@ -308,10 +317,12 @@ package struct VolumeController {
 
     // MARK: Jobs on a previous home host
 
-    private static func jobs(awayFromHomeOf group: VolumeGroup, _ view: DomainVolumeView, _ local: LocalState)
+    private static func formerHomeHostJobs(
+        for group: VolumeGroup, _ view: VolumePlacementView, _ local: LocalVolumeState
+    )
         -> [VolumeJob.Kind]
     {
-        let volumes: [String] = volumesFromEarlierEpoch(of: group, local)
+        let volumes: [String] = localVolumesOlderThanGroupEpoch(of: group, local)
         guard !volumes.isEmpty, local.written.isDisjoint(with: volumes), view.isAlive(group.home),
             let home = view.status(of: group.home),
             volumes.allSatisfy({ (home.details.volumeRecord(of: $0)?.epoch ?? 0) >= group.epoch })
@@ -329,8 +340,8 @@ package struct VolumeController {
 
     /// Returns a job that sets aside (renames) restored volumes if the restore was interrupted before it sent its deployment
     /// order. At the next failover, those volumes would otherwise rank as newer than the copies.
-    private static func abandonedRestoreJobs(
-        in group: VolumeGroup, _ view: DomainVolumeView, _ local: LocalState
+    private static func cleanupJobsForInterruptedRestore(
+        in group: VolumeGroup, _ view: VolumePlacementView, _ local: LocalVolumeState
     )
         -> [VolumeJob.Kind]
     {
@@ -342,7 +353,7 @@ package struct VolumeController {
                 used.lineage.map({ $0.id != id }) == true,
                 case let part = group.subgroup(containingVolume: volume),
                 !part.members.contains(where: \.isStopped),
-                part.assignments(on: home).contains(where: { $0.standing == .ready })
+                part.memberAssignments(on: home).contains(where: { $0.standing == .ready })
             else { continue }
             restored[volume] = id
         }
@@ -351,7 +362,9 @@ package struct VolumeController {
 
     /// Returns the group's volumes whose data on this host has a lower epoch (home host counter) than the group. This includes
     /// volumes whose `VolumeRecord` was lost with its disk.
-    package static func volumesFromEarlierEpoch(of group: VolumeGroup, _ local: LocalState) -> [String] {
+    package static func localVolumesOlderThanGroupEpoch(of group: VolumeGroup, _ local: LocalVolumeState)
+        -> [String]
+    {
         group.volumes.filter { volume in
             if let epoch = local.epoch(of: volume) {
                 return max(epoch, local.lineages[volume]?.epochSupersededByRestore ?? 0) < group.epoch

@@ -45,26 +45,28 @@ package struct VolumeGroup {
     /// The group divided into the sets of members that share volumes.
     package var parts: [VolumeGroup] { VolumeGroup.volumeSharingSubgroups(of: members) }
     package var hasSeveralParts: Bool { members.count > 1 && key != nil && parts.count > 1 }
-    /// The key that joins several parts of a project into this group, or nil if there is none. See `SnapshotGroupPlanner`.
+    /// The key that joins several parts of a project into this group, or nil if there is none. See `SharedSnapshotGroupPlanner`.
     var key: String? { members.map(\.spec.placement.data.group).first { !$0.isEmpty } }
 
     /// The volume names and group keys that connect the members.
-    var ties: Set<String> { Set(members.flatMap { VolumeGroup.groupingKeys(of: $0.spec) }) }
+    var ties: Set<String> { Set(members.flatMap { VolumeGroup.volumeNamesAndGroupKey(of: $0.spec) }) }
 
     package static func groups(of members: [Member]) -> [VolumeGroup] {
-        connectedGroups(members, by: groupingKeys(of:))
+        groupsOfConnectedMembers(members, sharingKeys: volumeNamesAndGroupKey(of:))
     }
 
-    private static func groupingKeys(of spec: WorkloadSpec) -> [String] {
+    private static func volumeNamesAndGroupKey(of spec: WorkloadSpec) -> [String] {
         let key: String = spec.placement.data.group
         return spec.volumes + (key.isEmpty ? [] : ["\(spec.workload.namespace) \(key)"])
     }
 
     package static func volumeSharingSubgroups(of members: [Member]) -> [VolumeGroup] {
-        connectedGroups(members, by: \.volumes)
+        groupsOfConnectedMembers(members, sharingKeys: \.volumes)
     }
 
-    private static func connectedGroups(_ members: [Member], by ties: (WorkloadSpec) -> [String])
+    private static func groupsOfConnectedMembers(
+        _ members: [Member], sharingKeys ties: (WorkloadSpec) -> [String]
+    )
         -> [VolumeGroup]
     {
         var groups: [(home: String, ties: Set<String>, members: [Member])] = []
@@ -87,12 +89,12 @@ package struct VolumeGroup {
     }
 
     /// Returns whether the host satisfies the placement conditions of all members.
-    package func meetsConditions(_ host: HostStatus) -> Bool {
+    package func placementConditionsAreMet(by host: HostStatus) -> Bool {
         members.allSatisfy { $0.spec.placement.conditions.allSatisfy(host.meetsPlacementConstraint) }
     }
 
     /// Returns whether the mesh release that `host` runs can store the group's data.
-    package func isSupported(by host: HostStatus) -> Bool {
+    package func isSupportedByRelease(of host: HostStatus) -> Bool {
         host.details.copiesVolumes
             && (host.details.lineages != nil || !mounts.contains(where: \.isBackedByImplicitVolume))
             && (host.details.generation >= HostStatus.Details.projectsGeneration || !hasSeveralParts)
@@ -100,12 +102,12 @@ package struct VolumeGroup {
 
     /// Returns the reason why `host` can't start one of the group's services, as reported in that host's status. Returns nil if
     /// the host reports no reason.
-    package func startFailureReason(on host: HostStatus) -> String? {
+    package func reasonMembersCannotStart(on host: HostStatus) -> String? {
         members.compactMap { host.refusals[$0.spec.workload] }.first { $0.kind == .obstacle }?.reason
             ?? host.details.volumeCopies(containingAnyOf: volumes).map(\.trouble).first { !$0.isEmpty }
     }
 
-    package func assignments(on host: HostStatus) -> [HostStatus.InstanceAssignment] {
+    package func memberAssignments(on host: HostStatus) -> [HostStatus.InstanceAssignment] {
         host.assignments.filter { slot, _ in members.contains { $0.spec.workload == slot.workload } }.map(
             \.value)
     }
@@ -115,26 +117,28 @@ package struct VolumeGroup {
     /// that can't.
     package func copyCandidateHosts(in hosts: [HostStatusAndLiveness]) -> [String] {
         let volumes = volumes
-        func hasCopy(_ hostStatus: HostStatus) -> Bool {
+        func storesCopyOfGroup(_ hostStatus: HostStatus) -> Bool {
             !hostStatus.details.volumeCopies(containingAnyOf: volumes).isEmpty
         }
-        func candidateSortKey(_ hostStatus: HostStatus) -> (Int, Int, Int, String) {
+        func copyHostRankingKey(_ hostStatus: HostStatus) -> (Int, Int, Int, String) {
             let isBarred: Bool =
-                startFailureReason(on: hostStatus) != nil && (takesOver || !hasCopy(hostStatus))
-            return hasCopy(hostStatus)
+                reasonMembersCannotStart(on: hostStatus) != nil
+                && (takesOver || !storesCopyOfGroup(hostStatus))
+            return storesCopyOfGroup(hostStatus)
                 ? (isBarred ? 1 : 0, 0, 0, hostStatus.host)
                 : (isBarred ? 1 : 0, 1, hostStatus.assignments.count, hostStatus.host)
         }
         return hosts.filter { $0.isAlive && members.map(\.spec.workload).allSatisfy($0.mayRun) }.map(
             \.hostStatus
         ).filter { hostStatus in
-            hostStatus.host != home && isSupported(by: hostStatus) && meetsConditions(hostStatus)
-                && (hostStatus.duty == .open || hostStatus.duty == .cordoned && hasCopy(hostStatus))
-        }.sorted { candidateSortKey($0) < candidateSortKey($1) }.map(\.host)
+            hostStatus.host != home && isSupportedByRelease(of: hostStatus)
+                && placementConditionsAreMet(by: hostStatus)
+                && (hostStatus.duty == .open || hostStatus.duty == .cordoned && storesCopyOfGroup(hostStatus))
+        }.sorted { copyHostRankingKey($0) < copyHostRankingKey($1) }.map(\.host)
     }
 
     /// Returns the hosts with the newest copies, which receive PostgreSQL's log.
-    package func logShippingTargets(in hosts: [HostStatusAndLiveness]) -> [String] {
+    package func postgresLogRecipientHosts(in hosts: [HostStatusAndLiveness]) -> [String] {
         let holders = hosts.filter { $0.isAlive && $0.hostStatus.host != home }.compactMap { host in
             host.hostStatus.details.volumeCopies(containingAnyOf: volumes).first {
                 $0.source == home && $0.epoch >= epoch
@@ -148,7 +152,7 @@ package struct VolumeGroup {
     /// than the deployment order's. This happens if a previous home host changed the deployment order during a partition, before
     /// learning of the new home host. If a restore on the home host has since superseded that data, returns the home host
     /// instead.
-    package func hostWithLaterData(in hosts: [HostStatusAndLiveness]) -> String? {
+    package func hostWithDataNewerThanOrder(in hosts: [HostStatusAndLiveness]) -> String? {
         let epochs = hosts.map { host in
             (
                 host: host,
@@ -159,19 +163,19 @@ package struct VolumeGroup {
             epochs.count(where: { $0.epoch == latest.epoch }) == 1
         else { return nil }
         guard let own = hosts.first(where: { $0.hostStatus.host == home }),
-            hasSuperseded(epoch: latest.epoch, on: own.hostStatus)
+            hasDataNewer(thanEpoch: latest.epoch, on: own.hostStatus)
         else { return latest.host.hostStatus.host }
         return own.isAlive ? home : nil
     }
 
     /// Returns whether the host's data is newer than the data of `epoch`. The check uses the volumes' lineages (histories),
     /// because a restore on the home host doesn't change the deployment order's epoch.
-    private func hasSuperseded(epoch: UInt64, on host: HostStatus) -> Bool {
-        !dataVolumes.isEmpty && !host.hasBlockedVolume(for: dataVolumes)
+    private func hasDataNewer(thanEpoch epoch: UInt64, on host: HostStatus) -> Bool {
+        !dataVolumes.isEmpty && !host.hasBlockedVolume(among: dataVolumes)
             && dataVolumes.allSatisfy { host.nextWriteEpoch(of: $0) ?? 0 > epoch }
     }
 
-    package static func highestEpoch(of volumes: [String], _ hosts: [HostStatus]) -> UInt64 {
+    package static func highestVolumeEpoch(of volumes: [String], among hosts: [HostStatus]) -> UInt64 {
         let records: [VolumeRecord] = hosts.flatMap(\.details.volumeRecords).filter {
             $0.volumes.contains(where: volumes.contains)
         }

@@ -6,7 +6,7 @@ import Placement
 import Workloads
 
 package struct VolumeHomeAssignments {
-    /// The home hosts of each volume. A volume has several only in a `VolumeHomeConflict`.
+    /// The home hosts of each volume. A volume has several only in a `SplitHomeVolume`.
     private var homes: [String: Set<String>] = [:]
     private var ordered: [WorkloadName: DeployedWorkloadList.PlacedWorkload] = [:]
     private var applied: [WorkloadName: WorkloadSpec] = [:]
@@ -14,7 +14,7 @@ package struct VolumeHomeAssignments {
     private var users: [String: Set<WorkloadName>] = [:]
 
     /// Maps each workload that can be included in a joint snapshot of its project to all workloads that the snapshot would cover.
-    private var projects: [WorkloadName: HomeGroup] = [:]
+    private var projects: [WorkloadName: SharedHomeHostGroup] = [:]
     /// The home host of each workload whose group has been placed.
     var decided: [WorkloadName: String] = [:]
     /// The number of new workloads assigned to each host.
@@ -58,24 +58,28 @@ package struct VolumeHomeAssignments {
             let key: String = keys[[specs[index].workload.namespace, backup.repository]] ?? ""
             specs[index].placement.data.backup?.keyID = key
         }
-        for (_, members) in SnapshotGroupPlanner(among: hosts).joinableGroups(specs) {
-            let project = HomeGroup(members)
+        for (_, members) in SharedSnapshotGroupPlanner(among: hosts).largestPossibleSnapshotGroups(
+            among: specs)
+        {
+            let project = SharedHomeHostGroup(members)
             for spec in members { projects[spec.workload] = project }
         }
     }
 
-    package func projectGroup(of name: WorkloadName) -> HomeGroup? { projects[name] }
+    package func projectSnapshotGroup(of name: WorkloadName) -> SharedHomeHostGroup? { projects[name] }
 
     /// Returns the eligible host that has the most volumes of the workload's project, or nil if no eligible host has any.
-    package func projectHome(of name: WorkloadName, _ view: DomainVolumeView) -> String? {
+    package func hostWithMostProjectVolumes(of name: WorkloadName, in view: VolumePlacementView) -> String? {
         guard let project = projects[name] else { return nil }
         var known: [String] = project.volumes.compactMap { homes[$0]?.min() }
         // No volume has a known home host, so look for hosts that store the data. The data may have outlived its deployment orders.
         if known.isEmpty {
-            known = project.volumes.compactMap { view.copies(of: [$0], home: "").all.first?.host }
+            known = project.volumes.compactMap { view.rankedCopies(of: [$0], homeHost: "").all.first?.host }
         }
         let counts: [String: Int] = Dictionary(known.map { ($0, 1) }, uniquingKeysWith: +)
-        return view.hosts.filter { counts[$0.hostStatus.host] != nil && project.mayBecomeFirstHome($0) }.map(
+        return view.hosts.filter {
+            counts[$0.hostStatus.host] != nil && project.isEligibleAsInitialHomeHost($0)
+        }.map(
             \.hostStatus.host
         )
         .max { (counts[$0] ?? 0, $1) < (counts[$1] ?? 0, $0) }
@@ -92,14 +96,15 @@ package struct VolumeHomeAssignments {
     }
 
     /// Returns the workload together with all workloads being deployed that share volumes with it. Workloads that already have
-    /// different home hosts for a shared volume (a `VolumeHomeConflict`) stay in separate groups.
-    package func homeGroup(of spec: WorkloadSpec) -> HomeGroup {
+    /// different home hosts for a shared volume (a `SplitHomeVolume`) stay in separate groups.
+    package func homeGroup(of spec: WorkloadSpec) -> SharedHomeHostGroup {
         var found: [WorkloadName: WorkloadSpec] = [spec.workload: spec]
         var rest: [WorkloadSpec] = [spec]
         while let member = rest.popLast() {
             for volume in member.volumes {
                 for name in users[volume] ?? [] where found[name] == nil {
-                    guard let other = applied[name], !haveDifferentHomes(member.workload, name, at: volume)
+                    guard let other = applied[name],
+                        !haveDifferentHomeHosts(member.workload, name, forVolume: volume)
                     else {
                         continue
                     }
@@ -108,7 +113,7 @@ package struct VolumeHomeAssignments {
                 }
             }
         }
-        var group = HomeGroup(Array(found.values))
+        var group = SharedHomeHostGroup(Array(found.values))
         let volumes: Set<String> = Set(group.volumes)
         for work in ordered.values where !volumes.isDisjoint(with: work.volumes) {
             if found[work.workload] != nil { group.currentHomes.insert(work.homeHost) }
@@ -122,14 +127,15 @@ package struct VolumeHomeAssignments {
         ordered[name].flatMap { $0.volumes.contains(volume) ? $0.homeHost : nil }
     }
 
-    private func haveDifferentHomes(_ first: WorkloadName, _ second: WorkloadName, at volume: String) -> Bool
-    {
+    private func haveDifferentHomeHosts(
+        _ first: WorkloadName, _ second: WorkloadName, forVolume volume: String
+    ) -> Bool {
         Set([first, second].compactMap { homeHost(of: $0, usingVolume: volume) }).count == 2
     }
 
     /// Returns a volume of the group that the current orders place on several hosts, if any.
-    func homeConflict(in group: HomeGroup) -> VolumeHomeConflict? {
-        VolumeHomeConflict.conflicts(in: Array(ordered.values)).first { group.volumes.contains($0.volume) }
+    func homeConflict(in group: SharedHomeHostGroup) -> SplitHomeVolume? {
+        SplitHomeVolume.conflicts(in: Array(ordered.values)).first { group.volumes.contains($0.volume) }
     }
 
     /// Returns one home host for each of these volumes that has any.

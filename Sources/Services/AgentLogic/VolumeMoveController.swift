@@ -13,11 +13,11 @@ import Primitives
 import Workloads
 
 package struct VolumeMoveController {
-    package enum Step {
+    package enum MoveStep {
         /// The target checks that it can run the group, and fetches the images.
         case prepare
         case send(isLast: Bool)
-        /// Give the home host the deployment orders that would restart the group, and then stop the group (see `ServicePause`).
+        /// Give the home host the deployment orders that would restart the group, and then stop the group (see `TemporaryServiceStop`).
         case stop(VolumeGroup)
         /// Wait, because the group's programs haven't exited yet.
         case wait
@@ -48,7 +48,7 @@ package struct VolumeMoveController {
     private var group: VolumeGroup
     private let target: String
     private let returns: Bool
-    private var last: (step: Step, since: MonotonicTime)?
+    private var last: (step: MoveStep, since: MonotonicTime)?
     private var passes = 0
     private var endsBy: MonotonicTime?
 
@@ -66,27 +66,29 @@ package struct VolumeMoveController {
     /// Returns the next step, or nil once the move is complete. Call this after the previous step has succeeded.
     ///
     /// - Parameter groups: the volume groups according to the current deployment orders.
-    package mutating func nextStep(_ groups: [VolumeGroup], _ view: DomainVolumeView, at now: MonotonicTime)
-        throws(Failure) -> Step?
+    package mutating func nextStep(
+        _ groups: [VolumeGroup], _ view: VolumePlacementView, at now: MonotonicTime
+    )
+        throws(Failure) -> MoveStep?
     {
         let isInPlace: Bool = target == group.home
-        let step: Step
+        let step: MoveStep
         switch last?.step {
-        case nil: step = isInPlace ? try makeStopStep(currentGroups: groups) : .prepare
+        case nil: step = isInPlace ? try makeStopServicesStep(currentGroups: groups) : .prepare
         case .prepare?: step = .send(isLast: false)
         case .send(isLast: false)?:
             passes += 1
             let isShort: Bool = now - (last?.since ?? now) < VolumeMoveController.shortPass
             step =
                 isShort || passes == VolumeMoveController.passesMaximum
-                ? try makeStopStep(currentGroups: groups) : .send(isLast: false)
-        case .wait? where (try? unchangedGroup(in: groups))?.members.allSatisfy(\.isStopped) == false:
+                ? try makeStopServicesStep(currentGroups: groups) : .send(isLast: false)
+        case .wait? where (try? requireUnchangedGroup(in: groups))?.members.allSatisfy(\.isStopped) == false:
             // Abort, because another command has restarted the group. If the group stopped again later, the other command would
             // have stopped it, and could restart it while this move sets the new home host.
             throw .started
         case .stop?, .wait?:
             step =
-                try !haveProgramsExited(view, at: now)
+                try !pollWhetherProgramsExited(view, at: now)
                 ? .wait : isInPlace ? .returnToOrigin : .send(isLast: true)
         case .send(isLast: true)?: step = .adopt
         case .adopt?: step = returns ? .returnToOrigin : try makeSetHomeStep(currentGroups: groups)
@@ -97,7 +99,7 @@ package struct VolumeMoveController {
         return step
     }
 
-    private func unchangedGroup(in groups: [VolumeGroup]) throws(Failure) -> VolumeGroup {
+    private func requireUnchangedGroup(in groups: [VolumeGroup]) throws(Failure) -> VolumeGroup {
         let found: [VolumeGroup] = groups.filter { $0.volumes.contains(group.volumes[0]) }
         guard found.count == 1, found[0].home == group.home, found[0].volumes == group.volumes else {
             throw .changed
@@ -105,17 +107,20 @@ package struct VolumeMoveController {
         return found[0]
     }
 
-    private mutating func makeStopStep(currentGroups groups: [VolumeGroup]) throws(Failure) -> Step {
-        group = try unchangedGroup(in: groups)
+    private mutating func makeStopServicesStep(currentGroups groups: [VolumeGroup]) throws(Failure)
+        -> MoveStep
+    {
+        group = try requireUnchangedGroup(in: groups)
         resumesAfterFailure = true
         return .stop(group)
     }
 
-    private mutating func haveProgramsExited(_ view: DomainVolumeView, at now: MonotonicTime) throws(Failure)
+    private mutating func pollWhetherProgramsExited(_ view: VolumePlacementView, at now: MonotonicTime)
+        throws(Failure)
         -> Bool
     {
         guard let home = view.status(of: group.home) else { throw .silentHome }
-        if group.assignments(on: home).isEmpty { return true }
+        if group.memberAssignments(on: home).isEmpty { return true }
         guard view.isAlive(group.home) else { throw .silentHome }
         let timeout: MonotonicTime.Duration = group.members.map(\.spec.stopTimeout).max() ?? .seconds(0)
         let deadline: MonotonicTime = endsBy ?? now + timeout + VolumeMoveController.endingDuration
@@ -126,9 +131,9 @@ package struct VolumeMoveController {
 
     /// Returns the step that sets the new home host. From here on, a failure doesn't resume the group on the old host. The new
     /// order may take effect even if its response is lost, and the group would then run twice.
-    private mutating func makeSetHomeStep(currentGroups groups: [VolumeGroup]) throws(Failure) -> Step {
+    private mutating func makeSetHomeStep(currentGroups groups: [VolumeGroup]) throws(Failure) -> MoveStep {
         resumesAfterFailure = false
-        guard try unchangedGroup(in: groups).members.allSatisfy(\.isStopped) else { throw .started }
+        guard try requireUnchangedGroup(in: groups).members.allSatisfy(\.isStopped) else { throw .started }
         return .rehome(group)
     }
 }
@@ -138,7 +143,7 @@ package struct VolumeMoveController {
 extension VolumeGroup {
     /// Returns the hosts to which a drain may move this group, best first. Returns nil if a member's disruption budget allows no
     /// instance to be unavailable.
-    package func drainTargets(_ view: DomainVolumeView) -> [String]? {
+    package func candidateHostsForDrain(in view: VolumePlacementView) -> [String]? {
         guard
             !members.contains(where: {
                 !$0.isStopped && $0.spec.placement.budget?.maximumUnavailable(of: 1) == 0
@@ -148,7 +153,7 @@ extension VolumeGroup {
     }
 
     /// Returns whether a bind mount's data originated on `host` and isn't currently at its original path there.
-    package func isReturnToOrigin(to host: HostStatus) -> Bool {
+    package func wouldReturnBindMountToOrigin(on host: HostStatus) -> Bool {
         mounts.contains { mount in
             mount.role == .data && mount.origin?.host == host.host && mount.origin?.isOptional == false
                 && (home != host.host
@@ -158,7 +163,7 @@ extension VolumeGroup {
 
     /// Returns a workload of another project that accesses the group's data on its home host, and would be left with a stale
     /// directory after a move.
-    package func foreignWorkloadUsingData(on home: HostStatus, in specs: [WorkloadSpec]) -> (
+    package func otherProjectWorkloadUsingData(on home: HostStatus, in specs: [WorkloadSpec]) -> (
         workload: WorkloadName, path: String
     )? {
         let locations: [String] = volumes.compactMap { home.details.lineages?[$0]?.location }.filter {

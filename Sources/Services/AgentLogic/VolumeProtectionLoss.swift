@@ -26,8 +26,8 @@ package struct VolumeProtectionLoss: Equatable, Sendable {
         -> [VolumeProtectionLoss]
     {
         let names = Set(changed.map(\.workload))
-        let before: [String: Set<Protection>] = protections(of: current)
-        let after: [String: Set<Protection>] = protections(
+        let before: [String: Set<Protection>] = protectionsByVolume(of: current)
+        let after: [String: Set<Protection>] = protectionsByVolume(
             of: current.filter { !names.contains($0.workload) } + changed)
         let namespaces = Set(names.map(\.namespace))
         var seen: Set<String> = []
@@ -44,7 +44,7 @@ package struct VolumeProtectionLoss: Equatable, Sendable {
             }
     }
 
-    private static func protections(of specs: [WorkloadSpec]) -> [String: Set<Protection>] {
+    private static func protectionsByVolume(of specs: [WorkloadSpec]) -> [String: Set<Protection>] {
         let members: [VolumeGroup.Member] = specs.filter { !$0.volumes.isEmpty }.map { spec in
             var member = VolumeGroup.Member(spec: spec, isStopped: false, turn: 0)
             member.spec.placement.home = ""

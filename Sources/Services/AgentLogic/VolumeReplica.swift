@@ -17,7 +17,7 @@ package struct VolumeReplica: Hashable, Sendable {
     var isFilledCopy: Bool { (copy?.bytes ?? 0) > 0 }
 
     /// Returns whether this directory has been used in a later epoch than `other`, and so has replaced that lineage.
-    func isSuccessor(of other: VolumeLineage) -> Bool {
+    func supersedes(_ other: VolumeLineage) -> Bool {
         !isChosen && (lineage?.point.epoch ?? 0) > other.point.epoch
     }
 

@@ -18,7 +18,7 @@ import SystemIO
 import Workloads
 
 package struct DockerAPI {
-    let project: DockerProject
+    let project: DockerContainerLister
     let usage = RemoteUsageCache()
 
     /// The API version that is advertised. Clients of any version get the same responses.
@@ -26,7 +26,7 @@ package struct DockerAPI {
     private static let headers = ["Api-Version: \(version)", "Ostype: linux", "Swarm: inactive"]
     static let connectionsMaximum = 128
 
-    package static func runIfRequested(_ words: [String]) {
+    package static func serveIfSubcommandMatches(_ words: [String]) {
         guard words.count == 3, words[0] == DockerAPINames.serverSubcommand else { return }
         _ = mesh_close_range(3, .max)
         // On SIGTERM, signal the whole process group if this process leads its session, so that its children exit too.
@@ -38,7 +38,8 @@ package struct DockerAPI {
         chdir("/")
         RunnerClient.forbidStartingRunner()
         let api = DockerAPI(
-            project: DockerProject(namespace: words[1], instanceDirectory: words[2], paths: .current()))
+            project: DockerContainerLister(
+                namespace: words[1], instanceDirectory: words[2], paths: .current()))
         let server = HTTPServer(
             listener: dup(STDIN_FILENO), connectionsMaximum: connectionsMaximum, refusesWhenFull: true,
             idleSeconds: 60)
@@ -73,10 +74,12 @@ package struct DockerAPI {
         default: return DockerAPI.unknown
         }
         let all: [DockerContainer]
-        do throws(CommandError) { all = try project.waitForContainers() } catch {
+        do throws(CommandError) { all = try project.listContainersWaitingForRunner() } catch {
             return DockerAPI.errorResponse(.unavailable, error.description)
         }
-        do throws(CommandError) { return try route(path, request, all, connection) } catch {
+        do throws(CommandError) {
+            return try dispatchRequest(path: path, request: request, containers: all, connection: connection)
+        } catch {
             return DockerAPI.errorResponse(.badRequest, error.description)
         }
     }
@@ -85,8 +88,8 @@ package struct DockerAPI {
         .notFound,
         "mesh's Docker API supports only containers (with logs and stats), events, images and networks")
 
-    private func route(
-        _ path: [String], _ request: DockerRequest, _ all: [DockerContainer], _ connection: Int32
+    private func dispatchRequest(
+        path: [String], request: DockerRequest, containers all: [DockerContainer], connection: Int32
     ) throws(CommandError) -> HTTPResponse? {
         func streamResponse(_ type: String, _ send: (ChunkedResponseWriter) -> Void) -> HTTPResponse? {
             guard request.method == "GET" else { return HTTPResponse(type: type) }
@@ -101,7 +104,7 @@ package struct DockerAPI {
             let events = DockerEventStream(project: project, filters: request.filters, until: request.until)
             return streamResponse("application/json") { events.streamEvents(to: $0, initialContainers: all) }
         case _ where path[0] == "images" || path[0] == "networks":
-            return DockerImagesAndNetworks(all).responseJSON(forPath: path).map { .json($0) }
+            return DockerImageAndNetworkResponder(all).responseJSON(forPath: path).map { .json($0) }
                 ?? DockerAPI.errorResponse(.notFound, "No such \(path[0].dropLast()) in this project")
         default: break
         }

@@ -48,9 +48,9 @@ struct DockerContainer: Equatable {
     var id: String { SHA256.hash(Array(([slot.description] + ownLabels).joined(separator: "\0").utf8)).hex }
 
     var name: String {
-        if slot.number == 0, let name = ownLabelValue(DockerAPINames.nameLabel) { return name }
+        if slot.number == 0, let name = serviceOrImageLabel(forKey: DockerAPINames.nameLabel) { return name }
         return
-            "\(project)-\(ownLabelValue(DockerAPINames.serviceLabel) ?? slot.workload.name)-\(UInt64(slot.number) + 1)"
+            "\(project)-\(serviceOrImageLabel(forKey: DockerAPINames.serviceLabel) ?? slot.workload.name)-\(UInt64(slot.number) + 1)"
     }
 
     /// Returns the instances of the same service on the same host, including this one.
@@ -61,12 +61,12 @@ struct DockerContainer: Equatable {
     /// Returns whether this container and `former` describe the same run of the program. For an instance on another host, either
     /// an unchanged spec version or an unchanged start time suffices. A new config changes only the spec version, and a new
     /// runner process changes only the start time.
-    func isSameRun(_ former: DockerContainer) -> Bool {
+    func isSameProgramRun(as former: DockerContainer) -> Bool {
         guard host == former.host, restarts <= former.restarts else { return false }
         return run == former.run || host != nil && abs(since - former.since) <= 1
     }
 
-    private func ownLabelValue(_ key: String) -> String? {
+    private func serviceOrImageLabel(forKey key: String) -> String? {
         ownLabels.last { $0.hasPrefix(key + "=") }.map { String($0.dropFirst(key.count + 1)) }
     }
 
@@ -88,13 +88,14 @@ struct DockerContainer: Equatable {
 
     /// The container's distinct ports, such as `80/tcp`.
     private var ports: [String] {
-        let listed = (ownLabelValue(DockerAPINames.portsLabel) ?? "").split(separator: " ").map(String.init)
+        let listed = (serviceOrImageLabel(forKey: DockerAPINames.portsLabel) ?? "").split(separator: " ").map(
+            String.init)
         let spelled = (exposed + listed).map { $0.contains("/") ? $0 : $0 + "/tcp" }
-        return Set(spelled + published.map(DockerContainer.containerPortSpec))
+        return Set(spelled + published.map(DockerContainer.containerPortAndProtocol))
             .filter { UInt16($0.prefix { $0 != "/" }) != nil }.sorted()
     }
 
-    private static func containerPortSpec(_ line: PortPublication) -> String {
+    private static func containerPortAndProtocol(of line: PortPublication) -> String {
         "\(line.target)/\(line.port.protocol)"
     }
 }
@@ -108,7 +109,7 @@ extension DockerContainer {
             "Id": .text(id), "Names": .list([.text("/" + name)]), "Image": .text(image),
             "ImageID": .text(imageID), "Command": .text(program), "Created": .number(created),
             "State": .text(state.rawValue), "Status": .text(statusText(at: now)),
-            "Labels": .stringObject(labels),
+            "Labels": .objectWithStringValues(labels),
             "Ports": .list(ports.flatMap(portListEntries)), "Mounts": .list([]),
             "HostConfig": .object(["NetworkMode": .text(network)]),
             "NetworkSettings": .object(["Networks": networks]),
@@ -125,7 +126,8 @@ extension DockerContainer {
             "RestartCount": .number(restarts), "Platform": .text("linux"), "Mounts": .list([]),
             "Config": .object([
                 "Hostname": .text(slot.workload.name), "Image": .text(image), "Env": .list([]),
-                "Cmd": .list([.text(program)]), "Labels": .stringObject(labels), "Tty": .bool(false),
+                "Cmd": .list([.text(program)]), "Labels": .objectWithStringValues(labels),
+                "Tty": .bool(false),
                 "OpenStdin": .bool(false), "ExposedPorts": open,
             ]),
             "HostConfig": .object([
@@ -179,7 +181,7 @@ extension DockerContainer {
     }
 
     private func publishedEndpoints(to port: String) -> [(address: JSON, port: Int)] {
-        published.filter { DockerContainer.containerPortSpec($0) == port }.map {
+        published.filter { DockerContainer.containerPortAndProtocol(of: $0) == port }.map {
             (.text($0.address.map { "\($0)" } ?? "0.0.0.0"), Int($0.port.port))
         }
     }
@@ -204,7 +206,7 @@ extension DockerContainer {
 }
 
 extension JSON {
-    static func stringObject(_ texts: [String: String]) -> JSON {
+    static func objectWithStringValues(_ texts: [String: String]) -> JSON {
         .object(texts.sorted { $0.key < $1.key }.map { Member(key: $0.key, value: .text($0.value)) })
     }
 }

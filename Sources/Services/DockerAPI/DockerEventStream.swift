@@ -8,7 +8,7 @@ import SystemIO
 import Workloads
 
 struct DockerEventStream {
-    let project: DockerProject
+    let project: DockerContainerLister
     let filters: DockerFilters
     /// When to end the stream, in milliseconds since 1970; nil for never.
     let until: Int?
@@ -22,7 +22,7 @@ struct DockerEventStream {
             if watch.waitForChange(milliseconds: 0) { isStale = true }
             if !watch.isOpen { watch = RunnerStateWatcher(project.paths) }
             // Skip this round if the runner is restarting, because its missing data doesn't mean that containers have exited.
-            guard isStale, let current = try? project.containers() else { continue }
+            guard isStale, let current = try? project.listContainers() else { continue }
             isStale = false
             for (container, action) in DockerEventStream.changes(from: known, to: current)
             where filters.matchesContainer(container, action: action) {
@@ -48,7 +48,7 @@ struct DockerEventStream {
             let former = before[container.id]
             let ran = former?.state == .running
             let runs = container.state == .running
-            let goesOn = ran && runs && former.map(container.isSameRun) == true
+            let goesOn = ran && runs && former.map(container.isSameProgramRun) == true
             // Detect a run that started and exited between two polls.
             let wasBrief =
                 !ran && !runs && container.state != .created
@@ -71,7 +71,7 @@ struct DockerEventStream {
         if action == "die" { attributes["exitCode"] = "\(container.exitCode)" }
         return .object([
             "Type": .text("container"), "Action": .text(action), "scope": .text("local"),
-            "Actor": .object(["ID": .text(container.id), "Attributes": .stringObject(attributes)]),
+            "Actor": .object(["ID": .text(container.id), "Attributes": .objectWithStringValues(attributes)]),
             "status": .text(action), "id": .text(container.id), "from": .text(container.image),
             "time": .number(now), "timeNano": .number(now * 1_000_000_000),
         ])

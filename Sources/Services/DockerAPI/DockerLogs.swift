@@ -42,7 +42,7 @@ struct DockerLogs {
             since: since.map { String(WallTime.rfc3339(seconds: $0 / 1_000).dropLast()) },
             only: streams.count == 1 ? OutputLine.Stream(rawValue: streams[0]) : nil, follows: follows)
         // Search all hosts for a stopped container, because it may have run anywhere.
-        let hosts = HostSelection(
+        let hosts = HostQueryScope(
             local: container.host == nil && container.state != .exited, host: container.host)
         return LogsReport(selection, hosts: hosts, as: .json)
     }
@@ -50,7 +50,7 @@ struct DockerLogs {
     func streamLog(to stream: ChunkedResponseWriter) {
         var hasSent: Bool = false
         // Notices and errors are dropped, because they may name other projects.
-        let exitCode: Int32? = try? report.write(.current()) { text, _ in
+        let exitCode: Int32? = try? report.writeLogs(paths: .current()) { text, _ in
             let frames: [UInt8] = text.split(separator: UInt8(ascii: "\n")).flatMap {
                 JSON(parsing: Array($0)).map(encodeLogEntry) ?? []
             }

@@ -37,9 +37,9 @@ struct RemoteUsageCache {
     }
 
     private static func queryUsageFromHosts() throws -> JSON {
-        var view = try DomainQuerySession(HostSelection(), .current())
+        var view = try DomainQuerySession(HostQueryScope(), .current())
         return .list(
-            try view.gatherRemoteReports(HostToHostQuery(kind: .top)).flatMap { host, report in
+            try view.queryRemoteHosts(HostToHostQuery(kind: .top)).flatMap { host, report in
                 report["instances"].list.map { $0.taggedWithHost(host) }
             })
     }

@@ -44,7 +44,7 @@ struct BlobRequest: Equatable {
     }
 
     /// Parses a request in the sandboxed parser, and encodes the request or its rejection as CBOR.
-    static func parseToCBOR(_ head: [UInt8]) -> CBOR {
+    static func parseAndEncodeAsCBOR(_ head: [UInt8]) -> CBOR {
         do {
             let request = try BlobRequest(parsing: head)
             return .array([.text(request.hash), .bool(request.isHead), .unsigned(request.start)])

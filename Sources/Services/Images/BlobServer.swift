@@ -27,7 +27,7 @@ package enum BlobServer {
         Socket.setTimeouts(milliseconds: 30_000, on: connection)
         let item: CBOR? = SandboxedRequestParser.parseHeadInSandbox(
             from: connection, maximumBytes: BlobRequest.bytesMaximum, timeoutSeconds: 30,
-            BlobRequest.parseToCBOR(_:))
+            BlobRequest.parseAndEncodeAsCBOR(_:))
         guard let item, item != .null else { return }
         do throws(BlobRequest.Refusal) {
             let request = try BlobRequest(item: item)

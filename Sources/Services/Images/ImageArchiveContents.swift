@@ -76,7 +76,7 @@ package struct ImageArchiveContents {
         let names = String(decoding: list.output, as: UTF8.self).split(separator: "\n").map(String.init)
         guard list.hasSucceeded, !names.isEmpty else {
             throw CommandError(
-                "\(title) is not a tar file: \(ImageToolErrors.lastErrorMessage(list.errorOutput))",
+                "\(title) is not a tar file: \(ImageToolErrorTranslator.lastErrorMessage(inToolOutput: list.errorOutput))",
                 fix: "specify the output of docker save, or a tar file of a root file system")
         }
         if let manifest = names.first(where: { ["manifest.json", "./manifest.json"].contains($0) }) {

@@ -61,7 +61,7 @@ package struct ImageMetadata {
     /// Returns the record that mesh stores for the image.
     ///
     /// - Parameter original: the image's configuration before it was converted to OCI, if it was converted.
-    func storedImage(as name: ContainerImageName, original: JSON) -> StoredImage {
+    func makeStoredImage(named name: ContainerImageName, originalConfig original: JSON) -> StoredImage {
         var stored = StoredImage(name: name.fullName, digest: digest)
         let config = configuration["config"]
         func stringsWithoutNUL(_ value: JSON) -> [String] {

@@ -12,9 +12,9 @@ extension ImageStore {
     /// first; otherwise they are tried when the registry fails.
     ///
     /// - Parameter ordered: the digests from a deployment order; by default those in the launcher's environment.
-    package func fetchFromAnySource(
+    package func fetchFromRegistryOrOtherHost(
         _ source: ImageSource, as name: ContainerImageName, login: RegistryLogin? = nil,
-        ordered: ImageDigests? = nil
+        pinnedDigests ordered: ImageDigests? = nil
     ) throws(CommandError) -> StoredImage {
         var others = source
         var why = ""
@@ -24,12 +24,14 @@ extension ImageStore {
             do throws(CommandError) { return try fetchImage(digest: ordered, as: name) } catch {
                 // The tag may point to another image by now. So fall back to the tag only if the deployment doesn't record the
                 // image's registry origin (earlier releases didn't), and no local image has that name.
-                guard image(name) == nil, origin(of: ordered, named: name) == nil else { throw error }
+                guard image(name) == nil, registryOrigin(ofDigest: ordered, named: name) == nil else {
+                    throw error
+                }
                 why = "; \(error.what)"
             }
         }
         do throws(CommandError) { return try fetchAndStore(source, as: name, login: login) } catch {
-            if why.isEmpty, let digest = PeerImageFetcher.deployedDigest(name, paths) {
+            if why.isEmpty, let digest = PeerImageFetcher.deployedImageDigest(of: name, paths: paths) {
                 others.domain = PeerImageFetcher(digest, paths)
                 if others.domain != nil, let image = try? fetchAndStore(others, as: name) { return image }
             }
@@ -41,7 +43,7 @@ extension ImageStore {
     /// where it is requested by the digest of its multi-platform index.
     func fetchImage(digest: String, as name: ContainerImageName) throws(CommandError) -> StoredImage {
         if let pinned = image(name, digest: digest) { return pinned }
-        let origin: MultiPlatformImageInfo? = origin(of: digest, named: name)
+        let origin: MultiPlatformImageInfo? = registryOrigin(ofDigest: digest, named: name)
         var failure = CommandError("no other host is reachable", fix: "see mesh hosts")
         if origin?.hasVariant(forArchitecture: ImageArchitecture.own) != true,
             let domain = PeerImageFetcher(digest, paths)
@@ -54,14 +56,18 @@ extension ImageStore {
         var source = ImageSource(of: name, index: index)
         source.isOrdered = true
         let own: StoredImage =
-            if let known = image(name, index: index) { known } else { try fetchAndStore(source, as: name) }
-        if own.digest != digest { try pin(own, as: name, for: digest) }
+            if let known = image(name, indexDigest: index) { known } else {
+                try fetchAndStore(source, as: name)
+            }
+        if own.digest != digest { try pinByDigest(own, as: name, for: digest) }
         return own
     }
 
     /// Looks up the image's registry origin in the stored deployment orders. The image itself can't be used for this, because an
     /// image that came from another host has no local record of its origin.
-    package func origin(of digest: String, named name: ContainerImageName) -> MultiPlatformImageInfo? {
+    package func registryOrigin(ofDigest digest: String, named name: ContainerImageName)
+        -> MultiPlatformImageInfo?
+    {
         DeploymentOrderDiskReader.currentAndPreviousSpecs(in: paths).lazy.filter { $0.images[name] == digest }
             .compactMap {
                 $0.imageOrigins[name.fullName]
@@ -71,7 +77,7 @@ extension ImageStore {
 
 extension PeerImageFetcher {
     /// Returns the digest that a stored deployment uses for the image `name`, or nil if no deployment uses that image.
-    static func deployedDigest(_ name: ContainerImageName, _ paths: MeshPaths) -> String? {
+    static func deployedImageDigest(of name: ContainerImageName, paths: MeshPaths) -> String? {
         DeploymentOrderDiskReader.specs(in: paths).sorted { $0.key < $1.key }.lazy.compactMap {
             $0.value.images[name]
         }

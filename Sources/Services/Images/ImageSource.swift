@@ -55,7 +55,9 @@ package struct ImageSource {
         let run: ExternalToolResult = try runSkopeo(["inspect", "--raw", "--retry-times", "2", reference]) {
             MonotonicTime.millisecondsExcludingSuspend() > deadline
         }
-        guard run.hasSucceeded else { throw ImageToolErrors.translateError(run.errorOutput, self) }
+        guard run.hasSucceeded else {
+            throw ImageToolErrorTranslator.commandError(fromToolOutput: run.errorOutput, source: self)
+        }
         guard let document = JSON(parsing: run.output), document["schemaVersion"].integer == 2 else {
             return nil
         }
@@ -83,7 +85,7 @@ package struct ImageSource {
     private func runSkopeo(
         _ words: [String], optionPrefix: String = "", isShown: Bool = false, hasStalled: @escaping () -> Bool
     ) throws(CommandError) -> ExternalToolResult {
-        let isHidden = ImageSource.skipSystemLogins()
+        let isHidden = ImageSource.skipInaccessibleSystemLogins()
         defer { if isHidden { unsetenv("XDG_RUNTIME_DIR") } }
         // The login file exists only during this call, so that the programs that unpack the image don't inherit it.
         let loginFile: InheritedMemoryFile? = try login?.makeAuthFile(for: registry ?? "")
@@ -111,7 +113,7 @@ package struct ImageSource {
     }
 
     /// Copies the image into an OCI layout, under the tag `image`.
-    package func copy(into layout: String, options: [String] = []) throws(CommandError) {
+    package func copyImage(intoOCILayout layout: String, options: [String] = []) throws(CommandError) {
         if let domain { return try domain.copyImage(titled: title, into: layout) }
         let isShown = isatty(STDERR_FILENO) == 1
         if isShown { UserNotices.send("\(title)\n") }
@@ -120,14 +122,16 @@ package struct ImageSource {
         let words: [String] =
             ["copy", "--retry-times", "2"] + options + [reference, "oci:\(layout):image"]
         let run: ExternalToolResult = try runSkopeo(words, optionPrefix: "src-", isShown: isShown) {
-            let now = ImageSource.progressFingerprint(in: layout)
+            let now = ImageSource.downloadProgressFingerprint(ofLayout: layout)
             if now != last {
                 last = now
                 since = MonotonicTime.millisecondsExcludingSuspend()
             }
             return MonotonicTime.millisecondsExcludingSuspend() - since > timeout * 1_000
         }
-        guard run.hasSucceeded else { throw ImageToolErrors.translateError(run.errorOutput, self) }
+        guard run.hasSucceeded else {
+            throw ImageToolErrorTranslator.commandError(fromToolOutput: run.errorOutput, source: self)
+        }
     }
 
     /// The command prefix for skopeo and buildah. The prefix unsets `DOCKER_CONFIG` if that directory has no `config.json`,
@@ -144,7 +148,7 @@ package struct ImageSource {
     /// directory are then used.
     ///
     /// - Returns: whether XDG_RUNTIME_DIR was set for that purpose.
-    private static func skipSystemLogins() -> Bool {
+    private static func skipInaccessibleSystemLogins() -> Bool {
         guard getenv("XDG_RUNTIME_DIR") == nil,
             Glibc.access("/run/containers/\(geteuid())/auth.json", F_OK) < 0, errno == EACCES
         else { return false }
@@ -152,7 +156,7 @@ package struct ImageSource {
     }
 
     /// Returns a fingerprint of the layout's files, which changes while the download makes progress.
-    private static func progressFingerprint(in layout: String) -> String {
+    private static func downloadProgressFingerprint(ofLayout layout: String) -> String {
         FileBytes.entryNames(inDirectory: layout).map { "\($0) \(FileStatus("\(layout)/\($0)")?.size ?? 0)" }
             .joined(
                 separator: ",")
@@ -160,7 +164,7 @@ package struct ImageSource {
     }
 
     /// Returns the image's configuration before skopeo converts it to OCI, which drops the health check. Returns null if there is none.
-    func originalConfiguration() throws(CommandError) -> JSON {
+    func imageConfigBeforeOCIConversion() throws(CommandError) -> JSON {
         guard domain == nil else { return .null }
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeout * 1_000
         let run: ExternalToolResult = try runSkopeo(["inspect", "--config", "--raw", reference]) {
@@ -168,7 +172,7 @@ package struct ImageSource {
         }
         // Throw if a registry rejects this request, because the image would otherwise silently lose its health check.
         guard run.hasSucceeded || registry == nil else {
-            throw ImageToolErrors.translateError(run.errorOutput, self)
+            throw ImageToolErrorTranslator.commandError(fromToolOutput: run.errorOutput, source: self)
         }
         return JSON(parsing: run.output) ?? .null
     }

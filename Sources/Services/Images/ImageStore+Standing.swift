@@ -19,7 +19,7 @@ extension ImageStore {
     /// Records the digests of deployed images that the newly stored image `name` is meant to replace.
     ///
     /// - Parameter isChosen: true if a user pulled, imported or built the image; false if it was fetched for a deployment order.
-    func recordReplacedDigests(of name: ContainerImageName, isChosenByUser isChosen: Bool)
+    func recordDeployedDigestsToReplace(of name: ContainerImageName, isChosenByUser isChosen: Bool)
         throws(CommandError)
     {
         let digests: [String] =
@@ -27,21 +27,23 @@ extension ImageStore {
         let (path, text): (String, String) = (
             replacedDigestsFile(name), Set(digests).sorted().joined(separator: "\n")
         )
-        if isChosen { unlink(dockerImportsFile(name)) }
+        if isChosen { unlink(pinnedDockerImportsPath(of: name)) }
         try KeyFiles.writeAtomically(path, Array(text.utf8))
     }
 
     /// Returns the digest that the workload's deployment order pins for the image `name`, if this host should switch to that
     /// image. Returns nil if the domain has no such order, or if the local image is the same version or is meant to replace the
     /// deployed one.
-    package func digestToAdopt(for name: ContainerImageName, in workload: WorkloadName) -> String? {
+    package func deployedDigestToSwitchTo(for name: ContainerImageName, in workload: WorkloadName) -> String?
+    {
         guard
             let order = DeploymentOrderDiskReader.readDeploymentOrder(
                 forKey: PlacementOrder.storeKey(of: workload), scope: .domain, in: paths),
             let digest = order.spec?.images[name]
         else { return nil }
         guard let own = image(name) else { return digest }
-        guard own.digest != digest, order.spec?.isSameVersion(own, as: name) != true else { return nil }
+        guard own.digest != digest, order.spec?.pinsSameMultiPlatformImage(as: own, named: name) != true
+        else { return nil }
         // Earlier releases didn't write the file of replaced digests. Without the file, check whether the image arrived after the
         // deployment order was issued.
         let isMeant: Bool =
@@ -51,14 +53,14 @@ extension ImageStore {
     }
 
     /// Points `name` to the image with this digest, fetching it from another host if necessary.
-    package func adoptDigest(_ digest: String, as name: ContainerImageName) throws(CommandError) {
+    package func fetchAndTagImage(digest: String, as name: ContainerImageName) throws(CommandError) {
         try assignName(name, to: try fetchImage(digest: digest, as: name))
-        try recordReplacedDigests(of: name, isChosenByUser: false)
+        try recordDeployedDigestsToReplace(of: name, isChosenByUser: false)
     }
 
     /// Returns the digest and the origin (multi-platform image info) to put in a deployment order for this host's image. The
     /// deployed digest is retained if `image` is only another platform's build of the same version.
-    package func digestForOrder(
+    package func digestAndOriginToDeploy(
         of image: StoredImage, named name: ContainerImageName, currentSpec standing: WorkloadSpec?
     )
         -> (
@@ -66,7 +68,7 @@ extension ImageStore {
         )
     {
         if let standing, let digest = standing.images[name],
-            digest == image.digest || standing.isSameVersion(image, as: name)
+            digest == image.digest || standing.pinsSameMultiPlatformImage(as: image, named: name)
         {
             return (
                 digest,
@@ -79,13 +81,13 @@ extension ImageStore {
         // image's platforms.
         return (
             image.digest,
-            origin(of: image.digest, named: name)
-                ?? (isFromRegistry(name) ? nil : MultiPlatformImageInfo(of: image))
+            registryOrigin(ofDigest: image.digest, named: name)
+                ?? (wasPulledFromRegistry(name) ? nil : MultiPlatformImageInfo(of: image))
         )
     }
 
     /// Returns whether the name's current image came from its registry.
-    package func isFromRegistry(_ name: ContainerImageName) -> Bool {
+    package func wasPulledFromRegistry(_ name: ContainerImageName) -> Bool {
         var target = [CChar](repeating: 0, count: 128)
         let count = readlink(originSymlinkPath(name), &target, target.count)
         return count > 0
@@ -108,7 +110,8 @@ extension ImageStore {
 }
 
 extension WorkloadSpec {
-    fileprivate func isSameVersion(_ image: StoredImage, as name: ContainerImageName) -> Bool {
+    fileprivate func pinsSameMultiPlatformImage(as image: StoredImage, named name: ContainerImageName) -> Bool
+    {
         !image.index.isEmpty && imageOrigins[name.fullName]?.index == image.index
     }
 

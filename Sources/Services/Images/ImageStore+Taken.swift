@@ -10,18 +10,22 @@ import Workloads
 
 extension ImageStore {
     /// Returns the path of the file that has a line `NAMESPACE/NAME DIGEST` for each service with a pinned image.
-    func dockerImportsFile(_ name: ContainerImageName) -> String { paths.imageMetadataFile(name) + ".taken" }
+    func pinnedDockerImportsPath(of name: ContainerImageName) -> String {
+        paths.imageMetadataFile(name) + ".taken"
+    }
 
     /// Returns, for each service, the digest of the image called `name` that was imported from Docker for that service.
     func dockerImportDigests(of name: ContainerImageName) -> [String: String] {
-        let rows: [[Substring]] = (FileBytes.readText(dockerImportsFile(name)) ?? "").split(separator: "\n")
-            .map {
-                $0.split(separator: " ")
-            }
+        let rows: [[Substring]] = (FileBytes.readText(pinnedDockerImportsPath(of: name)) ?? "").split(
+            separator: "\n"
+        )
+        .map {
+            $0.split(separator: " ")
+        }
         return Dictionary(rows.filter { $0.count == 2 }.map { (String($0[0]), String($0[1])) }) { $1 }
     }
 
-    package func dockerImportedImage(_ name: ContainerImageName, for workload: WorkloadName) -> StoredImage? {
+    package func pinnedDockerImport(of name: ContainerImageName, for workload: WorkloadName) -> StoredImage? {
         dockerImportDigests(of: name)[workload.description].flatMap { image(name, digest: $0) }
     }
 
@@ -36,6 +40,6 @@ extension ImageStore {
             $1
         }
         let lines: [String] = digests.map { "\($0) \($1)\n" }.sorted()
-        try KeyFiles.writeAtomically(dockerImportsFile(name), Array(lines.joined().utf8))
+        try KeyFiles.writeAtomically(pinnedDockerImportsPath(of: name), Array(lines.joined().utf8))
     }
 }

@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   skopeo copies into a separate layout below `coming` (`BlobStaging`). A layer that is already present isn't downloaded
+//   skopeo copies into a separate layout below `coming` (`BlobStagingDirectory`). A layer that is already present isn't downloaded
 //   again, even after an interrupted copy. umoci unpacks the image next to that layout. Both are renamed into place once they
 //   are complete and synced, and only then is the name written, so a partial image is never found. Before that, files of
 //   layers shared with other images become hard links to theirs (`ImageTreeDeduplicator`).
@@ -59,7 +59,7 @@ package struct ImageStore {
     }
 
     /// Returns the local image of `name` whose index digest in the registry is `index`.
-    package func image(_ name: ContainerImageName, index: String) -> StoredImage? {
+    package func image(_ name: ContainerImageName, indexDigest index: String) -> StoredImage? {
         (images() + images(in: paths.pinnedImagesDirectory)).first {
             $0.name == name.fullName && $0.index == index && !index.isEmpty
                 && FileStatus(paths.unpackedImageDirectory($0)) != nil
@@ -87,7 +87,7 @@ package struct ImageStore {
             let found = RegistryLogin.find(for: name)
             login = found.map { $0.isKnownToSkopeo ? nil : $0.login } ?? access.login(for: name)
         }
-        return try access.withStoredVariables(name) { () throws(CommandError) in
+        return try access.withStoredProxyEnvironment(for: name) { () throws(CommandError) in
             try download(source, as: name, login: login, assignsName: takesName)
         }
     }
@@ -112,14 +112,16 @@ package struct ImageStore {
         var source = source
         source.login = login
         let version = try source.resolveTagToDigest(name)
-        let staging = BlobStaging(layout: layout, paths: paths)
+        let staging = BlobStagingDirectory(layout: layout, paths: paths)
         if source.domain == nil {
-            try staging.stageAndCommit { () throws(CommandError) in try source.copy(into: layout) }
+            try staging.downloadThenMoveToSharedBlobs { () throws(CommandError) in
+                try source.copyImage(intoOCILayout: layout)
+            }
         } else {
             // Blobs from other hosts go directly to the shared blob directory. Complete blobs are renamed into place, and partial
             // downloads stay in that directory so that they can be resumed.
-            try staging.linkSharedBlobDirectory()
-            try source.copy(into: layout)
+            try staging.symlinkLayoutToSharedBlobs()
+            try source.copyImage(intoOCILayout: layout)
         }
         let document = try ImageMetadata(in: layout)
         guard document.system == "linux", ImageArchitecture.canRun(document.architecture) else {
@@ -128,23 +130,27 @@ package struct ImageStore {
                     + ImageArchitecture.own,
                 fix: "choose an image for \(ImageArchitecture.own), or install qemu-user-static")
         }
-        var stored = document.storedImage(as: name, original: try source.originalConfiguration())
+        var stored = document.makeStoredImage(
+            named: name, originalConfig: try source.imageConfigBeforeOCIConversion())
         stored.arrived = UInt64(WallTime.currentSeconds()) * 1_000
         if let version { (stored.index, stored.platforms) = version }
         stored.hasOneOwner = try mappedUserIDCount() == 1
-        try unpack(layout, document, stored, temporaryDirectory: tree)
+        try unpackImageLayers(layout, document, stored, temporaryDirectory: tree)
         try commitLayout(layout, at: "\(paths.imageLayoutsDirectory)/\(stored.hash)")
         if takesName {
             try assignName(name, to: stored)
-            try recordReplacedDigests(of: name, isChosenByUser: source.domain == nil && !source.isOrdered)
+            try recordDeployedDigestsToReplace(
+                of: name, isChosenByUser: source.domain == nil && !source.isOrdered)
             if source.registry != nil { recordRegistryOrigin(stored, as: name) }
         } else {
-            try pin(stored, as: name, for: stored.digest)
+            try pinByDigest(stored, as: name, for: stored.digest)
         }
         return stored
     }
 
-    func pin(_ image: StoredImage, as name: ContainerImageName, for digest: String) throws(CommandError) {
+    func pinByDigest(_ image: StoredImage, as name: ContainerImageName, for digest: String)
+        throws(CommandError)
+    {
         try write(image, to: paths.imageMetadataFile(name, pinned: digest))
     }
 
@@ -171,7 +177,7 @@ package struct ImageStore {
                 \.isNumber)) ?? 1
     }
 
-    private func unpack(
+    private func unpackImageLayers(
         _ original: String, _ document: ImageMetadata, _ image: StoredImage, temporaryDirectory draft: String
     )
         throws(CommandError)
@@ -190,8 +196,9 @@ package struct ImageStore {
         // original blobs and digest.
         if document.hasZstdLayers {
             layout += ".gzip"
-            try ImageSource(reference: "oci:\(original):image", title: image.title).copy(
-                into: layout, options: ["--dest-compress-format", "gzip", "--dest-compress-level", "1"])
+            try ImageSource(reference: "oci:\(original):image", title: image.title).copyImage(
+                intoOCILayout: layout,
+                options: ["--dest-compress-format", "gzip", "--dest-compress-level", "1"])
         }
         // The final move also runs inside the user namespace, because the image's root directory may not be writable by its owner.
         let script = """
@@ -204,7 +211,7 @@ package struct ImageStore {
         let run = try UserNamespaceRunner.runUnpackScript(
             script,
             [layout, draft, location, image.hasOneOwner ? "--rootless" : "", mesh]
-                + treesSharingLayers(with: document, image),
+                + unpackedImagesSharingLayers(with: document, image),
             into: paths.imagesDirectory,
             makesDevices: true)
         guard !run.hasSucceeded, FileStatus(location) == nil else { return }
@@ -218,12 +225,12 @@ package struct ImageStore {
             throw FileWriteErrors.diskFull(image.title)
         }
         throw CommandError(
-            "cannot unpack \(image.title): \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
+            "cannot unpack \(image.title): \(ImageToolErrorTranslator.lastErrorMessage(inToolOutput: run.errorOutput))",
             fix: "pull it again, or check whether other images unpack")
     }
 
     /// Returns a small set of unpacked trees that together contain all of the image's layers that are already present.
-    private func treesSharingLayers(with document: ImageMetadata, _ image: StoredImage) -> [String] {
+    private func unpackedImagesSharingLayers(with document: ImageMetadata, _ image: StoredImage) -> [String] {
         let others = (images() + images(in: paths.pinnedImagesDirectory)).filter {
             $0.hasOneOwner == image.hasOneOwner && FileStatus(paths.unpackedImageDirectory($0)) != nil
         }.map { other in
@@ -260,7 +267,7 @@ package struct ImageStore {
     /// Removes an image's name. Its files become eligible for removal if no other name refers to them.
     package func remove(_ image: StoredImage) throws(CommandError) {
         let others = images().filter { $0.digest == image.digest && $0.name != image.name }
-        if others.isEmpty, isRunning(image) {
+        if others.isEmpty, isInUse(image) {
             throw CommandError(
                 "\(image.title) is in use by a workload", fix: "stop the workload first; see mesh status")
         }
@@ -271,10 +278,10 @@ package struct ImageStore {
         }
         unlink(originSymlinkPath(name))
         unlink(replacedDigestsFile(name))
-        unlink(dockerImportsFile(name))
+        unlink(pinnedDockerImportsPath(of: name))
     }
 
-    package func isRunning(_ image: StoredImage) -> Bool {
+    package func isInUse(_ image: StoredImage) -> Bool {
         let tree = open(paths.unpackedImageDirectory(image), O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         defer { if tree >= 0 { close(tree) } }
         return tree >= 0 && flock(tree, LOCK_EX | LOCK_NB) < 0
@@ -287,7 +294,7 @@ package struct ImageStore {
         let lock = try acquireStoreLock(LOCK_EX | LOCK_NB)
         defer { if lock >= 0 { close(lock) } }
         guard lock >= 0 else { return }
-        let known = images() + pruneUnusedPins()
+        let known = images() + pruneAndListPinnedImages()
         var over = FileBytes.entryNames(inDirectory: paths.incomingImagesDirectory).map {
             "\(paths.incomingImagesDirectory)/\($0)"
         }
@@ -327,7 +334,7 @@ package struct ImageStore {
     }
 
     /// Deletes the pins that are no longer needed, and returns the images that stay pinned.
-    private func pruneUnusedPins() -> [StoredImage] {
+    private func pruneAndListPinnedImages() -> [StoredImage] {
         let files: [String] = FileBytes.entryNames(inDirectory: paths.pinnedImagesDirectory).filter {
             !$0.contains(".")
         }

@@ -116,7 +116,7 @@ package struct HostImageClient {
             throw CommandError("\(error)", fix: "")
         }
         self.path = path
-        let listener = try HostImageClient.listen(path)
+        let listener = try HostImageClient.makeUnixListener(at: path)
         launch = try ChildLauncherProcess(as: name, calling: [port], in: paths)
         do throws(CommandError) {
             try launch.waitUntilReady()
@@ -132,7 +132,7 @@ package struct HostImageClient {
         unlink(path)
     }
 
-    private static func listen(_ path: String) throws(CommandError) -> Int32 {
+    private static func makeUnixListener(at path: String) throws(CommandError) -> Int32 {
         unlink(path)
         guard let listener = Socket.makeListening(at: path, backlog: 8, isBlocking: false) else {
             let code = errno
@@ -170,7 +170,7 @@ package struct HostImageClient {
 
     /// Sends a request, and retries for 10 s because the host's server may not be listening yet. Giving up early could be fatal,
     /// because no registry may have the image.
-    private func sendRequest(_ request: BlobRequest) throws(CommandError) -> (
+    private func sendRequestWithRetries(_ request: BlobRequest) throws(CommandError) -> (
         connection: Int32, head: HTTPMessageHead.Parts
     ) {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 10_000
@@ -189,7 +189,7 @@ package struct HostImageClient {
     }
 
     private func downloadBlob(_ request: BlobRequest, to file: Int32) throws(CommandError) {
-        let (connection, head) = try sendRequest(request)
+        let (connection, head) = try sendRequestWithRetries(request)
         defer { close(connection) }
         guard let answer = BlobResponseHead(parsing: head.lines), [200, 206].contains(answer.status) else {
             throw CommandError(

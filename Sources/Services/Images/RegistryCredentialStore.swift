@@ -45,7 +45,7 @@ package struct RegistryCredentialStore {
                 RegistryCredentialStore.repositoryKey))
     }
 
-    package func isFollowedForUpdates(_ name: ContainerImageName) -> Bool {
+    package func isRepositoryTrackedForUpdates(_ name: ContainerImageName) -> Bool {
         followedRepositories.contains(RegistryCredentialStore.repositoryKey(name))
     }
 
@@ -82,13 +82,15 @@ package struct RegistryCredentialStore {
 
     /// Stops other processes from removing unused entries until this process exits, because `mesh apply` stores a login before an
     /// order uses its repository.
-    package func suspendUnusedEntryRemoval() {
+    package func blockEntryRemovalUntilExit() {
         try? paths.makeImageDirectories()
         flock(open(paths.registryAccessLockFile, O_RDONLY | O_CREAT | O_CLOEXEC, 0o600), LOCK_SH)
     }
 
     /// Runs `body` with the stored variables that this process lacks added to the environment.
-    func withStoredVariables<Value>(_ name: ContainerImageName, _ body: () throws(CommandError) -> Value)
+    func withStoredProxyEnvironment<Value>(
+        for name: ContainerImageName, _ body: () throws(CommandError) -> Value
+    )
         throws(CommandError)
         -> Value
     {
@@ -103,7 +105,7 @@ package struct RegistryCredentialStore {
 
     /// Removes the entries of repositories that no workload follows any more.
     ///
-    /// - Parameter removed: the workloads whose repositories are checked even during `suspendUnusedEntryRemoval`.
+    /// - Parameter removed: the workloads whose repositories are checked even during `blockEntryRemovalUntilExit`.
     package func removeUnusedEntries(after removed: [WorkloadSpec] = []) {
         guard FileStatus(paths.imagesDirectory) != nil else { return }
         try? updateEntries { entries in

@@ -8,7 +8,7 @@ import SystemIO
 import Workloads
 
 package enum RegistryTagProbe {
-    package enum Answer: Equatable {
+    package enum TagDigestResult: Equatable {
         case digest(String)
         /// The registry requires a login, or rejects the one that was sent.
         case refused
@@ -22,7 +22,7 @@ package enum RegistryTagProbe {
         "application/vnd.oci.image.manifest.v1+json", "application/vnd.docker.distribution.manifest.v2+json",
     ]
 
-    package static func queryDigest(for name: ContainerImageName, _ paths: MeshPaths) -> Answer {
+    package static func queryTagDigest(for name: ContainerImageName, _ paths: MeshPaths) -> TagDigestResult {
         guard let tag = name.tag, !mayUseMirror(name.registry) else { return .unknown }
         let access = RegistryCredentialStore(paths)
         let basic: [String] =
@@ -39,7 +39,7 @@ package enum RegistryTagProbe {
                 HTTPMessageHead(parsing: $0.lines)
             }
         }
-        let answer: Answer? = try? access.withStoredVariables(name) {
+        let answer: TagDigestResult? = try? access.withStoredProxyEnvironment(for: name) {
             var response: HTTPMessageHead? = sendHeadRequest([])
             if response?.status == 401, let challenge = response?.fields["www-authenticate"] {
                 guard let fields = authorizationHeaders(challenge, basic, for: name) else { return .unknown }
@@ -64,16 +64,16 @@ package enum RegistryTagProbe {
         let parts: [String] = challenge.dropFirst("bearer ".count).split(
             separator: "\"", omittingEmptySubsequences: false
         ).map(String.init)
-        func challengeParameter(_ key: String) -> String? {
+        func authChallengeParameter(_ key: String) -> String? {
             parts.dropLast().firstIndex { $0.hasSuffix(key + "=") }.map { parts[$0 + 1] }
         }
         // Require HTTPS for a remote token service, so that the password isn't sent in the clear.
-        guard let realm = challengeParameter("realm"),
+        guard let realm = authChallengeParameter("realm"),
             realm.hasPrefix("https://") || name.hasLocalRegistry && realm.hasPrefix("http://")
         else { return nil }
         let query: [String] =
             ["scope=repository:\(name.repository):pull"]
-            + (challengeParameter("service").map { ["service=\($0)"] } ?? [])
+            + (authChallengeParameter("service").map { ["service=\($0)"] } ?? [])
         guard
             let body = runCurl(
                 ["--get", "--url", realm] + query.flatMap { ["--data-urlencode", $0] }, basic)

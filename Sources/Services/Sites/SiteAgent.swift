@@ -3,11 +3,11 @@
 //
 // Theory of operation
 //
-//   The site agent derives a `SitePlan` from the current deployment orders, and `SiteController` decides which of the plan's
-//   sites to serve. These sites and the `SiteRecordStore` determine the config of the web server Caddy, which runs as the
+//   The site agent derives a `SiteServingPlan` from the current deployment orders, and `SiteController` decides which of the plan's
+//   sites to serve. These sites and the `SiteCredentialStore` determine the config of the web server Caddy, which runs as the
 //   workload `mesh/sites`. Caddy continues to serve while the site agent is down.
 //
-//   The site agent exchanges keys and certificates with the other hosts (`SiteExchangeScheduler`). The hosts take turns at
+//   The site agent exchanges keys and certificates with the other hosts (`SiteCredentialSyncScheduler`). The hosts take turns at
 //   obtaining certificates (`CertificateRenewalScheduler`).
 
 import AgentLogic
@@ -24,11 +24,11 @@ package final class SiteAgent {
     private static let lookMilliseconds = 3_000
 
     private let paths: MeshPaths
-    private var plan = SitePlan([])
+    private var plan = SiteServingPlan([])
     private var orderFiles: [String] = []
-    private var store: SiteRecordStore
+    private var store: SiteCredentialStore
     private var server: CaddySupervisor
-    private var peers = SiteExchangeScheduler()
+    private var peers = SiteCredentialSyncScheduler()
     private var renewal = CertificateRenewalScheduler()
     private var host = (name: "", status: SiteStatus.PeerStatus())
     private var ownChange: [Int] = []
@@ -37,19 +37,19 @@ package final class SiteAgent {
     private var changes: SiteChangeWatcher
 
     /// Returns whether any sites are deployed, or the Caddy workload of former sites still exists.
-    package static func isNeeded(_ paths: MeshPaths) -> Bool {
+    package static func hasSitesOrLeftoverServer(_ paths: MeshPaths) -> Bool {
         if DeploymentOrderDiskReader.readDeploymentOrder(
             forKey: PlacementOrder.storeKey(of: .sites), scope: .host, in: paths) != nil
         {
             return true
         }
         guard let runner = try? RunnerClient(paths) else { return false }
-        return (try? SitePlan.currentRoutes(runner).routes.isEmpty) == false
+        return (try? SiteServingPlan.routesOfDeployedWorkloads(from: runner).routes.isEmpty) == false
     }
 
     package init(_ paths: MeshPaths) throws {
         self.paths = paths
-        store = try SiteRecordStore(paths)
+        store = try SiteCredentialStore(paths)
         server = CaddySupervisor(paths: paths)
         changes = SiteChangeWatcher(paths)
     }
@@ -64,7 +64,8 @@ package final class SiteAgent {
             let hasEnded = [peers.reapFinishedExchanges(at: now), renewal.reapFinishedJobs(at: now)].contains(
                 true)
             let stamps = [
-                orderPaths.flatMap(SiteRecordStore.changeStamp), SiteRecordStore.changeStamp(store.directory),
+                orderPaths.flatMap(SiteCredentialStore.fileChangeStamp),
+                SiteCredentialStore.fileChangeStamp(at: store.directory),
             ]
             if hasEnded || stamps != seen || now >= nextCheckAt {
                 guard let runner = try RunnerClient(paths) else {
@@ -73,13 +74,15 @@ package final class SiteAgent {
                 // Also reread the deployment orders every 30 seconds, because on a full disk an order can change without its file
                 // changing.
                 if stamps.first != seen.first || now >= plansAt {
-                    try readOrders(runner)
+                    try reloadDeploymentOrders(runner)
                     plansAt = now + 30_000
                 }
                 try reconcile(runner, at: now)
                 // Check only hourly if there are no sites, because the site agent's queries would keep an idle runner process
                 // from exiting.
-                let pause = server.isStarting ? 100 : plan.routes.isEmpty ? 3_600_000 : checkInterval(at: now)
+                let pause =
+                    server.isStarting
+                    ? 100 : plan.routes.isEmpty ? 3_600_000 : nextCheckDelayMilliseconds(at: now)
                 seen = stamps
                 nextCheckAt = now + pause
             }
@@ -92,12 +95,13 @@ package final class SiteAgent {
         }
     }
 
-    private func checkInterval(at now: Int) -> Int {
+    private func nextCheckDelayMilliseconds(at now: Int) -> Int {
         let isSettled: Bool =
             status.problem == nil && status.blocked.isEmpty && status.others.isEmpty && status.isShared
             && status == written && !renewal.hasDueTasks
         return isSettled
-            ? changes.pace.delay(atLeast: SiteAgent.lookMilliseconds, at: now) : SiteAgent.lookMilliseconds
+            ? changes.pace.delayUntilNextRun(atLeast: SiteAgent.lookMilliseconds, at: now)
+            : SiteAgent.lookMilliseconds
     }
 
     /// The paths to check for changes: the order directories, and the order files that have sites. Those files are listed because
@@ -106,8 +110,8 @@ package final class SiteAgent {
         DeploymentOrderScope.allCases.map(paths.deploymentOrdersDirectory) + orderFiles
     }
 
-    private func readOrders(_ runner: RunnerClient) throws {
-        plan = try SitePlan(runner)
+    private func reloadDeploymentOrders(_ runner: RunnerClient) throws {
+        plan = try SiteServingPlan(runner)
         orderFiles = Set(
             plan.routes.map { paths.deploymentOrderFile(PlacementOrder.storeKey(of: $0.workload), $0.scope) }
         )
@@ -126,34 +130,36 @@ package final class SiteAgent {
     }
 
     private func reconcile(_ runner: RunnerClient, at now: Int) throws {
-        if store.directory != (try SiteRecordStore.directory(paths)) { store = try SiteRecordStore(paths) }
+        if store.directory != (try SiteCredentialStore.storeDirectoryPath(paths)) {
+            store = try SiteCredentialStore(paths)
+        }
         if store.localChangeStamp != ownChange {
             ownChange = store.localChangeStamp
             peers.scheduleExchanges(at: now)
         }
         store.reload()
-        host.status.hasLego = SiteTool.lego.path != nil
+        host.status.hasLego = SiteExternalProgram.lego.path != nil
         // The other reachable hosts, or nil if their statuses haven't been received yet.
         var others: [HostStatus]? = []
-        if !self.plan.digest(.domain).isEmpty {
+        if !self.plan.sitesDigest(in: .domain).isEmpty {
             let all = try DomainHosts(runner)?.allHosts() ?? []
             others =
                 all.isEmpty
                 ? nil : all.filter { $0.isAlive && $0.hostStatus.host != host.name }.map(\.hostStatus)
         }
-        if let others { peers.updatePeers(others) }
-        let plan: SitePlan = server.removingRejectedSites(self.plan)
+        if let others { peers.updatePeers(reachableHosts: others) }
+        let plan: SiteServingPlan = server.removingSitesCaddyRejects(from: self.plan)
         try server.reconcile(plan, store, runner, at: now)
         if others != nil {
             // Request certificates only if some host is serving the sites, because an unanswered ACME challenge counts against
             // the certificate authority's rate limit.
             let isServed = server.problem == nil || peers.peerStatuses.values.contains { $0.problem.isEmpty }
-            renewal.startDueTasks(
+            renewal.startDueTasksIfOwnTurn(
                 plan, store, &peers, host: host, isServing: !server.isStarting && isServed, at: now)
         }
         if !server.isStarting {
             (status.ownPlan, status.domainPlan, status.store) = (
-                plan.digest(.host), plan.digest(.domain), store.digest
+                plan.sitesDigest(in: .host), plan.sitesDigest(in: .domain), store.digest
             )
         } else {
             status.store = ""
@@ -167,10 +173,10 @@ package final class SiteAgent {
         status.blocked = server.blocked
         status.signingProblem = server.signingProblem
         status.orderProblem = renewal.problem
-        status.isShared = peers.haveExchanged(at: now)
+        status.isShared = peers.haveAllResponsiveHostsSynced(at: now)
         status.others = peers.problems
         if status != written, (try? status.write(paths)) != nil { written = status }
-        SiteAlerts.writeAlerts(self.plan, store, status, paths)
+        SiteAlerts.writeAlertsFile(self.plan, store, status, paths)
         peers.startDueExchanges(paths, at: now)
     }
 }

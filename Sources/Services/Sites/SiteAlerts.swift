@@ -9,8 +9,8 @@ import SystemIO
 import Workloads
 
 enum SiteAlerts {
-    static func writeAlerts(
-        _ plan: SitePlan, _ store: SiteRecordStore, _ status: SiteStatus, _ paths: MeshPaths
+    static func writeAlertsFile(
+        _ plan: SiteServingPlan, _ store: SiteCredentialStore, _ status: SiteStatus, _ paths: MeshPaths
     ) {
         let names = plan.isWanted ? plan.byName.keys.sorted() : []
         var troubles = names.compactMap {
@@ -30,23 +30,25 @@ enum SiteAlerts {
     }
 
     private static func certificateAlert(
-        of name: String, _ plan: SitePlan, _ store: SiteRecordStore, at now: Int
+        of name: String, _ plan: SiteServingPlan, _ store: SiteCredentialStore, at now: Int
     )
         -> AlertCondition?
     {
-        var (end, warning, advice) = (0, SiteReport.warningSeconds, "replace its files, and apply again")
-        switch plan.certificateSource(for: name) {
+        var (end, warning, advice) = (
+            0, SiteStatusReport.warningSeconds, "replace its files, and apply again"
+        )
+        switch plan.certificateSource(forHostName: name) {
         case .none, .own: return nil
         case .files:
             let text = plan.byName[name]?.lazy.compactMap { $0.site.contents["certificate"] }.first
             guard let facts = text.flatMap({ X509Summary(pem: $0) }) else { return nil }
             end = facts.end
         case .acme:
-            guard let order = CertificateOrder(plan.certificateSubject(of: name), in: plan) else {
+            guard let order = ACMECertificateOrder(plan.certificateName(covering: name), in: plan) else {
                 return nil
             }
             guard let held = store[.certificate, order.name] else {
-                return order.lastFailure(in: store).map { _ in
+                return order.lastFailedAttempt(in: store).map { _ in
                     AlertCondition(
                         .site, name, on: "", "run mesh site list for the certificate authority's response")
                 }

@@ -12,7 +12,7 @@ struct SiteChangeWatcher {
     /// The polling interval if the kernel or the runner can't report changes.
     private static let blindMilliseconds = 250
 
-    private(set) var pace = ReconcileBackoff(at: MonotonicTime.millisecondsExcludingSuspend())
+    private(set) var pace = ReconciliationBackoff(at: MonotonicTime.millisecondsExcludingSuspend())
     private let paths: MeshPaths
     private var revisions: RunnerStateWatcher
     private let files: FileChangeWatcher? = FileChangeWatcher()
@@ -40,7 +40,7 @@ struct SiteChangeWatcher {
         usleep(50_000)
         revisions.waitForChange(milliseconds: 0)
         files?.discardPendingEvents()
-        pace.noteChange(at: MonotonicTime.millisecondsExcludingSuspend())
+        pace.resetAfterChange(at: MonotonicTime.millisecondsExcludingSuspend())
         return true
     }
 }

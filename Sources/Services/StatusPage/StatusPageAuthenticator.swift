@@ -24,10 +24,10 @@ package struct StatusPageAuthenticator {
 
     /// - Parameter announce: shows each new login token to the user.
     package init(announce: @escaping (_ word: String, _ isFirst: Bool) -> Void) throws(CommandError) {
-        directory = try StatusPageAuthenticator.makeSecret()
-        cookie = "mesh=" + (try StatusPageAuthenticator.makeSecret())
+        directory = try StatusPageAuthenticator.makeRandomHexSecret()
+        cookie = "mesh=" + (try StatusPageAuthenticator.makeRandomHexSecret())
         self.announce = announce
-        let first = try StatusPageAuthenticator.makeSecret()
+        let first = try StatusPageAuthenticator.makeRandomHexSecret()
         guard word.update({ $0 = Array(first.utf8) }) != nil else {
             throw CommandError(
                 "cannot save the status page's login token: \(errorText(errno))", fix: "free some memory")
@@ -35,14 +35,14 @@ package struct StatusPageAuthenticator {
         announce(first, true)
     }
 
-    private static func makeSecret() throws(CommandError) -> String {
+    private static func makeRandomHexSecret() throws(CommandError) -> String {
         try KeyFiles.randomKey().withUnsafeBytes { Array($0.prefix(secretBytes)) }.hex
     }
 
     /// Returns a response that grants access if `text` is the current one-time login token, and replaces that token. Returns nil
     /// otherwise.
     func redeemLoginToken(_ text: String) -> HTTPResponse? {
-        guard let next = try? StatusPageAuthenticator.makeSecret() else { return nil }
+        guard let next = try? StatusPageAuthenticator.makeRandomHexSecret() else { return nil }
         let isRight = word.update { word in
             guard isEqualInConstantTime(word, Array(text.utf8)) else { return false }
             word = Array(next.utf8)
@@ -57,12 +57,12 @@ package struct StatusPageAuthenticator {
         return response
     }
 
-    func isSecretPath(_ text: String) -> Bool {
+    func matchesSecretPathComponent(_ text: String) -> Bool {
         isEqualInConstantTime(Array(directory.utf8), Array(text.utf8))
     }
 
     /// Returns whether the request has the session cookie and wasn't made on behalf of another site.
-    func mayReadData(_ request: HTTPRequest) -> Bool {
+    func hasCookieAndIsSameOrigin(_ request: HTTPRequest) -> Bool {
         let cookies = (request.headers["cookie"] ?? "").split { $0 == ";" || $0 == " " }
         return ["same-origin", "none", nil].contains(request.headers["sec-fetch-site"])
             && cookies.contains { isEqualInConstantTime(Array($0.utf8), Array(cookie.utf8)) }

@@ -49,22 +49,23 @@ enum StatusPageReport {
 
     private func generateReport(_ answer: inout CommandOutput, _ directories: MeshDirectories) throws {
         let paths: MeshPaths = directories.paths
-        let all = HostSelection()
+        let all = HostQueryScope()
         switch self {
         case .ps:
-            answer = try PsReport.commandOutput(
-                try RunnerClient.connectOrStartIfWorkloadsExist(directories), paths, hosts: all, isJSON: true)
+            answer = try PsReport.makeOutput(
+                runner: try RunnerClient.connectOrStartIfWorkloadsExist(directories), paths: paths,
+                hosts: all, isJSON: true)
         case .status:
             let instances: JSON = StatusReport.json(try Instance.allRunning(in: paths), HostMetrics(paths))
             answer.text = "\(JSON.object(["instances": instances]))\n"
-        case .hosts: answer.text = "\(try HostsReport(paths).json)\n"
+        case .hosts: answer.text = "\(try KnownHostsReport(paths).json)\n"
         case .edges: answer = try EdgesReport.makeOutput(about: nil, hosts: all, as: .json, paths)
         case .why:
             answer = try RefusedConnectionsReport(about: nil, hosts: all, paths).commandOutput(
                 last: 100, isJSON: true)
-        case .requests: answer = try RequestsReport.commandOutput(hosts: all, paths)
+        case .requests: answer = try RequestsReport.collectJSONOutput(hosts: all, paths)
         case .check:
-            let findings: [CheckFinding] = VolumeChecks.protectionFindings(paths)
+            let findings: [CheckFinding] = VolumeChecks.copyTakeoverAndBackupFindings(paths)
             let facts = JSON.object([
                 "findings": .list(findings.map(\.json)),
                 "forecast": .list(try HostLossReport(paths).rows.map(\.json)),
@@ -75,7 +76,7 @@ enum StatusPageReport {
             answer = try report.makeOutput(paths, isJSON: true)
         case .logs(let workload):
             let report = LogsReport(LogSelection(patterns: ["\(workload)"], last: 500), hosts: all, as: .json)
-            _ = try report.write(paths) { text, remarks in
+            _ = try report.writeLogs(paths: paths) { text, remarks in
                 answer.text += String(decoding: text, as: UTF8.self)
                 answer.warning += remarks
             }

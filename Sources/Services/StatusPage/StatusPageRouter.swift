@@ -35,7 +35,7 @@ package struct StatusPageRouter {
         guard StatusPageAuthenticator.hasLoopbackHostHeader(request), let first = request.path.first else {
             return StatusPageRouter.refusal
         }
-        guard access.isSecretPath(first) else {
+        guard access.matchesSecretPathComponent(first) else {
             // Don't let a prefetch use up the login token, because a browser prefetches while the URL is typed and may discard
             // the response.
             let isVisit = request.method == "GET" && request.headers["sec-purpose"] == nil
@@ -52,7 +52,7 @@ package struct StatusPageRouter {
         case ["page.js"]:
             return staticFileResponse("javascript", StatusPageAssets.dataScript + StatusPageAssets.viewScript)
         case let parts:
-            guard access.mayReadData(request) else { return StatusPageRouter.refusal }
+            guard access.hasCookieAndIsSameOrigin(request) else { return StatusPageRouter.refusal }
             guard parts.count == 1, let report = StatusPageReport(parts[0], about: request.query["name"])
             else {
                 return .text(.notFound, "the page has no such data")

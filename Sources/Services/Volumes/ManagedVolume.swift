@@ -56,7 +56,8 @@ package struct ManagedVolume {
     }
 
     /// Returns the workloads in `kept` that use this volume.
-    package func workloadsUsingVolume(_ kept: [ManagedWorkload], in paths: MeshPaths) -> [ManagedWorkload] {
+    package func workloadsUsingVolume(among kept: [ManagedWorkload], in paths: MeshPaths) -> [ManagedWorkload]
+    {
         kept.filter { workload in
             guard workload.workload.namespace == namespace,
                 let spec = WorkloadSpec.storedSpec(of: workload.workload, in: paths),
@@ -70,7 +71,7 @@ package struct ManagedVolume {
 
     package func requireNotRunning(_ directories: MeshDirectories) throws(CommandError) {
         guard let runner = try RunnerClient.connectOrStartIfWorkloadsExist(directories) else { return }
-        let running = workloadsUsingVolume(try runner.listInstances(), in: directories.paths).filter {
+        let running = workloadsUsingVolume(among: try runner.listInstances(), in: directories.paths).filter {
             $0.process != 0
         }.map(
             \.workload.description)
@@ -102,7 +103,7 @@ package struct ManagedVolume {
     package var isBindMountLink: Bool { name.hasPrefix("bind-") && linkTarget != nil }
 
     /// Throws if the volume is a broken symbolic link, which a backup would silently omit.
-    package func requireIntactLink() throws(CommandError) {
+    package func requireSymlinkNotBroken() throws(CommandError) {
         guard FileStatus(directory) == nil else { return }
         throw CommandError(
             "\(qualifiedName) is a broken symbolic link", fix: "mount the disk that \(directory) points to")

@@ -13,17 +13,18 @@ package enum VolumeChecks {
     package static func findings(_ paths: MeshPaths) -> [CheckFinding] {
         let hostStatuses = ((try? DomainHosts.connectIfDomainStateReceived(paths)?.allHosts()) ?? []).map(
             \.hostStatus)
-        return setAsideVolumeFindings(hostStatuses, paths) + blockedVolumeFindings(paths)
-            + pausedServiceFindings(paths) + homeHostFindings(paths)
-            + returnedHostFindings(paths)
+        return cleanUpLayersAndReportSetAsideVolumes(hosts: hostStatuses, paths: paths)
+            + findingsForVolumesBlockingStart(paths)
+            + pausedServiceFindings(paths) + missingOrConflictingHomeFindings(paths)
+            + reconnectedOffHostFindings(paths)
             + MovedBindMountReport.unusedDirectoryMessages(of: nil, paths).map {
                 .note("volumes", $0, fix: "")
             }
-            + protectionFindings(paths)
+            + copyTakeoverAndBackupFindings(paths)
     }
 
     /// Returns the findings about copies, takeovers and backups, with their ages. Unlike `findings`, this has no side effects.
-    package static func protectionFindings(_ paths: MeshPaths) -> [CheckFinding] {
+    package static func copyTakeoverAndBackupFindings(_ paths: MeshPaths) -> [CheckFinding] {
         let hosts: [HostStatusAndLiveness] =
             (try? DomainHosts.connectIfDomainStateReceived(paths)?.allHosts()) ?? []
         let own = ImageServerWorkload.localHostName(paths)
@@ -36,22 +37,25 @@ package enum VolumeChecks {
                         of: volume)
             }
             let record: VolumeRecord? = recordAtHome(of: group.volumes[0])
-            return (group.copies > 1 ? [copiesFinding(group, hosts, record?.trouble ?? "")] : [])
-                + takeoverFindings(group, paths)
-                + (group.backups.isEmpty ? [] : [backupsFinding(group, recordAtHome, paths)])
+            return
+                (group.copies > 1
+                ? [volumeCopyStatusFinding(for: group, hosts: hosts, problem: record?.trouble ?? "")] : [])
+                + failoverReadinessFindings(for: group, paths: paths)
+                + (group.backups.isEmpty
+                    ? [] : [backupStatusFinding(for: group, recordOfVolume: recordAtHome, paths: paths)])
         }
     }
 
     /// Reports volumes that have several home hosts, and protected volumes (with copies, backups or takeover) that have no home
     /// host. A rollback in release 0.3.0 could cause this.
-    private static func homeHostFindings(_ paths: MeshPaths) -> [CheckFinding] {
+    private static func missingOrConflictingHomeFindings(_ paths: MeshPaths) -> [CheckFinding] {
         let works: [DeployedWorkloadList.PlacedWorkload] =
             (try? DomainHosts.connectIfDomainStateReceived(paths)?.placedWorkloads().works) ?? []
         let homeless: [DeployedWorkloadList.PlacedWorkload] = works.filter {
             $0.homeHost.isEmpty && !$0.volumes.isEmpty && $0.placement.count != .eachHost
                 && ($0.placement.isExclusive || $0.placement.data.isProtected)
         }
-        return VolumeHomeConflict.conflicts(in: works).map {
+        return SplitHomeVolume.conflicts(in: works).map {
             .error("volumes", $0.error.what, fix: $0.error.fix)
         }
             + homeless.map {
@@ -64,7 +68,7 @@ package enum VolumeChecks {
             }
     }
 
-    private static func returnedHostFindings(_ paths: MeshPaths) -> [CheckFinding] {
+    private static func reconnectedOffHostFindings(_ paths: MeshPaths) -> [CheckFinding] {
         ((try? DomainHosts.connectIfDomainStateReceived(paths)?.fetchDomainVolumeView().returnedHosts) ?? [])
             .map {
                 .note(
@@ -97,7 +101,7 @@ package enum VolumeChecks {
             }
     }
 
-    private static func blockedVolumeFindings(_ paths: MeshPaths) -> [CheckFinding] {
+    private static func findingsForVolumesBlockingStart(_ paths: MeshPaths) -> [CheckFinding] {
         guard let runner = try? RunnerClient(paths) else { return [] }
         return [DomainHosts(own: runner), DomainHosts.connectIfDomainStateReceived(paths)].compactMap { $0 }
             .flatMap {
@@ -115,7 +119,9 @@ package enum VolumeChecks {
             }
     }
 
-    private static func setAsideVolumeFindings(_ hosts: [HostStatus], _ paths: MeshPaths) -> [CheckFinding] {
+    private static func cleanUpLayersAndReportSetAsideVolumes(hosts: [HostStatus], paths: MeshPaths)
+        -> [CheckFinding]
+    {
         let failures = OrphanedLayerCleanup.cleanUpOrphanedLayers(paths).map {
             CheckFinding.error("volumes", $0.what, fix: $0.fix)
         }
@@ -133,7 +139,7 @@ package enum VolumeChecks {
             (ManagedVolume.all(in: paths).map(\.qualifiedName)
             + hosts.filter { $0.host != own }.flatMap(\.volumes))
             .sorted().compactMap { title in
-                ManagedVolume.laterWritesAdvice(forVersion: title).map {
+                ManagedVolume.newerDatabaseWritesAdvice(forVersion: title).map {
                     .note("volumes", "\(title) \($0)", fix: "")
                 }
             }
@@ -146,7 +152,8 @@ package enum VolumeChecks {
         ]
     }
 
-    private static func takeoverFindings(_ group: VolumeGroup, _ paths: MeshPaths) -> [CheckFinding] {
+    private static func failoverReadinessFindings(for group: VolumeGroup, paths: MeshPaths) -> [CheckFinding]
+    {
         guard group.takesOver,
             let report = try? TakeoverReport(group, DomainHosts.connectIfDomainStateReceived(paths))
         else {
@@ -156,8 +163,8 @@ package enum VolumeChecks {
         return [report.isReady ? .ok("takeover", text) : .error("takeover", text, fix: report.fix)]
     }
 
-    private static func copiesFinding(
-        _ group: VolumeGroup, _ hosts: [HostStatusAndLiveness], _ trouble: String
+    private static func volumeCopyStatusFinding(
+        for group: VolumeGroup, hosts: [HostStatusAndLiveness], problem trouble: String
     )
         -> CheckFinding
     {
@@ -186,20 +193,20 @@ package enum VolumeChecks {
                 fix: "the copies are not being updated; try mesh volume copy \(group.volumes[0])")
         }
         let isPossible: Bool =
-            hosts.count { $0.isAlive && group.meetsConditions($0.hostStatus) } >= group.copies
+            hosts.count { $0.isAlive && group.placementConditionsAreMet(by: $0.hostStatus) } >= group.copies
         return .error(
             "copies", text,
             fix: isPossible
                 ? "the next copy is pending" : "the copies need more hosts that may run the service")
     }
 
-    private static func backupsFinding(
-        _ group: VolumeGroup, _ record: (String) -> VolumeRecord?, _ paths: MeshPaths
+    private static func backupStatusFinding(
+        for group: VolumeGroup, recordOfVolume record: (String) -> VolumeRecord?, paths: MeshPaths
     )
         -> CheckFinding
     {
         let settings = group.backups.first ?? BackupSettings()
-        let state = (record(group.volumes[0])?.backups ?? .init()).resetUnlessMatching(settings)
+        let state = (record(group.volumes[0])?.backups ?? .init()).emptiedIfDestinationOrKeyChanged(settings)
         func ageText(_ time: UInt64) -> String {
             time == 0
                 ? "never"
@@ -207,14 +214,15 @@ package enum VolumeChecks {
         }
         let text =
             "\(group.title): backed up \(ageText(state.time)), restore tested \(ageText(state.trialTime))"
-            + (RestoreCheck.checks(for: group, paths).isEmpty
+            + (BackupRestoreTrial.makeTrials(for: group, paths).isEmpty
                 ? ", startup not tested" : ", startup tested \(ageText(state.startTime))")
         // Check for a missing repository now, because the next backup may be a day away. This check comes first, because a backup
         // whose disk vanished midway has recorded a misleading error.
         if state.hasRepository, settings.repository.hasPrefix("/"),
             group.home.isEmpty || group.home == ImageServerWorkload.localHostName(paths),
             FileStatus(settings.repository + "/config") == nil,
-            let loss = try? BackupDestination(settings, of: group, paths).lostRepositoryError(nil)
+            let loss = try? BackupDestination(settings, of: group, paths).missingOrUnopenableRepositoryError(
+                reason: nil)
         {
             return .error("backups", text, fix: loss.description)
         }

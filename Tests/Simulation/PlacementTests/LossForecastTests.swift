@@ -30,8 +30,8 @@ import Workloads
         var list = DeployedWorkloadList()
         (list.host, list.works) = (world.hosts[0].placer.hostStatus.host, [work])
         let hosts = world.hosts.map { HostStatusAndLiveness(hostStatus: $0.placer.hostStatus, isAlive: true) }
-        let view = DomainVolumeView(list, hosts: hosts, seen: [:], now: 0)
-        let forecast = LossForecast(losing: hosts[0].hostStatus, [], view).lines.map(\.outcome)
+        let view = VolumePlacementView(list, hosts: hosts, seen: [:], now: 0)
+        let forecast = HostLossForecast(losing: hosts[0].hostStatus, [], view).lines.map(\.outcome)
         world.crash(0)
         world.run(for: .seconds(20))
         let gained = world.hosts[1...].filter { $0.programs.count == 2 }.map(\.placer.hostStatus.host)
@@ -49,9 +49,9 @@ import Workloads
         var made = BackupSettings()
         (made.repository, made.password) = ("/mnt/backups", "one")
         var record = VolumeRecord(volumes: ["shop/data"], epoch: 1)
-        record.backups = record.backups.resetUnlessMatching(made)
+        record.backups = record.backups.emptiedIfDestinationOrKeyChanged(made)
         record.backups.time = 970
-        func outcomes(_ change: (inout BackupSettings) -> Void) -> [LossForecast.Outcome] {
+        func outcomes(_ change: (inout BackupSettings) -> Void) -> [HostLossForecast.ServiceOutcome] {
             var spec = WorkloadSpec(workload: name(0), configuration: [], source: "", directory: "/")
             (spec.volumes, spec.placement.home, spec.placement.data.backup) = (record.volumes, "a", made)
             change(&spec.placement.data.backup!)
@@ -60,8 +60,8 @@ import Workloads
             statuses[0].details.volumeRecords = [record]
             let hosts = statuses.map { HostStatusAndLiveness(hostStatus: $0, isAlive: true) }
             let group = VolumeGroup(members: [.init(spec: spec, isStopped: false, turn: 0)])
-            let view = DomainVolumeView(DeployedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
-            return LossForecast(losing: statuses[0], [group], view).lines.map(\.outcome)
+            let view = VolumePlacementView(DeployedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
+            return HostLossForecast(losing: statuses[0], [group], view).lines.map(\.outcome)
         }
         #expect(outcomes { $0.keep = 3 } == [.waitsForBackup(age: 30, place: "/mnt/backups")])
         #expect(outcomes { $0.repository = "/mnt/other" } == [.losesData])
@@ -96,11 +96,11 @@ import Workloads
             list.works.append(work)
         }
         let begin = ContinuousClock.now
-        let view = DomainVolumeView(
+        let view = VolumePlacementView(
             list, hosts: statuses.map { HostStatusAndLiveness(hostStatus: $0, isAlive: true) }, seen: [:],
             now: 1_000)
         let groups = VolumeGroup.groups(of: members)
-        let forecasts = statuses.map { LossForecast(losing: $0, groups, view) }
+        let forecasts = statuses.map { HostLossForecast(losing: $0, groups, view) }
         print("FORECAST: 20 hosts and 500 workloads in \(ContinuousClock.now - begin)")
         for (index, forecast) in forecasts.enumerated() {
             #expect(forecast.lines.count == 25 && forecast.lines.allSatisfy { $0.unmet == nil })

@@ -90,11 +90,11 @@ import Workloads
         ] {
             var controller = SiteController()
             let plans = [before, after].map {
-                SitePlan($0.map { .init(workload: name, scope: .host, site: $0) })
+                SiteServingPlan($0.map { .init(workload: name, scope: .host, site: $0) })
             }
             #expect(
-                controller.recordLoadedPlan(plans[0]).isEmpty
-                    && controller.recordLoadedPlan(plans[1]).isEmpty != isCut,
+                controller.recordPlanAndFindRevokedBackends(plans[0]).isEmpty
+                    && controller.recordPlanAndFindRevokedBackends(plans[1]).isEmpty != isCut,
                 "\(before) \(after)")
         }
     }

@@ -107,7 +107,7 @@ struct PlannerDomain: Equatable {
             HostStatusAndLiveness(hostStatus: status(of: $0), isAlive: true)
         }
         let known = ScopeFacts(
-            scope, DomainVolumeView(list, hosts: hosts, seen: [:], now: 1),
+            scope, VolumePlacementView(list, hosts: hosts, seen: [:], now: 1),
             orders: orders.filter { $0.value.spec != nil })
         var facts = DomainFacts(
             own: scope == .host ? known : .empty(on: manager), domain: scope == .host ? nil : known,
@@ -150,8 +150,8 @@ struct PlannerDomain: Equatable {
         case .formerOrder(let name, _): .order(formerOrders[name])
         case .policy: .policy(nil)
         case .marks: .marks([])
-        case .edits: .edits(RelocatedBindMount.Edits())
-        case .runs: .runs(OneOffRuns())
+        case .edits: .edits(BindMountWithDataElsewhere.LocalEdits())
+        case .runs: .runs(OneOffRunList())
         default: preconditionFailure("the generated projects don't lead to the question \(question)")
         }
     }

@@ -165,7 +165,7 @@ package struct PlannerWorld {
         guard result != .refused || after == before else {
             throw PlannerViolation(.refusalChangesNothing, "the command was refused after a change")
         }
-        if let split = VolumeHomeConflict.conflicts(in: after.works).first {
+        if let split = SplitHomeVolume.conflicts(in: after.works).first {
             throw PlannerViolation(.oneHome, "\(split.volume) is on \(split.hosts)")
         }
         let allowed = Set(command.selection + command.departed(in: before))

@@ -11,7 +11,7 @@ import Workloads
 /// A host's server of sites, and its gateway.
 struct DomainFront {
     var controller = SiteController()
-    var served = SitePlan([])
+    var served = SiteServingPlan([])
     var ports: [ServicePort] = []
     var gateway: WorkloadConfiguration?
     /// The programs whose connections were cut.
@@ -57,21 +57,21 @@ struct SiteWorld {
         let specs: [WorkloadSpec] = specs(on: host)
         front.gateway = GatewayConfigBuilder.gatewayConfiguration(
             for: specs, sites: specs.map(\.placement), current: front.gateway)
-        var plan = SitePlan(
-            specs.flatMap { SitePlan.Route.routes(of: $0.workload, $0.placement, in: .domain) })
+        var plan = SiteServingPlan(
+            specs.flatMap { SiteServingPlan.Route.routes(of: $0.workload, $0.placement, in: .domain) })
         plan.isWanted = true
-        func refusal(_ plan: SitePlan) -> String? {
+        func refusal(_ plan: SiteServingPlan) -> String? {
             plan.routes.contains { $0.site.passwords.contains("bad:x") } ? "a bad user" : nil
         }
-        let admitted: SitePlan = front.controller.removingRejectedRoutes(plan, refusal: refusal)
+        let admitted: SiteServingPlan = front.controller.removingRejectedRoutes(plan, refusal: refusal)
         front.ports =
-            SiteController.partitionPorts(
+            SiteController.splitIntoOpenAndBlockedPorts(
                 of: admitted, alreadyOpen: front.ports, gateway: front.gateway?.publish ?? []
             ) {
                 _ in nil
             }.open
         guard refusal(admitted) == nil else { return }
         front.served = admitted
-        front.cut += front.controller.recordLoadedPlan(admitted).map(\.target)
+        front.cut += front.controller.recordPlanAndFindRevokedBackends(admitted).map(\.target)
     }
 }

@@ -51,20 +51,24 @@ extension Samples {
         let move: HostMessage = .renew(
             volume: "data", to: "b", isLast: false, wantsNotices: true, workloads: ["shop/db"])
         try add("move-request", [move])
-        let file = NamedNode(node: indexes[1].nodes[2] ?? .init(), names: [.init(parent: 1, name: [102])])
-        try add("index-node", [file], write: { $0.encodedParts(2)[0] }, read: { try NamedNode(parts: [$0]) })
+        let file = FileNodeWithNames(
+            node: indexes[1].nodes[2] ?? .init(), names: [.init(parent: 1, name: [102])])
+        try add(
+            "index-node", [file], write: { $0.encodedRowValues(nodeID: 2)[0] },
+            read: { try FileNodeWithNames(parts: [$0]) })
         let page = IndexPage(rows: [.init(key: .init(node: 1, part: 2), value: [3])])
         try add("index-page", [page])
         try add(
-            "index-root", [IndexRoot(volumes: ["data": 1], nodes: 2, bytes: 3, controlFiles: 4, groups: page)]
+            "index-root",
+            [SnapshotIndexRoot(volumes: ["data": 1], nodes: 2, bytes: 3, controlFiles: 4, groups: page)]
         )
-        let batches = bareAndFull(PostgresLogBatch(outcome: .partial)) {
+        let batches = bareAndFull(PostgresWALPageBatch(outcome: .partial)) {
             $0.start = PostgresLogPosition(identity: [1], page: 8_192, snapshotTime: 2)
             $0.time = 3
             $0.pages = [filled(0, 8_192)]
         }
         try add("log-batch", batches)
-        let records = bareAndFull(SiteCredentialRecord(.certificate, "shop.example")) {
+        let records = bareAndFull(SharedSiteCredentialRecord(.certificate, "shop.example")) {
             $0.rank = 1
             $0.host = "a"
             $0.time = 2
@@ -78,18 +82,18 @@ extension Samples {
             $0.fix = "fix"
             $0.isForced = true
         }
-        let exchanges: [SiteRecordExchange.Message] = [
+        let exchanges: [SiteCredentialExchange.Message] = [
             .init(),
             .init(ranks: ["r": 1], records: records, awaited: "shop.example", hasLego: true, problem: "none"),
         ]
         try add(
             "site-exchange", exchanges, by: \.records, write: { $0.encoded() },
-            read: { SiteRecordExchange.Message($0) })
+            read: { SiteCredentialExchange.Message($0) })
     }
 }
 
 extension HostMessage: CanonicalFormat {}
 extension SnapshotIndex: CanonicalFormat {}
 extension IndexPage: CanonicalFormat {}
-extension IndexRoot: CanonicalFormat {}
-extension PostgresLogBatch: CanonicalFormat {}
+extension SnapshotIndexRoot: CanonicalFormat {}
+extension PostgresWALPageBatch: CanonicalFormat {}

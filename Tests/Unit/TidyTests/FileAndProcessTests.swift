@@ -39,10 +39,10 @@ struct FileAndProcessTests {
             #""rm", "-r|\brm -rf -- "#, use: "removeTree or UserNamespaceCommands.removeTrees",
             except: [
                 "UserNamespaceRunner": "files of subordinate ids",
-                "SnapshotUnpacking": "a step of a script that runs with those ids",
-                "ArchiveRestore": "steps of a script that runs with those ids",
+                "SnapshotUnpacker": "a step of a script that runs with those ids",
+                "VolumeArchiveRestorer": "steps of a script that runs with those ids",
                 "OrphanedLayerCleanup": "steps of a script that runs with those ids",
-                "BindMountOriginDirectory": "a step of a script that runs with those ids",
+                "BindMountSourceDirectory": "a step of a script that runs with those ids",
                 "DockerVolumeCopier": "a step of a script that runs with those ids",
             ])
     }

@@ -134,7 +134,8 @@ struct ImportTests {
     func librariesAreSilent() {
         // These files are the mains of child processes, which own their streams.
         let mains = [
-            "AlertDelivery", "RestoreCheck", "BlobServer", "CDIDeviceCatalog", "HostUpgrade", "RelayLoop",
+            "AlertDelivery", "BackupRestoreTrial", "BlobServer", "CDIDeviceCatalog", "HostUpgradeExecutor",
+            "RelayLoop",
             "SnapshotWorker", "StateRelay",
         ]
         for file in SourceTree.sources

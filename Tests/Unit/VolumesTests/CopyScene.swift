@@ -12,7 +12,7 @@ final class CopyScene {
     struct Cut: Error {}
 
     /// An end of a link within this process. It counts and spoils the blocks that it receives.
-    final class Link: SnapshotLink {
+    final class Link: SnapshotTransferConnection {
         let otherHost = "b"
         let stream: FramedStream
         var blocksMaximum = Int.max
@@ -59,9 +59,9 @@ final class CopyScene {
     private(set) var sentBytes = 0
 
     var volume: String { top + "/data" }
-    var roots: [SnapshotRoot] { [SnapshotRoot(name: "data", path: volume)] }
+    var roots: [SnapshotSourceVolume] { [SnapshotSourceVolume(name: "data", path: volume)] }
     var snapshot: String { own.directory }
-    var copy: String { SnapshotStore.directory(.copy, of: ["shop/data"], in: paths) }
+    var copy: String { SnapshotStore.directoryPath(for: .copy, volumes: ["shop/data"], in: paths) }
 
     init() throws {
         paths = MeshPaths(runtime: top, state: top + "/state", config: top, cache: top)
@@ -80,14 +80,14 @@ final class CopyScene {
         try (data + Data(repeating: 7, count: more)).write(to: URL(filePath: "\(volume)/\(name)"))
     }
 
-    func receiver() throws -> CopyReceiver {
-        CopyReceiver(of: ["shop/data"], in: try SnapshotStore(.copy, of: ["shop/data"], in: paths))
+    func receiver() throws -> SnapshotCopyReceiver {
+        SnapshotCopyReceiver(of: ["shop/data"], in: try SnapshotStore(.copy, of: ["shop/data"], in: paths))
     }
 
     /// Takes a snapshot.
     func sender() throws -> SnapshotSender {
         let scan = SnapshotScan(into: snapshot, of: roots)
-        _ = try scan.runPass(.init())
+        _ = try scan.runScanPass(.init())
         try scan.saveSnapshot()
         let sender = try SnapshotSender(own, isDraft: false, readLive: nil)
         offered = sender.digest
@@ -97,7 +97,7 @@ final class CopyScene {
     /// Hashes the volume, and copies nothing.
     func liveSender(isDraft: Bool) throws -> SnapshotSender {
         let scan = SnapshotScan(into: live.directory, of: roots, .init(keepsContent: false))
-        _ = try scan.runPass(.init())
+        _ = try scan.runScanPass(.init())
         try scan.saveSnapshot()
         let sender = try SnapshotSender(live, isDraft: isDraft, readLive: scan.readBlocks)
         offered = sender.digest
@@ -107,7 +107,7 @@ final class CopyScene {
     /// - Returns: how many blocks were sent.
     @discardableResult
     func send(cutAfter limit: Int = .max, isDamaged: Bool = false) throws -> Int {
-        try transfer(cutAfter: limit, isDamaged: isDamaged, sender().send)
+        try transfer(cutAfter: limit, isDamaged: isDamaged, sender().sendSnapshot)
     }
 
     /// Runs a sender in a thread of its own. The receiver's failure is thrown before the sender's.
@@ -132,7 +132,7 @@ final class CopyScene {
         }
         let outcome = Result {
             if digest == nil { _ = try link.stream.receive(atMost: 16) }
-            try receiver().receive(digest ?? offered, over: link)
+            try receiver().receiveSnapshot(digest: digest ?? offered, over: link)
             try link.send(HostMessage.done.encoded())
         }
         shutdown(link.stream.descriptor, Int32(SHUT_RDWR))

@@ -83,6 +83,6 @@ struct FileArchiveTests {
         )
         try Mutations.check(
             "file-archive", of: [property],
-            from: [FileArchive(entries, source: FileArchive.ApplyMetadata()).encoded()])
+            from: [FileArchive(entries, source: FileArchive.ApplyCommandMetadata()).encoded()])
     }
 }

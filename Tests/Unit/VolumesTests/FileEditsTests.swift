@@ -18,28 +18,30 @@ final class FileEditsTests {
     }
 
     /// Copies `user` to `home`, and then changes both.
-    private func edits(user: String, home: String = ":", both: String = ":") throws -> FileEdits {
+    private func edits(user: String, home: String = ":", both: String = ":") throws -> BindMountEditSet {
         try shell(
             "mkdir -p user/sub outside; echo 1 >user/a; echo 1 >user/sub/b; (cd user; \(both)); cp -a user home"
         )
-        let listing = FileListing(
-            directory: "", usedAt: 0, entries: FileState.scanTree(in: top + "/user", known: [:]))
+        let listing = BindMountListing(
+            directory: "", usedAt: 0, entries: FileFingerprint.scanTree(in: top + "/user", known: [:]))
         try shell("(cd user; \(user)); (cd home; \(home))")
-        var edits = FileEdits(
-            from: listing, to: try #require(FileState.scanTree(in: top + "/user", known: [:])))
+        var edits = BindMountEditSet(
+            from: listing, to: try #require(FileFingerprint.scanTree(in: top + "/user", known: [:])))
         for (index, edit) in edits.edits.enumerated() {
-            guard let place = FileLocation(root: top + "/user")?.descendant(edit.path) else { continue }
+            guard let place = ParentRelativeFileLocation(root: top + "/user")?.descendant(edit.path) else {
+                continue
+            }
             edits.edits[index].content = edit.after?.readContent(place.name, in: place.parent) ?? []
         }
         edits.isTrial = false
         return edits
     }
 
-    private func review(_ edits: FileEdits) throws -> EditReview {
-        try EditWriter.apply(edits, to: top + "/home", setAsideDirectory: top + "/aside/now")
+    private func review(_ edits: BindMountEditSet) throws -> FileEditsResponse {
+        try VolumeEditWriter.apply(edits, to: top + "/home", setAsideDirectory: top + "/aside/now")
     }
 
-    private func conflicts(_ edits: FileEdits) throws -> [String] { try review(edits).conflicts }
+    private func conflicts(_ edits: BindMountEditSet) throws -> [String] { try review(edits).conflicts }
 
     @Test(
         "the home ends up as the user's directory is",
@@ -74,7 +76,7 @@ final class FileEditsTests {
     func links() throws {
         #expect(
             try conflicts(edits(user: "echo 2 >sub/c", home: "rm -r sub; ln -s ../outside sub")) == ["sub/c"])
-        #expect(FileLocation(root: top + "/home")?.descendant("../outside") == nil)
+        #expect(ParentRelativeFileLocation(root: top + "/home")?.descendant("../outside") == nil)
     }
 
     @Test("removed and replaced files are set aside")
@@ -86,11 +88,11 @@ final class FileEditsTests {
     @Test("a volume that is a single file keeps its inode, and its former content is set aside")
     func singleFile() throws {
         try shell("echo 1 >user; cp -a user home; ln home mounted")
-        let listing = FileListing(
-            directory: "", usedAt: 0, entries: FileState.scanTree(in: top + "/user", known: [:]))
+        let listing = BindMountListing(
+            directory: "", usedAt: 0, entries: FileFingerprint.scanTree(in: top + "/user", known: [:]))
         try shell("echo 22 >user")
-        var edits = FileEdits(
-            from: listing, to: try #require(FileState.scanTree(in: top + "/user", known: [:])))
+        var edits = BindMountEditSet(
+            from: listing, to: try #require(FileFingerprint.scanTree(in: top + "/user", known: [:])))
         (edits.edits[0].content, edits.isTrial) = (Array("22\n".utf8), false)
         #expect(try !review(edits).isBlocked)
         try shell("grep -qx 22 mounted; grep -qx 1 aside/now")
@@ -143,10 +145,10 @@ final class FileEditsTests {
         arguments: ["echo 2 >a", "rm a"])
     func inUse(_ change: String) throws {
         var edits = try edits(user: change)
-        let inode = try #require(FileLocation(root: top + "/home")?.descendant("a")?.inode)
+        let inode = try #require(ParentRelativeFileLocation(root: top + "/home")?.descendant("a")?.inode)
         for inodes in [[inode], nil] as [Set<UInt64>?] {
             edits.filesInUse.inodes = inodes
-            #expect(try review(try FileEdits(canonical: edits.encoded())).openFiles == ["a"])
+            #expect(try review(try BindMountEditSet(canonical: edits.encoded())).openFiles == ["a"])
         }
         try shell("grep -q 1 home/a")
         let maps =
@@ -158,7 +160,7 @@ final class FileEditsTests {
     func mounted() throws {
         var edits = try edits(user: "echo 2 >a; rm -r sub", home: "ln a ../mounted")
         edits.filesInUse.mounts = ["a", "sub"]
-        #expect(try review(try FileEdits(canonical: edits.encoded())).openFiles == ["sub"])
+        #expect(try review(try BindMountEditSet(canonical: edits.encoded())).openFiles == ["sub"])
         edits.filesInUse.mounts = ["a"]
         #expect(try !review(edits).isBlocked)
         try shell("grep -qx 2 mounted; grep -qx 1 aside/now/a")
@@ -173,10 +175,11 @@ final class FileEditsTests {
     @Test("an edit that keeps a file's size and time is found")
     func fixedTime() throws {
         try shell("mkdir user; echo 1 >user/a; touch -d @1 user/a")
-        let known = try #require(FileState.scanTree(in: top + "/user", known: [:]))
+        let known = try #require(FileFingerprint.scanTree(in: top + "/user", known: [:]))
         try shell("echo 2 >user/a; touch -d @1 user/a")
-        let current = try #require(FileState.scanTree(in: top + "/user", known: known))
-        let edits = FileEdits(from: FileListing(directory: "", usedAt: 0, entries: known), to: current)
+        let current = try #require(FileFingerprint.scanTree(in: top + "/user", known: known))
+        let edits = BindMountEditSet(
+            from: BindMountListing(directory: "", usedAt: 0, entries: known), to: current)
         #expect(edits.edits.map(\.path) == ["a"])
     }
 
@@ -189,12 +192,12 @@ final class FileEditsTests {
     @Test("an edit is found among 20,000 files")
     func manyFiles() throws {
         try shell("mkdir -p user/modules; cd user/modules; seq 20000 | xargs touch")
-        let listing = FileListing(
-            directory: "", usedAt: 0, entries: FileState.scanTree(in: top + "/user", known: [:]))
+        let listing = BindMountListing(
+            directory: "", usedAt: 0, entries: FileFingerprint.scanTree(in: top + "/user", known: [:]))
         try shell("echo 2 >user/modules/77")
-        let current = try #require(FileState.scanTree(in: top + "/user", known: listing.entries ?? [:]))
-        let stored = try FileListing(canonical: listing.encoded())
-        #expect(FileEdits(from: stored, to: current).edits.map(\.path) == ["modules/77"])
+        let current = try #require(FileFingerprint.scanTree(in: top + "/user", known: listing.entries ?? [:]))
+        let stored = try BindMountListing(canonical: listing.encoded())
+        #expect(BindMountEditSet(from: stored, to: current).edits.map(\.path) == ["modules/77"])
     }
 
     @Test("no damage to edits or a listing ends their readers")
@@ -202,17 +205,17 @@ final class FileEditsTests {
         let property: Mutations.Property = (
             "file-edits",
             { bytes in
-                if let edits = try? FileEdits(canonical: bytes) {
-                    precondition((try? FileEdits(canonical: edits.encoded())) == edits)
+                if let edits = try? BindMountEditSet(canonical: bytes) {
+                    precondition((try? BindMountEditSet(canonical: edits.encoded())) == edits)
                 }
-                if let listing = try? FileListing(canonical: bytes) {
-                    precondition((try? FileListing(canonical: listing.encoded())) == listing)
+                if let listing = try? BindMountListing(canonical: bytes) {
+                    precondition((try? BindMountListing(canonical: listing.encoded())) == listing)
                 }
             }
         )
         let edits = try edits(user: "echo 2 >a")
-        let listing = FileListing(
-            directory: "/a", usedAt: 1, entries: FileState.scanTree(in: top + "/user", known: [:]))
+        let listing = BindMountListing(
+            directory: "/a", usedAt: 1, entries: FileFingerprint.scanTree(in: top + "/user", known: [:]))
         try Mutations.check("file-edits", of: [property], from: [edits.encoded(), listing.encoded()])
     }
 }

@@ -76,19 +76,19 @@ struct FrozenOrderTests {
         let db = try work("db", ["default/data"], on: "a")
         #expect(spec.frozenVolumes == ["default/data"] && spec.volumesNotPinningHost == ["default/data"])
         for running in ["a", "b", "none"] {
-            let next = EmbeddedFileOrderRepair.removingEmbeddedFiles(
-                spec, in: [db], on: hosts(running: spec, on: running))
+            let next = LegacyEmbeddedFileRepair.removingUnsafeEmbeddedFiles(
+                from: spec, in: [db], on: hosts(running: spec, on: running))
             #expect(next.files == [file("secrets.key")] && next.launchVersion == spec.launchVersion)
             #expect(next.placement.home == (running == "b" ? "" : "a"))
             #expect(next.volumesNotPinningHost == (running == "b" ? ["default/data"] : []))
             #expect(
-                EmbeddedFileOrderRepair.removingEmbeddedFiles(
-                    next, in: [db], on: hosts(running: spec, on: running)) == next)
+                LegacyEmbeddedFileRepair.removingUnsafeEmbeddedFiles(
+                    from: next, in: [db], on: hosts(running: spec, on: running)) == next)
         }
         var leased = db
         leased.placement.data.takesOver = true
-        let next = EmbeddedFileOrderRepair.removingEmbeddedFiles(
-            spec, in: [leased], on: hosts(running: spec, on: "a"))
+        let next = LegacyEmbeddedFileRepair.removingUnsafeEmbeddedFiles(
+            from: spec, in: [leased], on: hosts(running: spec, on: "a"))
         #expect(next.frozenVolumes.isEmpty && next.placement.home.isEmpty)
     }
 
@@ -97,10 +97,11 @@ struct FrozenOrderTests {
         let spec = try reader()
         let writer = try reader("data:/data")
         #expect(
-            EmbeddedFileOrderRepair.removingEmbeddedFiles(spec, in: [], on: hosts(running: spec, on: "b"))
+            LegacyEmbeddedFileRepair.removingUnsafeEmbeddedFiles(
+                from: spec, in: [], on: hosts(running: spec, on: "b"))
                 == spec)
-        let next = EmbeddedFileOrderRepair.removingEmbeddedFiles(
-            writer, in: [], on: hosts(running: writer, on: "b"))
+        let next = LegacyEmbeddedFileRepair.removingUnsafeEmbeddedFiles(
+            from: writer, in: [], on: hosts(running: writer, on: "b"))
         #expect(next.frozenVolumes.isEmpty && next.placement.home == "b" && next.volumes == ["default/data"])
     }
 

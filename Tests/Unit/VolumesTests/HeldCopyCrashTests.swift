@@ -14,11 +14,12 @@ struct HeldCopyCrashTests {
         let sender = try scene.sender()
         var record = VolumeRecord(volumes: ["shop/data"], epoch: 3)
         record.source = "a"
-        try StoredVolumeCopy(of: record.volumes, scene.paths).stageRecord(record, sender.digest)
-        if isCommitted { try scene.transfer(sender.send) }
+        try StoredVolumeCopy(of: record.volumes, scene.paths).stageOfferedRecord(
+            record, digest: sender.digest)
+        if isCommitted { try scene.transfer(sender.sendSnapshot) }
 
-        #expect(StoredVolumeCopy.hasUnfinishedTransfer(record, scene.paths))
+        #expect(StoredVolumeCopy.hasUnfinishedTransferCommit(record, scene.paths))
         #expect(try StoredVolumeCopy(of: record.volumes, scene.paths).record == (isCommitted ? record : nil))
-        #expect(!StoredVolumeCopy.hasUnfinishedTransfer(record, scene.paths))
+        #expect(!StoredVolumeCopy.hasUnfinishedTransferCommit(record, scene.paths))
     }
 }

@@ -71,7 +71,7 @@ struct HeldCopyTests {
         #expect(StoredVolumeCopy.abandonedDirectories(excluding: [record], scene.paths, at: later).isEmpty)
         #expect(StoredVolumeCopy.abandonedDirectories(excluding: [], scene.paths, at: later) == [scene.copy])
 
-        let taken = SnapshotStore.directory(.taken, of: record.volumes, in: scene.paths)
+        let taken = SnapshotStore.directoryPath(for: .taken, volumes: record.volumes, in: scene.paths)
         try #require(DurableFileOperations.rename(scene.copy, to: taken))
         #expect(StoredVolumeCopy.abandonedDirectories(excluding: [record], scene.paths, at: later).isEmpty)
         #expect(StoredVolumeCopy.abandonedDirectories(excluding: [], scene.paths, at: later) == [taken])
@@ -121,15 +121,16 @@ struct HeldCopyTests {
     @Test("progress is told after two seconds, then more rarely, and at least each minute")
     func progress() {
         var progress = TransferProgress("sent to b", at: 0)
-        #expect(progress.recordTransferredBytes(1, at: 1_999) == nil)
+        #expect(progress.addBytesAndFormatProgressIfDue(1, at: 1_999) == nil)
         #expect(
-            progress.recordTransferredBytes(2, at: 2_000) == "mesh: \(HumanReadable.bytes(3)) sent to b\n")
+            progress.addBytesAndFormatProgressIfDue(2, at: 2_000)
+                == "mesh: \(HumanReadable.bytes(3)) sent to b\n")
         progress.expected = 9
         #expect(
-            progress.recordTransferredBytes(1, at: 100_000)
+            progress.addBytesAndFormatProgressIfDue(1, at: 100_000)
                 == "mesh: \(HumanReadable.bytes(4)) of \(HumanReadable.bytes(9)) sent to b\n")
         let told = [119_999, 120_000, 1_000_000, 1_059_999, 1_060_000].map {
-            progress.recordTransferredBytes(0, at: $0) != nil
+            progress.addBytesAndFormatProgressIfDue(0, at: $0) != nil
         }
         #expect(told == [false, true, true, false, true])
     }
@@ -159,9 +160,9 @@ struct HeldCopyTests {
         let draft = try scene.liveSender(isDraft: true)
         try scene.write("new", blocks: [4, 7])
         // The receiver throws, so that its caller records nothing.
-        #expect(throws: CommandError.self) { try scene.transfer(draft.send) }
+        #expect(throws: CommandError.self) { try scene.transfer(draft.sendSnapshot) }
         #expect(try scene.copied() == before)
-        #expect(try scene.transfer(scene.liveSender(isDraft: false).send) == 1)
+        #expect(try scene.transfer(scene.liveSender(isDraft: false).sendSnapshot) == 1)
         #expect(try scene.copied() == scene.original())
         // An ordinary snapshot of the same files has the same digest.
         #expect(try scene.send() == 0 && scene.sentBytes == 0)
@@ -169,7 +170,7 @@ struct HeldCopyTests {
         try scene.write("table", blocks: [1, 8])
         let last = try scene.liveSender(isDraft: false)
         try scene.write("table", blocks: [1, 9])
-        #expect(throws: CommandError.self) { try scene.transfer(last.send) }
+        #expect(throws: CommandError.self) { try scene.transfer(last.sendSnapshot) }
     }
 
     @Test("a copy of 0.2.0 opens, its interrupted update is finished, and only later changes travel")

@@ -23,8 +23,9 @@ struct HomeChangeTests {
     }
 
     private func sent(_ spec: WorkloadSpec, after last: WorkloadSpec?) throws -> WorkloadSpec {
-        let subject = PlacementOrder.DeploymentAction.run(spec, isStopped: false, turn: 0).continuingLease(
-            of: last, at: 1)
+        let subject = PlacementOrder.DeploymentAction.run(spec, isStopped: false, turn: 0)
+            .inheritingTakeoverLease(
+                from: last, at: 1)
         let sent = try #require(
             PlacementOrder(domain: nil, issuedAt: KeyFiles.nowInWholeSeconds(), subject: subject).spec)
         #expect(try WorkloadSpec(canonical: sent.encoded()) == sent)
@@ -48,14 +49,14 @@ struct HomeChangeTests {
 
     @Test("a former home retires a restored backup only once the data has a later epoch")
     func restoredAtFormerHome() throws {
-        var local = VolumeController.LocalState()
+        var local = VolumeController.LocalVolumeState()
         local.records = [VolumeRecord(volumes: ["shop/data"], epoch: 0)]
         local.lineages = ["shop/data": VolumeIdentityRecord(adopting: nil, over: 2, nonce: 7)]
         for (epoch, former) in [(2, []), (3, ["shop/data"])] as [(UInt64, [String])] {
             let group = VolumeGroup(members: [
                 .init(spec: try spec(home: "a", epoch: epoch), isStopped: true, turn: 0)
             ])
-            #expect(VolumeController.volumesFromEarlierEpoch(of: group, local) == former)
+            #expect(VolumeController.localVolumesOlderThanGroupEpoch(of: group, local) == former)
         }
     }
 
@@ -71,11 +72,11 @@ struct HomeChangeTests {
         let group = VolumeGroup(members: [
             .init(spec: try spec(home: "a", epoch: 1), isStopped: false, turn: 0)
         ])
-        #expect(group.hostWithLaterData(in: [host("a", [1, 1]), host("b", [2, 2])]) == "b")
+        #expect(group.hostWithDataNewerThanOrder(in: [host("a", [1, 1]), host("b", [2, 2])]) == "b")
         for other in [host("b", [1, 1]), host("b", [2]), host("b", [2, 2], isAlive: false)] {
-            #expect(group.hostWithLaterData(in: [host("a", [1, 1]), other]) == nil)
+            #expect(group.hostWithDataNewerThanOrder(in: [host("a", [1, 1]), other]) == nil)
         }
-        #expect(group.hostWithLaterData(in: [host("a", [2, 2]), host("b", [2, 2])]) == nil)
+        #expect(group.hostWithDataNewerThanOrder(in: [host("a", [2, 2]), host("b", [2, 2])]) == nil)
 
         // A restore on the home leaves the epoch of its records and of the order as it is.
         for (over, isAlive, expected) in [(2, true, "a"), (2, false, nil), (1, true, "b")]
@@ -86,7 +87,7 @@ struct HomeChangeTests {
             home.volumes = ["shop/data", "shop/log"]
             home.details.lineages = ["shop/data": restored, "shop/log": restored]
             let hosts = [DomainHosts.Host(hostStatus: home, isAlive: isAlive), host("b", [2, 2])]
-            #expect(group.hostWithLaterData(in: hosts) == expected)
+            #expect(group.hostWithDataNewerThanOrder(in: hosts) == expected)
         }
     }
 

@@ -7,8 +7,8 @@ import Testing
 
 @Suite("An index in pages")
 struct PagedIndexTests {
-    private func file(blocks: Int, fill: UInt8, name: String = "file") -> NamedNode {
-        NamedNode(
+    private func file(blocks: Int, fill: UInt8, name: String = "file") -> FileNodeWithNames {
+        FileNodeWithNames(
             node: .init(
                 mode: S_IFREG, size: blocks * SnapshotIndex.blockBytes,
                 content: [UInt8](repeating: fill, count: blocks * SnapshotIndex.hashBytes)),
@@ -21,7 +21,7 @@ struct PagedIndexTests {
         let scene = try CopyScene()
         let index = PagedIndex(in: scene.snapshot)
         var numbers = SeededNumbers(state: 1)
-        var model: [UInt64: NamedNode] = [:]
+        var model: [UInt64: FileNodeWithNames] = [:]
         var groups = 0
         for round in 0..<20 {
             let older = PagedIndex(index.root, in: scene.snapshot)
@@ -49,9 +49,9 @@ struct PagedIndexTests {
             _ = try again.flushPendingChanges()
             #expect(again.root == index.root)
             groups = max(groups, again.root.groups.rows.count)
-            let all = try again.references(notIn: PagedIndex(in: scene.snapshot))
+            let all = try again.groupAndPageReferences(notIn: PagedIndex(in: scene.snapshot))
             #expect(all.groups.count + all.pages.count == pages.count)
-            var read: [UInt64: NamedNode] = [:]
+            var read: [UInt64: FileNodeWithNames] = [:]
             try PagedIndex(index.root, in: scene.snapshot).forEachNode { read[$0] = $1 }
             #expect(read == model)
         }
@@ -67,7 +67,7 @@ struct PagedIndexTests {
         let older = PagedIndex(index.root, in: scene.snapshot)
         try index.updateNode(2) { $0.node.content[5_000_000] = 2 }
         _ = try index.flushPendingChanges()
-        let added = try index.references(notIn: older)
+        let added = try index.groupAndPageReferences(notIn: older)
         let bytes = try (added.groups + added.pages).map { try index.readPage(withHash: $0.value).count }
         #expect(added.pages.count == 1 && bytes.reduce(0, +) < 40_000, "\(bytes)")
     }
@@ -75,12 +75,16 @@ struct PagedIndexTests {
     @Test("the tree has only names beneath directories, and a directory within itself is empty")
     func tree() throws {
         let scene = try CopyScene()
-        let index = PagedIndex(IndexRoot(volumes: ["data": 1]), in: scene.snapshot)
-        index.setNode(1, to: NamedNode(node: .init(mode: S_IFDIR), names: [.init(parent: 1, name: [97])]))
+        let index = PagedIndex(SnapshotIndexRoot(volumes: ["data": 1]), in: scene.snapshot)
         index.setNode(
-            2, to: NamedNode(node: .init(mode: S_IFLNK, content: [47]), names: [.init(parent: 1, name: [98])])
+            1, to: FileNodeWithNames(node: .init(mode: S_IFDIR), names: [.init(parent: 1, name: [97])]))
+        index.setNode(
+            2,
+            to: FileNodeWithNames(
+                node: .init(mode: S_IFLNK, content: [47]), names: [.init(parent: 1, name: [98])])
         )
-        index.setNode(3, to: NamedNode(node: .init(mode: S_IFREG), names: [.init(parent: 2, name: [99])]))
+        index.setNode(
+            3, to: FileNodeWithNames(node: .init(mode: S_IFREG), names: [.init(parent: 2, name: [99])]))
         index.setNode(4, to: file(blocks: 0, fill: 0, name: "pg_control"))
         _ = try index.flushPendingChanges()
         let whole = try index.unpagedIndex()

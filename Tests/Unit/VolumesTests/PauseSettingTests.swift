@@ -26,7 +26,8 @@ struct PauseSettingTests {
         var schedule = JobSchedule<Int>()
         let first = MonotonicTime.current()
         func begins(at seconds: UInt64) -> Bool {
-            schedule.beginIfDue(1, retry: .seconds(15), pause: .seconds(30), at: first + .seconds(seconds))
+            schedule.markRunningIfDue(
+                1, retryDelay: .seconds(15), servicePause: .seconds(30), at: first + .seconds(seconds))
         }
         #expect(begins(at: 0))
         schedule.recordCompletion(1, hasSucceeded: true, at: first + .seconds(end))

@@ -13,7 +13,7 @@ import Testing
 private final class Cluster {
     static let segmentBytes = 1 << 20
     let scene: CopyScene
-    let live: LivePostgresCluster
+    let live: PostgresClusterLogReader
     var directory: String { scene.volume + "/pg" }
     var log: StoredPostgresLog { get throws { try StoredPostgresLog(of: ["shop/data"], scene.paths) } }
     var told: UInt64 {
@@ -22,7 +22,7 @@ private final class Cluster {
 
     init() throws {
         scene = try CopyScene()
-        live = LivePostgresCluster(in: [scene.volume])
+        live = PostgresClusterLogReader(in: [scene.volume])
         for name in ["global", "pg_wal"] {
             try FileManager.default.createDirectory(
                 atPath: "\(directory)/\(name)", withIntermediateDirectories: true)
@@ -64,14 +64,14 @@ private final class Cluster {
         try scene.send()
         usleep(2_000)
         try meanwhile()
-        try StoredVolumeCopy(of: ["shop/data"], scene.paths).commitRecord(record)
+        try StoredVolumeCopy(of: ["shop/data"], scene.paths).commitOfferedRecord(record)
     }
 
     @discardableResult
-    func follow() throws -> PostgresLogBatch.Outcome {
+    func follow() throws -> PostgresWALPageBatch.CatchUpStatus {
         usleep(2_000)
         let log = try log
-        let batch = live.readLogBatch(from: log.position)
+        let batch = live.readWALBatch(from: log.position)
         try log.append(batch)
         return batch.outcome
     }
@@ -109,7 +109,7 @@ struct PostgresLogTests {
         #expect(try cluster.follow() == .complete)
         let told = cluster.told
         try cluster.write(131...131, filled: 300)
-        try cluster.write(256...256 + PostgresLogBatch.pagesMaximum - 1)
+        try cluster.write(256...256 + PostgresWALPageBatch.pagesMaximum - 1)
         #expect(try cluster.follow() == .partial && cluster.told == told)
         #expect(try cluster.follow() == .complete && cluster.told > told)
         #expect(try cluster.isSame(1, 2, 3, 4, 5))
@@ -185,7 +185,7 @@ struct PostgresLogTests {
         let cluster = try Cluster()
         try cluster.write(130...132)
         let position = try cluster.log.position
-        var batch = cluster.live.readLogBatch(from: position)
+        var batch = cluster.live.readWALBatch(from: position)
         batch.pages.remove(at: 1)
         #expect(throws: CommandError.self) { try cluster.log.append(batch) }
         #expect(try cluster.log.position == position)

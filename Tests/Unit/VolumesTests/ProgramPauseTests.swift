@@ -31,10 +31,10 @@ struct ProgramPauseTests {
             }
             return false
         }
-        #expect(try await waitUntil { ProgramPause.isStopped(process) })
+        #expect(try await waitUntil { VolumeWriterPause.isStopped(process) })
         let writer = open(pipe, O_RDWR | O_CLOEXEC)
         defer { close(writer) }
-        #expect(try await waitUntil { VolumeWriters.state(of: process) == "S" })
-        #expect(!ProgramPause.isStopped(process))
+        #expect(try await waitUntil { VolumeWriterProcesses.stateLetter(ofThread: process) == "S" })
+        #expect(!VolumeWriterPause.isStopped(process))
     }
 }

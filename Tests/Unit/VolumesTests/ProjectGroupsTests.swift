@@ -28,7 +28,8 @@ struct ProjectGroupsTests {
     }
 
     private func joined(_ specs: [WorkloadSpec], among hosts: [HostStatusAndLiveness]? = nil) -> [[String]] {
-        SnapshotGroupPlanner(among: hosts ?? self.hosts).joinableGroups(specs).map {
+        SharedSnapshotGroupPlanner(among: hosts ?? self.hosts).largestPossibleSnapshotGroups(among: specs).map
+        {
             $0.members.map(\.workload.name)
         }
     }
@@ -53,8 +54,9 @@ struct ProjectGroupsTests {
         let db = try spec("db") { $0.data.group = "key" }
         let moved = try spec("web") { ($0.home, $0.data.group) = ("b", "key") }
         let apart = try spec("x") { $0.home = "c" }
-        #expect(SnapshotGroupPlanner.specsWithConflictingHomes(in: [db, apart]).isEmpty)
-        #expect(SnapshotGroupPlanner.specsWithConflictingHomes(in: [moved, db, apart]) == [db, moved])
+        #expect(SharedSnapshotGroupPlanner.specsInGroupsWithSeveralHomes(in: [db, apart]).isEmpty)
+        #expect(
+            SharedSnapshotGroupPlanner.specsInGroupsWithSeveralHomes(in: [moved, db, apart]) == [db, moved])
     }
 
     @Test(
@@ -74,12 +76,12 @@ struct ProjectGroupsTests {
             copy.source = "a"
             statuses[holder].details.volumeRecords.append(copy)
         }
-        let view = DomainVolumeView(
+        let view = VolumePlacementView(
             DeployedWorkloadList(),
             hosts: statuses.map { HostStatusAndLiveness(hostStatus: $0, isAlive: true) },
             seen: [:], now: 1
         )
-        #expect(view.failoverUnits(of: group).count == (isLost ? 2 : 1))
+        #expect(view.subgroupsFailingOverSeparately(of: group).count == (isLost ? 2 : 1))
     }
 
     @Test("a service that is added by itself joins its project before its backup has a key")
@@ -90,7 +92,7 @@ struct ProjectGroupsTests {
         backup.keyID = "1234"
         var homes = VolumeHomeAssignments(standing: [], applied: [added])
         homes.findProjectGroups(deployedSpecs: [try spec("db") { $0.data.backup = backup }], hosts: hosts)
-        #expect(homes.projectGroup(of: added.workload)?.volumes.sorted() == ["shop/db", "shop/web"])
+        #expect(homes.projectSnapshotGroup(of: added.workload)?.volumes.sorted() == ["shop/db", "shop/web"])
     }
 
     @Test(
@@ -108,7 +110,8 @@ struct ProjectGroupsTests {
     func interval(_ duration: UInt64, _ next: UInt64) {
         var schedule = JobSchedule<Int>()
         let first = MonotonicTime.current()
-        #expect({ schedule.beginIfDue(1, retry: .seconds(15), interval: .seconds(9), at: first) }())
+        #expect(
+            { schedule.markRunningIfDue(1, retryDelay: .seconds(15), interval: .seconds(9), at: first) }())
         schedule.recordCompletion(1, hasSucceeded: true, at: first + .seconds(duration))
         #expect(schedule.nextDueTime(after: first) == first + .seconds(next))
     }

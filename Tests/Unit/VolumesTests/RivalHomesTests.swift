@@ -71,18 +71,19 @@ struct RivalHomesTests {
             return work
         }
         let status: HostStatus? = hosts.first { $0.hostStatus.host == own }?.hostStatus
-        var local = VolumeController.LocalState()
+        var local = VolumeController.LocalVolumeState()
         (local.operated, local.present) = (Set(specs.map(\.workload)), status?.volumes ?? [])
         (local.records, local.lineages) = (
             status?.details.volumeRecords ?? [], status?.details.lineages ?? [:]
         )
         let groups: [VolumeGroup] = VolumeGroup.groups(
             of: specs.map { .init(spec: $0, isStopped: false, turn: 0) })
-        let view = DomainVolumeView(list, hosts: hosts, seen: [:], now: 1)
+        let view = VolumePlacementView(list, hosts: hosts, seen: [:], now: 1)
         var controller = VolumeController()
         let start = MonotonicTime(nanoseconds: 0)
-        _ = controller.dueJobs(groups, view, local, at: start)
-        return controller.dueJobs(groups, view, local, at: start + .seconds(60)).map(\.kind).filter { kind in
+        _ = controller.jobsToRunNow(for: groups, view, local, at: start)
+        return controller.jobsToRunNow(for: groups, view, local, at: start + .seconds(60)).map(\.kind).filter
+        { kind in
             switch kind {
             case .repair, .retire, .abandonRestore: true
             default: false
@@ -164,11 +165,11 @@ struct RivalHomesTests {
             copy.lineages["shop/data"] = restored(id: 2, epoch: epoch).lineage
             var holder = HostStatus(host: "c", begun: 1)
             holder.details.volumeRecords = [copy]
-            var gate = VolumeStartCheck(sighting: .init(marker: nil, isEmpty: false))
+            var gate = VolumeDirectoryVerifier(sighting: .init(marker: nil, isEmpty: false))
             (gate.others, gate.epoch) = (
                 VolumeReplica.replicas(of: "shop/data", on: [holder], excludingDirectoryOn: "a"), ordered
             )
-            return gate.examineDirectory(restored(id: 1), nonce: 9).hold?.reason
+            return gate.verifyDirectory(against: restored(id: 1), nonce: 9).hold?.reason
         }
         #expect(hold(from: "b") == nil && hold(from: "b", ordered: 2) == nil)
         #expect(hold(from: "a") == .foreign)

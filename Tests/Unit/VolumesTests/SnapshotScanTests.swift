@@ -45,7 +45,7 @@ private final class WatchedVolume {
     @discardableResult
     func pass(_ pass: SnapshotScan.PassOptions = .init(open: [])) throws -> Bool {
         awaitTick()
-        return try scan.runPass(pass)
+        return try scan.runScanPass(pass)
     }
 
     /// Whether the saved snapshot is the one that a new scan takes of everything, and holds that content and nothing else.
@@ -58,7 +58,7 @@ private final class WatchedVolume {
             try FileManager.default.createDirectory(atPath: other + part, withIntermediateDirectories: true)
         }
         let check = SnapshotScan(into: other, of: scene.roots)
-        _ = try check.runPass(.init())
+        _ = try check.runScanPass(.init())
         try check.saveSnapshot()
         return check.tree.index.digest == scan.tree.index.digest
             && ["/files", "/pages"].allSatisfy {
@@ -156,7 +156,9 @@ struct WatchedScanTests {
             repeat {
                 count += 1
                 let deadline = count % 2 == 0 ? MonotonicTime.millisecondsExcludingSuspend() + 1 : nil
-                do { _ = try volume.scan.runPass(.init(open: [], deadline: deadline)) } catch is SnapshotScan
+                do {
+                    _ = try volume.scan.runScanPass(.init(open: [], deadline: deadline))
+                } catch is SnapshotScan
                     .DeadlineExceeded
                 {}
             } while end.wait(timeout: .now()) == .timedOut
@@ -274,7 +276,7 @@ struct ScanRootTests {
         try volume.pass()
         try volume.scan.saveSnapshot()
         let digest = volume.scan.tree.index.digest
-        guard volume.setAttribute(SnapshotRoot.marker) else {
+        guard volume.setAttribute(SnapshotSourceVolume.marker) else {
             return print("SKIPPED: marker: /tmp has no extended attributes")
         }
         #expect(try !volume.pass() && volume.isExact() && volume.scan.tree.index.digest == digest)
@@ -318,19 +320,21 @@ struct ScanRootTests {
 struct BusyFileTests {
     @Test("files are cloned from two thirds of the pause on, and no pause is tried beyond twice its length")
     func forecast() {
-        var forecast = PauseForecast(limit: 900)
+        var forecast = SnapshotPauseEstimator(limit: 900)
         forecast.recordReadTime(1, named: Array("log".utf8), on: 1, took: 44)
         forecast.recordReadTime(2, named: Array("table".utf8), on: 1, took: 555)
-        #expect(forecast.filesWorthCloning(on: 1).isEmpty)
+        #expect(forecast.slowFilesToClone(onDevice: 1).isEmpty)
         forecast.recordReadTime(2, named: Array("table".utf8), on: 1, took: 556)
         #expect(
-            forecast.filesWorthCloning(on: 1) == [2] && forecast.filesWorthCloning(on: 2).isEmpty
-                && forecast.filesWorthCloning(on: nil).isEmpty)
+            forecast.slowFilesToClone(onDevice: 1) == [2] && forecast.slowFilesToClone(onDevice: 2).isEmpty
+                && forecast.slowFilesToClone(onDevice: nil).isEmpty)
         forecast.recordReadTime(3, named: Array("ibdata".utf8), on: 1, took: 1_200)
-        #expect(forecast.overrunError(cloning: []) == nil)
+        #expect(forecast.pauseTooLongError(cloning: []) == nil)
         forecast.recordReadTime(1, named: Array("log".utf8), on: 1, took: 45)
-        #expect(forecast.overrunError(cloning: [])?.what.contains("ibdata") == true)
-        #expect(forecast.filesWorthCloning(on: 1) == [1, 2, 3] && forecast.overrunError(cloning: [3]) == nil)
+        #expect(forecast.pauseTooLongError(cloning: [])?.what.contains("ibdata") == true)
+        #expect(
+            forecast.slowFilesToClone(onDevice: 1) == [1, 2, 3]
+                && forecast.pauseTooLongError(cloning: [3]) == nil)
     }
 
     @Test(

@@ -23,7 +23,7 @@ struct UpgradeControllerTests {
                 && sidecars == [release, release]
         }
 
-        mutating func carryOut(_ step: Controller.Step, fails: Bool) -> Controller.Outcome {
+        mutating func carryOut(_ step: Controller.UpgradeStep, fails: Bool) -> Controller.StepOutcome {
             switch step {
             case .keepFormer, .addDependencies, .tryNext, .tryFormer, .tryInstalled: break
             case .install:
@@ -50,14 +50,14 @@ struct UpgradeControllerTests {
 
     /// - Parameter failing: the positions of the steps that fail.
     private func run(failing: Set<Int>, takesLeaders: Bool = true) -> (
-        host: Host, end: Controller.UpgradeResult, steps: [Controller.Step]
+        host: Host, end: Controller.UpgradeResult, steps: [Controller.UpgradeStep]
     ) {
         var controller = Controller(source: .package, running: [.node, .runner], takesLeaders: takesLeaders)
-        var (host, steps) = (Host(), [Controller.Step]())
+        var (host, steps) = (Host(), [Controller.UpgradeStep]())
         while let step = controller.step, steps.count < 100 {
             let fails = failing.contains(steps.count)
             let outcome = host.carryOut(step, fails: fails)
-            controller.recordOutcome(fails ? .failed(Fault(number: steps.count)) : outcome)
+            controller.finishCurrentStep(with: fails ? .failed(Fault(number: steps.count)) : outcome)
             steps.append(step)
         }
         return (host, controller.end, steps)

@@ -40,8 +40,8 @@ import Workloads
         (
             "index-root",
             { bytes in
-                guard let root = try? IndexRoot(canonical: bytes) else { return }
-                precondition((try? IndexRoot(canonical: root.encoded())) == root)
+                guard let root = try? SnapshotIndexRoot(canonical: bytes) else { return }
+                precondition((try? SnapshotIndexRoot(canonical: root.encoded())) == root)
             }
         ),
         (
@@ -49,23 +49,23 @@ import Workloads
             { bytes in
                 guard let page = try? IndexPage(canonical: bytes) else { return }
                 precondition((try? IndexPage(canonical: page.encoded())) == page)
-                guard let named = try? NamedNode(parts: page.rows.map(\.value)) else { return }
-                precondition((try? NamedNode(parts: named.encodedParts(1))) == named)
+                guard let named = try? FileNodeWithNames(parts: page.rows.map(\.value)) else { return }
+                precondition((try? FileNodeWithNames(parts: named.encodedRowValues(nodeID: 1))) == named)
                 _ = named.node.changedBlocks(since: nil)
             }
         ),
         (
             "scan-message",
             { bytes in
-                guard let message = try? ScanMessage(canonical: bytes) else { return }
-                precondition((try? ScanMessage(canonical: message.encoded())) == message)
+                guard let message = try? SnapshotWorkerMessage(canonical: bytes) else { return }
+                precondition((try? SnapshotWorkerMessage(canonical: message.encoded())) == message)
             }
         ),
         (
             "log-batch",
             { bytes in
-                guard let batch = try? PostgresLogBatch(canonical: bytes) else { return }
-                precondition((try? PostgresLogBatch(canonical: batch.encoded())) == batch)
+                guard let batch = try? PostgresWALPageBatch(canonical: bytes) else { return }
+                precondition((try? PostgresWALPageBatch(canonical: batch.encoded())) == batch)
             }
         ),
         (
@@ -75,13 +75,14 @@ import Workloads
                 else {
                     return
                 }
-                precondition(control.name(ofSegment: control.checkpoint / control.segmentBytes).count == 24)
+                precondition(
+                    control.walFileName(ofSegment: control.checkpoint / control.segmentBytes).count == 24)
             }
         ),
         (
             "repository-request",
             { bytes in
-                guard case .file(let name)? = RepositoryRequest(parsing: bytes)?.subject else { return }
+                guard case .file(let name)? = ResticRESTRequest(parsing: bytes)?.subject else { return }
                 precondition(!name.contains(".") && !name.hasPrefix("/"))
             }
         ),
@@ -133,28 +134,28 @@ import Workloads
             "volume-lineage", of: Self.properties,
             from: [lineage.marker.encoded(), record.item.encoded(), mount.item.encoded()])
         try Mutations.check("snapshot-index", of: Self.properties, from: [Self.index().encoded()])
-        let named = NamedNode(
+        let named = FileNodeWithNames(
             node: try #require(Self.index().nodes[3]), names: [.init(parent: 1, name: [97])])
-        let page = IndexPage(rows: [.init(key: .init(node: 3), value: named.encodedParts(3)[0])])
+        let page = IndexPage(rows: [.init(key: .init(node: 3), value: named.encodedRowValues(nodeID: 3)[0])])
         try Mutations.check("index-page", of: Self.properties, from: [page.encoded()])
-        let root = IndexRoot(volumes: ["data": 1], nodes: 3, bytes: 5, groups: page)
+        let root = SnapshotIndexRoot(volumes: ["data": 1], nodes: 3, bytes: 5, groups: page)
         try Mutations.check("index-root", of: Self.properties, from: [root.encoded()])
-        let requests: [ScanMessage] = [
-            .begin([SnapshotRoot(name: "data", path: "/data")]),
+        let requests: [SnapshotWorkerMessage] = [
+            .begin([SnapshotSourceVolume(name: "data", path: "/data")]),
             .pass(.init(mapped: [1], open: [2], deadline: 3)),
             .read(node: 1, blocks: [2]),
-            .state(.late, isWatching: true, obstacle: Snapshot.tooBusy, overrun: nil),
+            .state(.late, isWatching: true, obstacle: VolumeSnapshot.tooBusy, overrun: nil),
             .blocks([[1]]),
         ]
         try Mutations.check("scan-message", of: Self.properties, from: requests.map { $0.encoded() })
-        let batch = PostgresLogBatch(
+        let batch = PostgresWALPageBatch(
             outcome: .complete, start: PostgresLogPosition(identity: [1], page: 8_192, snapshotTime: 1))
         try Mutations.check("log-batch", of: Self.properties, from: [batch.encoded()])
         try Mutations.check(
             "postgres-control", of: Self.properties, from: [PostgresLogTests.control(checkpoint: 1)])
         let request =
             "GET /token/data/\(String(repeating: "a", count: 64)) HTTP/1.1\r\nRange: bytes=1-9\r\nContent-Length: 0"
-        #expect(RepositoryRequest(parsing: Array(request.utf8))?.range == 1...9)
+        #expect(ResticRESTRequest(parsing: Array(request.utf8))?.range == 1...9)
         try Mutations.check("repository-request", of: Self.properties, from: [Array(request.utf8)])
         try Mutations.check("volume-message", of: Self.properties, from: messages.map { $0.encoded() })
     }
@@ -168,10 +169,12 @@ import Workloads
         ]
         for index in bad { #expect((try? SnapshotIndex(canonical: index.encoded())) == nil, "\(index)") }
         for name in ["..", "a/b", ""] {
-            let named = NamedNode(
+            let named = FileNodeWithNames(
                 node: .init(mode: S_IFDIR), names: [.init(parent: 1, name: Array(name.utf8))])
-            #expect((try? NamedNode(parts: named.encodedParts(2))) == nil, "\(name)")
-            #expect((try? IndexRoot(canonical: IndexRoot(volumes: [name: 1]).encoded())) == nil, "\(name)")
+            #expect((try? FileNodeWithNames(parts: named.encodedRowValues(nodeID: 2))) == nil, "\(name)")
+            #expect(
+                (try? SnapshotIndexRoot(canonical: SnapshotIndexRoot(volumes: [name: 1]).encoded())) == nil,
+                "\(name)")
         }
     }
 }

@@ -16,7 +16,7 @@
 //                /.keys               see `BackupKey`
 //                /.backups            see `HostedRepository`
 //   STATE/lineage/NAMESPACE/NAME      a `VolumeIdentityRecord` for each volume
-//   STATE/origins/NAMESPACE/NAME      the `FileListing` of a bind mount's directory, from when its data moved away
+//   STATE/origins/NAMESPACE/NAME      the `BindMountListing` of a bind mount's directory, from when its data moved away
 
 import Identity
 import Primitives

@@ -51,10 +51,10 @@ package enum HostMessage: Equatable {
     /// Asks the home host to replace a volume with a version that was set aside under the name `NAMESPACE/NAME@…`. The response
     /// is `bytes` with a message for the user.
     case useAside(String)
-    /// Asks the home host to apply `FileEdits` to a volume of this workload. The response is `bytes` with their result.
+    /// Asks the home host to apply `BindMountEditSet` to a volume of this workload. The response is `bytes` with their result.
     case edits(volume: String, workload: String, [UInt8])
     /// A volume's home host starts shipping PostgreSQL's log to a host with a copy. That host sends each `PostgresLogPosition` in
-    /// a `bytes` message, and the home host answers with a `PostgresLogBatch`. With `hasLineages`, each batch is followed by a
+    /// a `bytes` message, and the home host answers with a `PostgresWALPageBatch`. With `hasLineages`, each batch is followed by a
     /// frame with the volumes' lineages (version histories).
     case log(volume: String, hasLineages: Bool = false)
     /// Requests the key of a service's backups. The response is `bytes`.
@@ -62,7 +62,7 @@ package enum HostMessage: Equatable {
     /// Opens a backup repository on the peer (`HostedRepository`). Once the peer has responded with `done`, each repository
     /// request is sent as a head and a body, and is answered with `bytes`.
     case repository(volume: String, keyID: String)
-    /// Carries a `SiteRecordExchange.Message`. The response is `bytes` with another such message.
+    /// Carries a `SiteCredentialExchange.Message`. The response is `bytes` with another such message.
     case sites([UInt8])
     /// Requests an archive of project files. The response is `bytes`.
     case projectFiles(digest: String)

@@ -13,13 +13,13 @@ package struct HostToHostQuery: Equatable {
         case exec, run
         // A query with a single response, handled by `ClosedPortCheck`.
         case ports
-        // A query with a single response, handled by `ContainerLayerData`.
+        // A query with a single response, handled by `WritableLayerData`.
         case ownFiles
-        // A request that carries a `DataDiscardRequest`.
+        // A request that carries a `ServiceDataDiscardRequest`.
         case discard
         // A query with a single response, handled by `OneOffRunRegistry`.
         case runs
-        // A request that carries an `UpgradeRequest`.
+        // A request that carries an `UpgradeStepRequest`.
         case upgrade
     }
 

@@ -23,7 +23,7 @@ extension DomainHosts {
                 let next = try derive(last)
             else { continue }
             var entry = OrderBatchEntry(
-                next.continuingLease(of: last.spec, at: VolumeRecordStore.currentMilliseconds),
+                next.inheritingTakeoverLease(from: last.spec, at: VolumeRecordStore.currentMilliseconds),
                 expecting: last.subject)
             if next.isStopped { (entry.isPause, entry.isUnstarted) = (last.isPause, last.isUnstarted) }
             entries.append(entry)
@@ -39,22 +39,24 @@ extension DomainHosts {
     /// - Returns: the new settings.
     @discardableResult
     package func changeHostSettings(
-        _ name: String, keyID: [UInt8]? = nil, _ derive: (inout OrderedHostSettings) throws -> Void
-    ) throws -> OrderedHostSettings {
+        _ name: String, keyID: [UInt8]? = nil, _ derive: (inout DesiredHostSettings) throws -> Void
+    ) throws -> DesiredHostSettings {
         // In the local (`.host`) scope, the stored settings omit the host's name, so that they survive a rename of the host.
         let subjectName: String = scope == .host ? "" : name
         let last: PlacementOrder? = DeploymentOrderDiskReader.readDeploymentOrder(
             forKey: PlacementOrder.storeKey(ofHost: subjectName), scope: scope, in: runner.paths)
-        let view: DomainVolumeView = try fetchDomainVolumeView()
+        let view: VolumePlacementView = try fetchDomainVolumeView()
         guard keyID != nil || last?.hostKeyID == nil || view.status(of: name) != nil else {
             throw CommandError("\(name) was removed from the domain", fix: "see mesh hosts")
         }
-        var settings = OrderedHostSettings(of: name, after: last, view)
+        var settings = DesiredHostSettings(of: name, after: last, view)
         try derive(&settings)
         var entry = OrderBatchEntry(
             .host(subjectName, duty: settings.duty, labels: settings.labels), expecting: last?.subject)
         entry.hostKeyID = keyID
-        if settings.duty == PlacementOrder.removedDuty { entry.hostRun = view.lastRunnerStart(of: name) }
+        if settings.duty == PlacementOrder.removedDuty {
+            entry.hostRun = view.lastRunnerStartTime(onHost: name)
+        }
         guard try submitBatch([entry]) else { throw CommandError.concurrentChange(of: "the host \(name)") }
         return settings
     }

@@ -16,8 +16,8 @@ package struct BlockedVolumeDiagnosis {
     private let disks: [String]
     /// The volume's home host; empty on a standalone host.
     private let home: String
-    private let copies: RankedVolumeCopies
-    private let copy: RankedVolumeCopies.Copy?
+    private let copies: VolumeDataRanking
+    private let copy: VolumeDataRanking.DataLocation?
     /// Whether the volume has since been used with another host as its home (in a later epoch), for example after a restore on
     /// the other side of a network partition.
     private let hasLaterHome: Bool
@@ -42,9 +42,9 @@ package struct BlockedVolumeDiagnosis {
         self.home = home
         location = record.location
         disks = record.disks
-        let view: DomainVolumeView = try hosts.fetchDomainVolumeView()
-        copies = view.copies(of: [volume], home: home)
-        copy = view.restorableCopy(of: [volume], home: home)
+        let view: VolumePlacementView = try hosts.fetchDomainVolumeView()
+        copies = view.rankedCopies(of: [volume], homeHost: home)
+        copy = view.bestCopyToRestore(of: [volume], homeHost: home)
         let epoch: UInt64? = record.lineage?.point.epoch
         hasLaterHome = view.hosts.map(\.hostStatus).contains { other in
             guard let epoch, other.host != (home.isEmpty ? own : home), other.volumes.contains(volume) else {
@@ -57,7 +57,7 @@ package struct BlockedVolumeDiagnosis {
     /// Whether no host has another version of the volume that this directory could be compared with.
     package var isOnlyVersion: Bool {
         hold.host.isEmpty && hold.reason != .unreadable && copy == nil
-            && !copies.hasAdoptedData(excludingHost: home)
+            && !copies.hasDataPreparedForStart(excludingHost: home)
             && !hasLaterHome
     }
 

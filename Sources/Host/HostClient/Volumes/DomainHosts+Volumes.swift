@@ -30,8 +30,8 @@ extension VolumeGroup {
     /// Changes that other commands have made to a workload since this group was read are preserved, unless they concern the
     /// workload's home host or volumes. A paused workload resumes if it was running when the group was read.
     package func setHomeHost(_ host: String, _ hosts: DomainHosts) throws {
-        let view: DomainVolumeView = try hosts.fetchDomainVolumeView()
-        let epoch: UInt64 = view.highestEpoch(of: self) + 1
+        let view: VolumePlacementView = try hosts.fetchDomainVolumeView()
+        let epoch: UInt64 = view.highestKnownEpoch(of: self) + 1
         try hosts.changeDeploymentOrders(members.map(\.spec.workload)) { last in
             guard case .run(var spec, let isStopped, let turn) = last.subject,
                 let seen = members.first(where: { $0.spec.workload == spec.workload }),
@@ -57,7 +57,7 @@ extension DomainHosts {
         }
     }
 
-    package func fetchDomainVolumeView() throws(CommandError) -> DomainVolumeView {
+    package func fetchDomainVolumeView() throws(CommandError) -> VolumePlacementView {
         let list: DeployedWorkloadList = try placedWorkloads()
         let known: [String: KnownHost] = KnownHosts.savedHostsOrEmpty(runner.paths)
         let hosts: [Host] = try allHosts().map {
@@ -71,7 +71,7 @@ extension DomainHosts {
                 seen[host.name] = Int(host.lastSeen.seconds)
             }
         }
-        return DomainVolumeView(list, hosts: hosts, seen: seen, now: WallTime.currentSeconds())
+        return VolumePlacementView(list, hosts: hosts, seen: seen, now: WallTime.currentSeconds())
     }
 
     /// Returns the volume groups in `scope` (this host or the domain).
@@ -97,7 +97,7 @@ extension DomainHosts {
         if scope == .host {
             // Compute each workload's snapshot group key here. These groups are local to this host, so no other host has to agree
             // on the keys.
-            let keys: [WorkloadName: String] = SnapshotGroupPlanner(among: []).groupKeys(
+            let keys: [WorkloadName: String] = SharedSnapshotGroupPlanner(among: []).groupKeys(
                 for: members.map(\.spec))
             for (index, member) in members.enumerated() {
                 members[index].spec.placement.data.group = keys[member.spec.workload] ?? ""
@@ -105,9 +105,9 @@ extension DomainHosts {
         }
         let groups: [VolumeGroup] = VolumeGroup.groups(of: members)
         guard scope == .domain, groups.contains(where: \.hasSeveralParts) else { return groups }
-        let view = DomainVolumeView(
+        let view = VolumePlacementView(
             try placedWorkloads(), hosts: try allHosts(), seen: [:], now: WallTime.currentSeconds())
-        return groups.flatMap(view.failoverUnits)
+        return groups.flatMap(view.subgroupsFailingOverSeparately)
     }
 
     /// Returns the group that uses a volume.
@@ -140,10 +140,10 @@ extension DomainHosts {
     /// Returns the conflict if deployment orders name different home hosts for a volume.
     ///
     /// - Parameter text: the volume's name, as for `volumeGroup(withVolume:)`.
-    package func homeHostConflict(forVolume text: String) throws(CommandError) -> VolumeHomeConflict? {
+    package func homeHostConflict(forVolume text: String) throws(CommandError) -> SplitHomeVolume? {
         let works: [DeployedWorkloadList.PlacedWorkload] = try placedWorkloads().works
         let meant = Set(works.flatMap(\.volumes).filter { $0 == text || $0.hasSuffix("/" + text) })
-        return VolumeHomeConflict.conflicts(in: works).first { meant == [$0.volume] }
+        return SplitHomeVolume.conflicts(in: works).first { meant == [$0.volume] }
     }
 
     /// Returns the domain's hosts for volume queries, or nil if this host isn't in a domain or hasn't received its state yet.
@@ -156,6 +156,6 @@ extension DomainHosts {
     }
 }
 
-extension VolumeHomeConflict {
+extension SplitHomeVolume {
     package var error: CommandError { CommandError(problem.what, fix: problem.fix) }
 }

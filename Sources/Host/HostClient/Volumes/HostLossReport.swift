@@ -12,7 +12,7 @@ import Workloads
 package struct HostLossReport {
     package struct ServiceImpactRow {
         package let lost: String
-        package let line: LossForecast.ServiceImpact
+        package let line: HostLossForecast.ServiceImpact
         package fileprivate(set) var state = CheckFinding.Severity.ok
         /// A stable identifier of the outcome for JSON output, independent of the text's wording.
         fileprivate var kind = ""
@@ -41,10 +41,11 @@ package struct HostLossReport {
     package init(_ paths: MeshPaths, uncopied: (WorkloadSpec) -> [String]) throws {
         guard let runner = try RunnerClient(paths) else { return }
         if let domain = DomainHosts.connectIfDomainStateReceived(paths) {
-            let view: DomainVolumeView = try domain.fetchDomainVolumeView()
+            let view: VolumePlacementView = try domain.fetchDomainVolumeView()
             let groups: [VolumeGroup] = try domain.volumeGroups { _ in true }
             for host in view.hosts where host.isAlive {
-                addServiceImpactRows(from: LossForecast(losing: host.hostStatus, groups, view), view: view)
+                addServiceImpactRows(
+                    from: HostLossForecast(losing: host.hostStatus, groups, view), view: view)
             }
             for (name, indices) in Dictionary(grouping: rows.indices, by: { rows[$0].line.workload }) {
                 let mounts: [String] =
@@ -59,13 +60,13 @@ package struct HostLossReport {
         let list: DeployedWorkloadList = try own.placedWorkloads()
         var status = HostStatus(host: list.host, begun: 0)
         status.details.volumeRecords = VolumeRecordStore(paths: paths).all
-        let view = DomainVolumeView(
+        let view = VolumePlacementView(
             list, hosts: [HostStatusAndLiveness(hostStatus: status, isAlive: true)], seen: [:],
             now: WallTime.currentSeconds())
-        addServiceImpactRows(from: LossForecast(losing: status, groups, view), view: view)
+        addServiceImpactRows(from: HostLossForecast(losing: status, groups, view), view: view)
     }
 
-    private mutating func addServiceImpactRows(from forecast: LossForecast, view: DomainVolumeView) {
+    private mutating func addServiceImpactRows(from forecast: HostLossForecast, view: VolumePlacementView) {
         for line in forecast.lines {
             var row = ServiceImpactRow(lost: forecast.host, line: line)
             row.fillInOutcomeAndFix(view)
@@ -110,7 +111,7 @@ extension HostLossReport.ServiceImpactRow {
         fix = "run one instance or use a named volume to keep that content, or list it in scratch:"
     }
 
-    fileprivate mutating func fillInOutcomeAndFix(_ view: DomainVolumeView) {
+    fileprivate mutating func fillInOutcomeAndFix(_ view: VolumePlacementView) {
         let command = "mesh hosts drain \(lost) --off"
         func describeLostWrites(_ age: Int?) -> String {
             age.map { "the last \(HumanReadable.duration(seconds: $0)) of writes are missing" }
@@ -184,7 +185,7 @@ extension HostLossReport.ServiceImpactRow {
         fix = "no eligible host has the image yet; run mesh image pull or mesh image import on one"
     }
 
-    private mutating func addRestorePointWarnings(_ view: DomainVolumeView) {
+    private mutating func addRestorePointWarnings(_ view: VolumePlacementView) {
         if !line.apart.isEmpty {
             state = .note
             text +=
@@ -205,7 +206,7 @@ extension HostLossReport.ServiceImpactRow {
         }
     }
 
-    private mutating func markDataProtectionAsUnmet(_ view: DomainVolumeView) {
+    private mutating func markDataProtectionAsUnmet(_ view: VolumePlacementView) {
         state = .bad
         switch line.outcome {
         case .waitsForCommand:
@@ -216,7 +217,8 @@ extension HostLossReport.ServiceImpactRow {
                 view.hosts.count(where: \.isAlive) < 2 || line.group?.home.isEmpty == true
                 ? "its copies need another host: mesh invite"
                 : view.hosts.contains {
-                    $0.hostStatus.host != lost && line.group?.meetsConditions($0.hostStatus) == true
+                    $0.hostStatus.host != lost
+                        && line.group?.placementConditionsAreMet(by: $0.hostStatus) == true
                 }
                     ? "its copy does not exist yet: see mesh volume list" : VolumeGroup.placementAdvice
         default: break

@@ -30,7 +30,9 @@ package struct TakeoverReport {
         guard group.takesOver else { return nil }
         let all = try hosts?.allHosts() ?? []
         guard let hosts, !group.home.isEmpty, case let list = try hosts.placedWorkloads(),
-            let lease = group.members.lazy.compactMap({ list.lease(of: $0.spec.workload, all) }).first,
+            let lease = group.members.lazy.compactMap({
+                list.takeoverLeaseState(of: $0.spec.workload, hosts: all)
+            }).first,
             lease.voters.hosts.count >= 3 || TakeoverReport.problemIfTooFewVoters(in: all) == nil
         else {
             (text, fix) =
@@ -54,14 +56,16 @@ package struct TakeoverReport {
         }) {
             text = "no takeover: no host besides \(group.home) has an operator key for it"
             fix = "give another host a key: mesh trust operator-key"
-        } else if let copy = try hosts.fetchDomainVolumeView().failoverCopy(of: group), let held = copy.held {
+        } else if let copy = try hosts.fetchDomainVolumeView().copyForAutomaticFailover(of: group),
+            let held = copy.held
+        {
             isReady = true
             text =
                 "\(copy.host) takes over if \(group.home) is lost, from a copy that is \(held.ageText) old now"
         } else if let host = others.map(\.hostStatus).first(where: {
             !$0.details.volumeCopies(containingAnyOf: group.volumes).isEmpty
         }),
-            let obstacle = group.startFailureReason(on: host)
+            let obstacle = group.reasonMembersCannotStart(on: host)
         {
             text = "no takeover now: \(host.host) has the copy, but can't start the service: \(obstacle)"
             fix = "fix the problem on that host"

@@ -82,7 +82,7 @@ package struct WaitingWorkload {
     private static func blockedByHomeConflict(_ hosts: DomainHosts) throws(CommandError) -> [WaitingWorkload]
     {
         let works: [DeployedWorkloadList.PlacedWorkload] = try hosts.placedWorkloads().works
-        let splits: [VolumeHomeConflict] = VolumeHomeConflict.conflicts(in: works)
+        let splits: [SplitHomeVolume] = SplitHomeVolume.conflicts(in: works)
         let known: [DomainHosts.Host] = splits.isEmpty ? [] : try hosts.allHosts()
         return works.filter(\.shouldRun).compactMap { work in
             guard
@@ -106,7 +106,8 @@ package struct WaitingWorkload {
         let known = try hosts.allHosts()
         return works.compactMap { work in
             guard known.contains(where: { $0.hostStatus.host == work.homeHost && $0.isAlive }),
-                let lease = list.lease(of: work.workload, known), lease.verdict == .noMajority,
+                let lease = list.takeoverLeaseState(of: work.workload, hosts: known),
+                lease.verdict == .noMajority,
                 case let silent = lease.voters.hosts.filter({ voter in
                     known.contains { $0.hostStatus.host == voter && !$0.isAlive }
                 }),
@@ -167,8 +168,8 @@ package struct WaitingWorkload {
             return
         }
         let group = try hosts.volumeGroups().first { $0.workloads.contains(work.workload.description) }
-        let copies = try hosts.fetchDomainVolumeView().copies(
-            of: group?.volumes ?? work.volumes, home: work.homeHost)
+        let copies = try hosts.fetchDomainVolumeView().rankedCopies(
+            of: group?.volumes ?? work.volumes, homeHost: work.homeHost)
         let own = copies.all.first { $0.host == work.homeHost }
         reason =
             "its data is on \(work.homeHost), which \(gone)"
@@ -188,7 +189,7 @@ package struct WaitingWorkload {
 
     /// Returns advice on how to start the workload without its lost home host.
     private static func recoveryOptions(
-        _ work: DeployedWorkloadList.PlacedWorkload, _ copies: RankedVolumeCopies, isCopied: Bool,
+        _ work: DeployedWorkloadList.PlacedWorkload, _ copies: VolumeDataRanking, isCopied: Bool,
         _ command: String,
         _ startAtBoot: String
     ) -> [String] {
@@ -210,7 +211,7 @@ package struct WaitingWorkload {
                 "with an empty volume: \(command) --empty \(work.workload)",
             ]
         }
-        if copies.failoverData(lostHome: work.homeHost, hasConfiguredCopies: isCopied) == copy {
+        if copies.copyForUnconfirmedFailover(lostHome: work.homeHost, hasConfiguredCopies: isCopied) == copy {
             guard copy.held != nil else {
                 return ["\(copy.host) has a newer copy; to start it there: \(command)"]
             }

@@ -11,7 +11,7 @@ import Workloads
 
 enum AddressConflictChecks {
     /// Throws if a port or site address is taken. If this host can read both of two conflicting sites, the conflict is left to
-    /// `SitePlan`.
+    /// `SiteServingPlan`.
     ///
     /// - Parameter removed: the workloads that the same command removes.
     static func requirePortsAndSitesFree(

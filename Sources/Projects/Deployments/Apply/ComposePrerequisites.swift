@@ -52,11 +52,11 @@ package struct ComposePrerequisites {
         var fetched: Set<String> = []
         for (image, pulling) in wanted where !image.isEmpty && fetched.insert("\(pulling) \(image)").inserted
         {
-            let name = try ImageArgument.parseImageName(image)
+            let name = try ImageNameArgument.parseImageName(image)
             if !builds.buildsImage(name) { try pullImageIfRequired(name, pulling) }
         }
         for service in services where service.build != nil {
-            try builds.buildIfNeeded(try ImageArgument.parseImageName(service.configuration.image.name))
+            try builds.buildIfNeeded(try ImageNameArgument.parseImageName(service.configuration.image.name))
         }
     }
 
@@ -91,12 +91,12 @@ package struct ComposePrerequisites {
                 name] != nil
                 && seen.insert(name).inserted
             {
-                guard let digest = store.digestToAdopt(for: name, in: workload.spec.workload),
-                    digest != store.dockerImportedImage(name, for: workload.spec.workload)?.digest
+                guard let digest = store.deployedDigestToSwitchTo(for: name, in: workload.spec.workload),
+                    digest != store.pinnedDockerImport(of: name, for: workload.spec.workload)?.digest
                 else {
                     continue
                 }
-                do throws(CommandError) { try store.adoptDigest(digest, as: name) } catch {
+                do throws(CommandError) { try store.fetchAndTagImage(digest: digest, as: name) } catch {
                     UserNotices.send(
                         "mesh: cannot fetch the deployed image of \(name.shortName), "
                             + "so a different version may replace it: \(error.what)\n"
@@ -170,7 +170,7 @@ package struct ComposePrerequisites {
         guard run.hasSucceeded else {
             throw CommandError(
                 "cannot change the owner of \(file.name) to \(owner): "
-                    + "\(ImageToolErrors.lastErrorMessage(run.errorOutput))",
+                    + "\(ImageToolErrorTranslator.lastErrorMessage(inToolOutput: run.errorOutput))",
                 fix: "remove uid and gid, or allocate subordinate ids (usermod --add-subuids)")
         }
     }

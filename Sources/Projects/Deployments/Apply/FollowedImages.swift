@@ -9,7 +9,7 @@ extension ImageStore {
     /// Pulls the named images again if they came from a registry. If the registry is unreachable, the local image is used.
     func pullAgain(_ names: [String]) {
         for case let name? in Set(names).sorted().map({ try? ContainerImageName(parsing: $0) })
-        where isFromRegistry(name) {
+        where wasPulledFromRegistry(name) {
             do throws(CommandError) { _ = try fetchAndStore(ImageSource(of: name), as: name) } catch {
                 warnOfFailedPull(name, error)
             }

@@ -75,7 +75,8 @@ package enum IneffectiveProtectionSettings {
                     fix: "write copies: 2 instead of takeover")
             ]
         }
-        let mounts = UnprotectedMount.all(of: workload.configuration, workload.spec, paths)
+        let mounts = UnreplicatedWritableMount.findAll(
+            in: workload.configuration, spec: workload.spec, paths: paths)
         guard mounts.isEmpty, workload.dataVolumes.isEmpty else {
             return mounts.map { ConfigurationError("\(subject) on \($0.displayText)", fix: $0.advice) }
         }

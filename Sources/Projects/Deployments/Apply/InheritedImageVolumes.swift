@@ -69,7 +69,7 @@ package enum InheritedImageVolumes {
         throws(CommandError)
     {
         for volume in Set(workloads.flatMap { $0.compose?.imageVolumes ?? [] }) {
-            try ImageDeclaredVolumes.convertToNamedVolume(
+            try ImageDeclaredVolumes.convertAnonymousToNamedVolume(
                 ManagedVolume("\(volume.owner.namespace)/\(volume.name)", in: paths), at: volume.target,
                 of: volume.owner, isInUse: false, paths)
         }

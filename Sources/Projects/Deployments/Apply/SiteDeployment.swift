@@ -27,7 +27,7 @@ package enum SiteDeployment {
         -> [AppliedWorkload]
     {
         var workloads = applied
-        var routes: [SitePlan.Route] = []
+        var routes: [SiteServingPlan.Route] = []
         for (index, workload) in applied.enumerated() where !workload.spec.placement.sites.isEmpty {
             let sites = try workload.spec.placement.sites.flatMap(\.splitByScheme).compactMap {
                 site -> WebsiteConfiguration? in
@@ -38,7 +38,9 @@ package enum SiteDeployment {
                 }
             }
             workloads[index].spec.placement.sites = sites
-            routes += sites.map { SitePlan.Route(workload: workload.spec.workload, scope: .host, site: $0) }
+            routes += sites.map {
+                SiteServingPlan.Route(workload: workload.spec.workload, scope: .host, site: $0)
+            }
         }
         let runner: RunnerClient? =
             routes.isEmpty && applied.allSatisfy(\.configuration.publish.isEmpty)
@@ -47,7 +49,8 @@ package enum SiteDeployment {
             try AddressConflictChecks.requirePortsAndSitesFree(workloads, removing: removed, runner)
         }
         guard !routes.isEmpty else { return workloads }
-        let standing: [SitePlan.Route] = try runner.map { try SitePlan.currentRoutes($0).routes } ?? []
+        let standing: [SiteServingPlan.Route] =
+            try runner.map { try SiteServingPlan.routesOfDeployedWorkloads(from: $0).routes } ?? []
         try checkConflicts(
             &routes, withDeployed: standing.filter { !removed.contains($0.workload) }, &workloads)
         for call in routes.filter({ !$0.site.deniesAllClients }).flatMap({
@@ -64,7 +67,7 @@ package enum SiteDeployment {
 
     /// Adds the deployed routes of other workloads to `routes`, and reports their conflicts with the applied routes.
     private static func checkConflicts(
-        _ routes: inout [SitePlan.Route], withDeployed standing: [SitePlan.Route],
+        _ routes: inout [SiteServingPlan.Route], withDeployed standing: [SiteServingPlan.Route],
         _ workloads: inout [AppliedWorkload]
     ) throws {
         let names = Set(workloads.map(\.spec.workload))
@@ -73,9 +76,9 @@ package enum SiteDeployment {
             // and counts as the newest, because it must not displace a deployed site.
             routes[index].claims = standing.first { $0.id == route.id }?.claims
         }
-        let losers = Set(SitePlan(standing).conflicts.filter { names.contains($0.other) }.map(\.site))
+        let losers = Set(SiteServingPlan(standing).conflicts.filter { names.contains($0.other) }.map(\.site))
         routes = standing.filter { !names.contains($0.workload) && !losers.contains($0.site) } + routes
-        for conflict in SitePlan(routes).conflicts {
+        for conflict in SiteServingPlan(routes).conflicts {
             guard let index = workloads.firstIndex(where: { $0.spec.workload == conflict.workload }) else {
                 continue
             }
@@ -145,10 +148,10 @@ package enum SiteDeployment {
                 fix: "specify a file that starts with the site's certificate")
         }
         let scratch = try ScratchDirectory(paths)
-        let wanted = try SiteTool.runOpenSSL([
+        let wanted = try SiteExternalProgram.runOpenSSL(arguments: [
             "x509", "-pubkey", "-noout", "-in", try scratch.write(certificate, to: "certificate"),
         ])
-        let found = try? SiteTool.runOpenSSL([
+        let found = try? SiteExternalProgram.runOpenSSL(arguments: [
             "pkey", "-pubout", "-passin", "pass:", "-in", try scratch.write(key, to: "key"),
         ])
         guard found == wanted else {
@@ -163,7 +166,7 @@ package enum SiteDeployment {
         let configuration = workload.configuration
         var checked: [UInt16] = []
         if case .probe(let probe)? = configuration.health?.test { checked = [probe.port] }
-        let image = (try? ImageArgument.parseImageName(configuration.image.name)).flatMap {
+        let image = (try? ImageNameArgument.parseImageName(configuration.image.name)).flatMap {
             ImageStore(paths: paths).image($0)
         }
         let hints = [
@@ -209,7 +212,7 @@ package enum SiteDeployment {
         let names = Set(workloads.filter { !$0.spec.placement.sites.isEmpty }.map(\.spec.workload))
         guard !names.isEmpty, let runner = try RunnerClient(paths) else { return }
         let lenient = Set(workloads.filter(\.isFromManifest).map(\.spec.workload))
-        var report = try SiteReport(runner)
+        var report = try SiteStatusReport(runner)
         try report.requestCertificates(
             report.rows.filter { names.contains($0.route.workload) && $0.state.problem != nil },
             isForced: false)
@@ -221,8 +224,8 @@ package enum SiteDeployment {
         for (workload, rows) in Dictionary(grouping: rows, by: \.route.workload).sorted(by: {
             $0.key < $1.key
         }) {
-            for (state, rows) in SiteReport.groupedByState(rows) {
-                let addresses = SiteReport.addressSummary(rows)
+            for (state, rows) in SiteStatusReport.groupedByState(rows) {
+                let addresses = SiteStatusReport.addressSummary(rows)
                 switch state {
                 case .served, .endangered:
                     outcomes.add(

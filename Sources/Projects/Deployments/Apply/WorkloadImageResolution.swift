@@ -39,29 +39,32 @@ package enum WorkloadImageResolution {
             var (digests, origins): (ImageDigests, [String: MultiPlatformImageInfo]) = (ImageDigests(), [:])
             var isPinned: Bool = configuration.placement.update.isSet
             for settings in configuration.images {
-                let name = try ImageArgument.parseImageName(settings.name)
+                let name = try ImageNameArgument.parseImageName(settings.name)
                 var health: HealthCheck?
                 origins[name.fullName] = standing?.imageOrigins[name.fullName]
                 if let updated, let digest = updated.images[name] {
                     digests[name] = digest
                     health = updated.healthOfImage ?? store.image(name, digest: digest)?.healthCheck
-                } else if let taken = store.dockerImportedImage(name, for: configuration.workload),
+                } else if let taken = store.pinnedDockerImport(of: name, for: configuration.workload),
                     taken.digest != store.image(name)?.digest,
-                    [nil, taken.digest].contains(store.digestToAdopt(for: name, in: configuration.workload))
+                    [nil, taken.digest].contains(
+                        store.deployedDigestToSwitchTo(for: name, in: configuration.workload))
                 {
-                    (digests[name], origins[name.fullName]) = store.digestForOrder(
+                    (digests[name], origins[name.fullName]) = store.digestAndOriginToDeploy(
                         of: taken, named: name, currentSpec: standing)
                     (health, isPinned) = (taken.healthCheck, true)
-                } else if !pulls, let digest = store.digestToAdopt(for: name, in: configuration.workload) {
+                } else if !pulls,
+                    let digest = store.deployedDigestToSwitchTo(for: name, in: configuration.workload)
+                {
                     digests[name] = digest
                     health = healthCheck(digest, name)
                 } else {
                     let image =
                         if let known = store.image(name) { known } else if pulls {
-                            try store.fetchFromAnySource(ImageSource(of: name), as: name)
+                            try store.fetchFromRegistryOrOtherHost(ImageSource(of: name), as: name)
                         } else { StoredImage?.none }
                     let ordered = image.map {
-                        store.digestForOrder(of: $0, named: name, currentSpec: standing)
+                        store.digestAndOriginToDeploy(of: $0, named: name, currentSpec: standing)
                     }
                     (digests[name], origins[name.fullName]) = (ordered?.digest, ordered?.origin)
                     health = image.flatMap {
@@ -95,7 +98,7 @@ package enum WorkloadImageResolution {
         )
         .compactMap { try? ContainerImageName(parsing: $0.name) }
         let access = RegistryCredentialStore(paths)
-        if !followed.isEmpty { access.suspendUnusedEntryRemoval() }
+        if !followed.isEmpty { access.blockEntryRemovalUntilExit() }
         return Set(followed).filter { $0.digest == nil }.sorted { $0.fullName < $1.fullName }.compactMap {
             name in
             do { try access.storeLoginAndProxy(for: name) } catch {
@@ -103,7 +106,7 @@ package enum WorkloadImageResolution {
                     "warning: cannot save the login for updates of \(name.shortName): "
                     + "\(CommandError(error).what)"
             }
-            guard RegistryTagProbe.queryDigest(for: name, paths) == .refused else { return nil }
+            guard RegistryTagProbe.queryTagDigest(for: name, paths) == .refused else { return nil }
             return
                 "warning: updates of \(name.shortName) will fail because its registry requires a login: "
                 + "mesh image pull --login USER \(name.shortName)"

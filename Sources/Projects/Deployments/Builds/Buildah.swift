@@ -76,7 +76,7 @@ struct Buildah {
         let pulled = try run(["pull", "--quiet", "oci:\(link)"])
         guard pulled.hasSucceeded, let id = Buildah.lastOutputWord(pulled) else {
             throw CommandError(
-                "buildah cannot import \(image.title): \(ImageToolErrors.lastErrorMessage(pulled.errorOutput))",
+                "buildah cannot import \(image.title): \(ImageToolErrorTranslator.lastErrorMessage(inToolOutput: pulled.errorOutput))",
                 fix: "check that buildah info works for this user and that the disk has free space")
         }
         return id
@@ -101,7 +101,7 @@ struct Buildah {
         guard pushed.hasSucceeded else {
             throw CommandError(
                 "cannot import the built image \(name.shortName): "
-                    + "\(ImageToolErrors.lastErrorMessage(pushed.errorOutput))",
+                    + "\(ImageToolErrorTranslator.lastErrorMessage(inToolOutput: pushed.errorOutput))",
                 fix: "check free disk space")
         }
         return ImageSource(reference: "dir:\(directory)/image", title: name.shortName)

@@ -71,7 +71,8 @@ struct ProjectImageBuilder {
                 + built.errorOutput.lines.suffix(20).dropLast()
             UserNotices.send(said.filter { !$0.isEmpty }.map { Table.sanitized(String($0)) + "\n" }.joined())
             throw CommandError(
-                "cannot build \(location): " + ImageToolErrors.lastErrorMessage(built.errorOutput),
+                "cannot build \(location): "
+                    + ImageToolErrorTranslator.lastErrorMessage(inToolOutput: built.errorOutput),
                 fix: dockerfile?.hereDocumentLine.map {
                     "line \($0) of its Dockerfile has a here-document (<<), "
                         + "which requires buildah 1.33 or later"

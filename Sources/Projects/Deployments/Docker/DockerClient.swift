@@ -38,7 +38,7 @@ package struct DockerClient {
         guard run.hasSucceeded else {
             throw CommandError(
                 "docker is not responding, so nothing was changed: "
-                    + "\(ImageToolErrors.lastErrorMessage(run.errorOutput))",
+                    + "\(ImageToolErrorTranslator.lastErrorMessage(inToolOutput: run.errorOutput))",
                 fix: "start the docker daemon; if it requires root, add --docker 'sudo docker'")
         }
     }
@@ -76,7 +76,7 @@ package struct DockerClient {
         let run = try ExternalToolResult.run(command + words, through: pipe)
         guard run.hasSucceeded else {
             throw CommandError(
-                "docker \(words[0]) failed: \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
+                "docker \(words[0]) failed: \(ImageToolErrorTranslator.lastErrorMessage(inToolOutput: run.errorOutput))",
                 fix: "fix the error and rerun the command")
         }
         return String(decoding: run.output, as: UTF8.self).split(separator: "\n").map(String.init)
@@ -98,7 +98,7 @@ package struct DockerClient {
         }
         guard read.hasSucceeded else {
             throw CommandError(
-                "cannot read the volume's files: \(ImageToolErrors.lastErrorMessage(read.errorOutput))",
+                "cannot read the volume's files: \(ImageToolErrorTranslator.lastErrorMessage(inToolOutput: read.errorOutput))",
                 fix: "fix the error and rerun the command")
         }
     }

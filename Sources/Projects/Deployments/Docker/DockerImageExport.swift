@@ -48,8 +48,9 @@ package struct DockerImageExport {
         }
         // Convert zstd layers to gzip, because Docker supports zstd only from version 23.
         if try ImageMetadata(in: layout).hasZstdLayers {
-            try ImageSource(reference: "oci:\(layout):image", title: image.title).copy(
-                into: converted, options: ["--dest-compress-format", "gzip", "--dest-compress-level", "1"])
+            try ImageSource(reference: "oci:\(layout):image", title: image.title).copyImage(
+                intoOCILayout: converted,
+                options: ["--dest-compress-format", "gzip", "--dest-compress-level", "1"])
             layout = converted
         }
         let document = try ImageMetadata(in: layout)

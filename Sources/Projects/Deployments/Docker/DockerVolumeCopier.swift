@@ -62,7 +62,7 @@ package struct DockerVolumeCopier {
         let run = try UserNamespaceRunner.runInUserNamespace(["sh", "-c", script, "sh", volume.directory])
         guard run.hasSucceeded else {
             throw CommandError(
-                "cannot read \(volume.title): \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
+                "cannot read \(volume.title): \(ImageToolErrorTranslator.lastErrorMessage(inToolOutput: run.errorOutput))",
                 fix: "see mesh volume list")
         }
         return "mesh.content=" + String(decoding: run.output.prefix(64), as: UTF8.self)
@@ -216,7 +216,7 @@ package struct DockerVolumeCopier {
             })
         guard run.hasSucceeded else {
             throw CommandError(
-                "cannot copy docker's volume \(name): \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
+                "cannot copy docker's volume \(name): \(ImageToolErrorTranslator.lastErrorMessage(inToolOutput: run.errorOutput))",
                 fix: "check free disk space; files not owned by root require subordinate ids (mesh check)")
         }
         let digest: String = try read.get()

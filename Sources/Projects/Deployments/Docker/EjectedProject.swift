@@ -156,7 +156,7 @@ package struct EjectedProject {
             return false
         }
         let own = ImageServerWorkload.localHostName(paths) ?? ""
-        _ = try GroupMove(group, to: own, domain)
+        _ = try VolumeGroupMover(group, to: own, domain)
         let hostStatus = try HostStatusLookup.hostStatus(of: own, domain)
         guard group.copyCandidateHosts(in: try domain.allHosts()).contains(own) else {
             throw CommandError(
@@ -184,7 +184,8 @@ package struct EjectedProject {
         guard let view = try domain?.fetchDomainVolumeView() else { return }
         for case .path(let path) in service.configuration.image.volumes.map(\.source) {
             guard
-                let stale = OutdatedBindDirectory(FormerVolumeEvidence.marksAlongPath(of: path, paths), view),
+                let stale = OutdatedBindSourceDirectory(
+                    PastVolumeUseEvidence.volumeMarkers(along: path, paths), view),
                 !binds.contains(where: { $0.volume.qualifiedName == stale.volume })
             else { continue }
             let volume = ManagedVolume(stale.volume, in: paths)

@@ -7,13 +7,13 @@ import Identity
 import Workloads
 
 package struct BlockedEditAdvice {
-    private let bind: RelocatedBindMount
+    private let bind: BindMountWithDataElsewhere
     /// The service's mount for the directory, or nil if no service mounts it yet.
     private let mount: Mount?
     private let here: String
 
     /// - Parameter here: this host's name; empty on a standalone host.
-    package init(_ bind: RelocatedBindMount, _ mount: Mount?, here: String) {
+    package init(_ bind: BindMountWithDataElsewhere, _ mount: Mount?, here: String) {
         (self.bind, self.mount, self.here) = (bind, mount, here)
     }
 
@@ -50,13 +50,15 @@ package struct BlockedEditAdvice {
             }
     }
 
-    package func error(of edits: RelocatedBindMount.Edits) -> CommandError {
+    package func error(of edits: BindMountWithDataElsewhere.LocalEdits) -> CommandError {
         let (what, fix): (String, String) = blockingProblem(with: edits)
         return CommandError(what + "; nothing was changed", fix: fix)
     }
 
     /// Describes the most serious reason for which these edits are blocked.
-    package func blockingProblem(with edits: RelocatedBindMount.Edits) -> (what: String, fix: String) {
+    package func blockingProblem(with edits: BindMountWithDataElsewhere.LocalEdits) -> (
+        what: String, fix: String
+    ) {
         guard edits.obstacle.isEmpty else {
             return (
                 "the edits of \(bind.abbreviatedPathList(of: edits.files.isEmpty ? [""] : edits.files)) can't reach \(bind.workload): \(edits.obstacle)",

@@ -10,7 +10,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-extension OneOffRuns {
+extension OneOffRunList {
     /// The total time for retrying the query, because a busy host may miss the short timeout of a single call.
     private static let timeoutMilliseconds: Int = 8_000
 
@@ -24,7 +24,7 @@ extension OneOffRuns {
             try domain.allHosts().filter(\.isAlive).map(\.hostStatus).filter {
                 $0.host != here && $0.details.generation >= HostStatus.Details.runsGeneration
             }.map(\.host))
-        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + OneOffRuns.timeoutMilliseconds
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + OneOffRunList.timeoutMilliseconds
         while !silentHosts.isEmpty, MonotonicTime.millisecondsExcludingSuspend() < deadline {
             let calls = try ConcurrentHostQueryClient(silentHosts.sorted(), paths)
             for (host, answer) in calls.queryAllHosts({ _ in

@@ -137,13 +137,13 @@ package struct PlanExecutor {
             // Ignore a timeout here, because the next plan reports an unreachable domain if it needs the domain.
             try? domain?.waitForFirstHostStatuses()
         case .project(let step): try source?.perform(step, &outcomes)
-        case .makeDirectory(let path): try BindMountOriginDirectory.createDirectory(path, paths)
+        case .makeDirectory(let path): try BindMountSourceDirectory.createDirectory(path, paths)
         case .storeKey(let key, let volumes, let notice):
             try BackupKey(text: key).save(for: volumes, paths)
             if let notice { UserNotices.send("mesh: \(notice)\n") }
         case .storeDirectory(_, let digest):
-            try ProjectArchiveStore(paths).store(archives[digest] ?? [], as: digest)
-        case .deliverEdits(let bind): try BindEdits(bind, paths).deliver()
+            try ProjectFileArchiveStore(paths).store(archives[digest] ?? [], as: digest)
+        case .deliverEdits(let bind): try BindMountEditSender(bind, paths).deliverEditsToHomeHost()
         case .offerFiles(let archives, let isForManagers):
             offerArchives(archives, isForManagers: isForManagers)
         case .place(let orders, let scope):
@@ -155,7 +155,7 @@ package struct PlanExecutor {
         case .acceptVolumes(let name, let scope, let notice):
             let hosts: DomainHosts = try hostsClient(for: scope)
             if let group = try hosts.volumeGroup(of: name) {
-                try VolumeRecovery.acceptBlockedVolumes(group, hosts)
+                try VolumeRecovery.unblockVolumesWithCurrentData(of: group, hosts)
             }
             UserNotices.send(Table.sanitized(notice) + "\n")
         case .awaitState(let state): try wait(for: state)
@@ -164,17 +164,17 @@ package struct PlanExecutor {
             try GatewayPortWaiter(hosts: try hostsClient(for: scope)).waitUntilPortsClosed(names)
         case .confirmEnd(let name, let scope, let report, let isRemark):
             try confirmStopped(name, in: scope, report: report, isRemark: isRemark)
-        case .endRuns(let runs, let timeout): try OneOffRuns.stop(runs, timeout: timeout, paths)
+        case .endRuns(let runs, let timeout): try OneOffRunList.stop(runs, timeout: timeout, paths)
         case .awaitNeed(let need, let scope): try wait(for: need, in: scope)
-        case .discardData(let data, nil): remarks += try data.discardLocalData(directories)
+        case .discardData(let data, nil): remarks += try data.removeOrSetAsideLocalData(directories)
         case .discardData(let data, let host?):
             remarks += try hostsClient(for: .domain).discard(data, on: host)
         case .awaitDiscard(let volumes): try hostsClient(for: .domain).waitUntilNoHostReports(volumes)
         case .sweepArchives(let specs):
-            ProjectArchiveStore(paths).removeUnreferencedArchives(endedSpecs: specs)
+            ProjectFileArchiveStore(paths).removeUnreferencedArchives(skippingGracePeriodFor: specs)
         case .removeFiles(let specs):
             SecretAndConfigTracking.removeUnusedSecrets(of: specs, in: paths)
-            ProjectArchiveStore(paths).removeUnreferencedArchives(endedSpecs: specs)
+            ProjectFileArchiveStore(paths).removeUnreferencedArchives(skippingGracePeriodFor: specs)
             RegistryCredentialStore(paths).removeUnusedEntries(after: specs)
         case .report(let name, let text): outcomes.add(name, text)
         case .fail(let name, let text, let fix): outcomes.addFailure(name, text, fix: fix)
@@ -228,7 +228,7 @@ package struct PlanExecutor {
     }
 
     private func offerArchives(_ archives: [String: [WorkloadName]], isForManagers: Bool) {
-        for failure in ProjectArchiveTransfer(directories.paths).pushArchives(
+        for failure in ProjectArchiveTransfer(directories.paths).pushArchivesToAuthorizedHosts(
             archives, toOneManagerOnly: isForManagers)
         {
             let warning: String =

@@ -93,7 +93,7 @@ struct PlannerFactGatherer {
     }
 
     private func scopeFacts(_ hosts: DomainHosts) throws -> ScopeFacts {
-        let view: DomainVolumeView = try hosts.fetchDomainVolumeView()
+        let view: VolumePlacementView = try hosts.fetchDomainVolumeView()
         var orders: [WorkloadName: PlacementOrder] = [:]
         for name in view.list.works.map(\.workload) {
             if let order = try hosts.fetchDeploymentOrderFromRunner(.order(name)), order.spec != nil {
@@ -124,8 +124,8 @@ struct PlannerFactGatherer {
     mutating func answer(_ question: PlanQuestion) throws -> PlanAnswer {
         switch question {
         case .path(let path): return .path(state(of: readablePath(for: path)))
-        case .marks(let path): return .marks(FormerVolumeEvidence.marksAlongPath(of: path, paths))
-        case .edits(let bind): return .edits(BindEdits(bind, paths).preview())
+        case .marks(let path): return .marks(PastVolumeUseEvidence.volumeMarkers(along: path, paths))
+        case .edits(let bind): return .edits(BindMountEditSender(bind, paths).previewEditsAndConflicts())
         case .holds(let name, let scope):
             return .holds(try hostsClient(for: scope).map { try blockedVolumes(of: name, $0) } ?? [])
         case .pathOwners(let asked):
@@ -159,7 +159,7 @@ struct PlannerFactGatherer {
         case .lasts(let name, let scope): return .flag(try keepsRunning(name, in: scope))
         case .knowsDomain: return .flag(try domain?.hasCompleteDomainView() ?? true)
         case .managerAdvice: return .text((try? DomainManagers(paths))?.takeoverAdvice)
-        case .runs(let namespace): return .runs(try OneOffRuns(in: namespace, domain, paths))
+        case .runs(let namespace): return .runs(try OneOffRunList(in: namespace, domain, paths))
         case .addressBook: return .addressBook(VirtualAddressDirectory(paths))
         case .policy: return .policy((try? StoredPolicyReader.compiledPolicy(paths)) ?? nil)
         }

@@ -22,7 +22,8 @@ package enum HiddenImageVolumeWarnings {
                 !mount.isBackedByImplicitVolume
                     || mounts.contains { $0.target == mount.target && $0.source == .named(mount.volume) }
             }
-            return UnprotectedMount.all(of: before, unstated, paths).compactMap { mount in
+            return UnreplicatedWritableMount.findAll(in: before, spec: unstated, paths: paths).compactMap {
+                mount in
                 guard case .declaredByImage(let target) = mount,
                     mounts.contains(where: { $0.target == target }),
                     !shared.contains(target)

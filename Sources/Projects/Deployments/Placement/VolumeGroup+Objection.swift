@@ -7,8 +7,8 @@ import Placement
 extension VolumeGroup {
     package func ineligibilityReason(for status: HostStatus, _ hosts: DomainHosts) throws -> String {
         if try !HostStatusLookup.isAlive(status.host, hosts) { return "the host is not responding" }
-        if !isSupported(by: status) { return "the host's mesh release cannot move volumes" }
-        return meetsConditions(status)
+        if !isSupportedByRelease(of: status) { return "the host's mesh release cannot move volumes" }
+        return placementConditionsAreMet(by: status)
             ? "it is \(status.duty.rawValue)" : "the service's hosts: setting excludes it"
     }
 }

@@ -14,14 +14,14 @@ import Workloads
 package struct ProjectExport {
     package private(set) var notes: [String] = []
     private var entries: [FileArchive.Entry] = []
-    private var sources: [FileArchive.ApplyMetadata] = []
-    private let store: ProjectArchiveStore
+    private var sources: [FileArchive.ApplyCommandMetadata] = []
+    private let store: ProjectFileArchiveStore
 
     package var fileCount: Int { Set(entries.filter { $0.kind != .directory }.map(\.path)).count }
 
     /// Collects the project's files, fetching any archives that this host lacks.
     package init(of project: String, _ paths: MeshPaths) throws {
-        store = ProjectArchiveStore(paths)
+        store = ProjectFileArchiveStore(paths)
         let all: [WorkloadSpec] = DeploymentOrderDiskReader.specs(in: paths).values.filter {
             !IdentityPattern.meshOwn.matches($0.workload)
         }
@@ -49,8 +49,9 @@ package struct ProjectExport {
                 fix: "apply them again; they were at \(specs[0].source)")
         }
         let wanted = Set(applied.map(\.digest) + specs.flatMap(\.projectDirectories).map(\.digest))
-        _ = try ProjectArchiveTransfer(paths).fetchArchives(wanted.filter { store.bytes(of: $0) == nil })
-        guard store.hasArchive(latest.digest) else {
+        _ = try ProjectArchiveTransfer(paths).fetchArchives(
+            wanted.filter { store.readVerifiedArchiveBytes(digest: $0) == nil })
+        guard store.hasArchive(withDigest: latest.digest) else {
             throw CommandError(
                 "cannot fetch the files of \(project) from any reachable host",
                 fix:

@@ -89,7 +89,7 @@ package struct ProjectSourceArchiver {
         /// Stores the archive. A failure is returned as a warning instead of thrown, because it shouldn't keep a service from starting.
         package func store(in paths: MeshPaths) -> String? {
             do throws(CommandError) {
-                try ProjectArchiveStore(paths).store(bytes, as: FileArchive.digest(of: bytes))
+                try ProjectFileArchiveStore(paths).store(bytes, as: FileArchive.digest(of: bytes))
             } catch {
                 return ProjectSourceArchiver.warning(error)
             }
@@ -108,7 +108,7 @@ package struct ProjectSourceArchiver {
     )
         -> PendingArchive?
     {
-        let store = ProjectArchiveStore(paths)
+        let store = ProjectFileArchiveStore(paths)
         let standing: AppliedConfigArchiveReference? =
             AppliedConfigArchiveReference.latestArchivesByNamespace(
                 in: names.compactMap { DeploymentOrderDiskReader.readWorkloadSpec(of: $0, in: paths) }
@@ -184,7 +184,7 @@ package struct ProjectSourceArchiver {
             entries.append(
                 FileArchive.Entry(path: path, kind: .file, mode: 0o600, content: Array(variablesText.utf8)))
         }
-        var source = FileArchive.ApplyMetadata()
+        var source = FileArchive.ApplyCommandMetadata()
         source.workloads = names.map(\.description)
         source.directory = pathInArchive(directory)
         source.arguments = arguments

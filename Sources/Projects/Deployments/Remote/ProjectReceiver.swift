@@ -94,7 +94,8 @@ package final class ProjectReceiver {
             let entries: [FileArchive.Entry] = try FileArchive(canonical: Array(frame.dropFirst())).entries
             let tree: String = part == .context ? "context" : "kept"
             do throws(FileError) {
-                try FileArchive.extract(entries, into: "\(coming)/\(tree)", keepsModes: part != .kept)
+                try FileArchive.extract(
+                    entries, into: "\(coming)/\(tree)", keepsSharedWritePermissions: part != .kept)
             } catch {
                 throw FileWriteErrors.unwritable(error.path, code: error.code)
             }
@@ -322,7 +323,7 @@ package final class ProjectReceiver {
                 guard run.hasSucceeded else {
                     throw CommandError(
                         "cannot change the owner of \(top)/\(bind) to \(owner): "
-                            + "\(ImageToolErrors.lastErrorMessage(run.errorOutput))",
+                            + "\(ImageToolErrorTranslator.lastErrorMessage(inToolOutput: run.errorOutput))",
                         fix: "give this host's user subordinate ids (usermod --add-subuids)")
                 }
             }

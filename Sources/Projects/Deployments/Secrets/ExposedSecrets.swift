@@ -74,7 +74,7 @@ package enum ExposedSecrets {
             )
         }
         guard names.isEmpty || names.contains(.everything) else { return found }
-        if (try? SiteRecordStore(paths))?[.authority] != nil {
+        if (try? SiteCredentialStore(paths))?[.authority] != nil {
             found.append(
                 "the key of the sites' private certificate authority, "
                     + "which its clients trust for every name: mesh site authority --replace"

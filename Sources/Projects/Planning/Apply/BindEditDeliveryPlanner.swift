@@ -29,7 +29,7 @@ struct BindEditDeliveryPlanner {
                 guard let directory = userDirectory(of: mount, checkout: checkout(spec)),
                     seen.insert(volume).inserted,
                     isStoredElsewhere(volume, than: directory, home: spec.placement.home),
-                    case let bind = RelocatedBindMount(
+                    case let bind = BindMountWithDataElsewhere(
                         volume: volume, directory: directory, home: scope == .host ? "" : spec.placement.home,
                         workload: spec.workload),
                     case .edits(let edits)? = draft.ask(.edits(bind))
@@ -50,7 +50,7 @@ struct BindEditDeliveryPlanner {
     }
 
     /// Returns whether the volume's data may be stored somewhere other than `directory`. Returns true if this host is the
-    /// volume's home host, because `BindEdits` examines such volumes itself.
+    /// volume's home host, because `BindMountEditSender` examines such volumes itself.
     private func isStoredElsewhere(_ volume: String, than directory: String, home: String) -> Bool {
         guard scope == .domain, let domain = draft.facts.domain, home != domain.localHostName else {
             return true
@@ -65,7 +65,9 @@ struct BindEditDeliveryPlanner {
         return !marks.contains { $0.marker != nil && $0.marker?.id == record.lineage?.id }
     }
 
-    private func deliver(_ edits: RelocatedBindMount.Edits, of bind: RelocatedBindMount, _ mount: Mount)
+    private func deliver(
+        _ edits: BindMountWithDataElsewhere.LocalEdits, of bind: BindMountWithDataElsewhere, _ mount: Mount
+    )
         throws(PlanRefusal)
     {
         draft.plan.notes += warnings(
@@ -90,7 +92,8 @@ struct BindEditDeliveryPlanner {
     ///
     /// - Parameter isNew: whether the workload has no deployment order yet.
     private func warnings(
-        about edits: RelocatedBindMount.Edits, of bind: RelocatedBindMount, _ mount: Mount, isNew: Bool
+        about edits: BindMountWithDataElsewhere.LocalEdits, of bind: BindMountWithDataElsewhere,
+        _ mount: Mount, isNew: Bool
     )
         -> [String]
     {
@@ -104,7 +107,7 @@ struct BindEditDeliveryPlanner {
         if edits.isTooLarge {
             lines.append(
                 "warning: edits of \(bind.directory) don't reach \(bind.service), because it has more than"
-                    + " \(RelocatedBindMount.Edits.filesMaximum) files; copy them with mesh cp FILE \(bind.workload):\(mount.target)"
+                    + " \(BindMountWithDataElsewhere.LocalEdits.filesMaximum) files; copy them with mesh cp FILE \(bind.workload):\(mount.target)"
             )
         }
         if !edits.differing.isEmpty {
@@ -121,7 +124,7 @@ struct BindEditDeliveryPlanner {
     }
 }
 
-extension RelocatedBindMount.Edits {
+extension BindMountWithDataElsewhere.LocalEdits {
     /// Whether the volume's home host couldn't compare the volume's files with the user's, and no file is known to have been edited.
     fileprivate var couldNotCompare: Bool { !obstacle.isEmpty && (isFirst || files.isEmpty) }
 }

@@ -9,7 +9,7 @@ import Placement
 import Workloads
 
 struct BindOrigins {
-    private let view: DomainVolumeView
+    private let view: VolumePlacementView
     private let standing: [WorkloadName: WorkloadSpec]
 
     /// Maps a volume to one currently deployed mount of that volume. Covers the volumes that back bind mounts or image-declared
@@ -142,7 +142,7 @@ struct BindOrigins {
             }
             return origin
         }
-        let group: HomeGroup = homes.homeGroup(of: workload.specWithDataVolumes)
+        let group: SharedHomeHostGroup = homes.homeGroup(of: workload.specWithDataVolumes)
         var host: String? = hostThatLastUsed(mount, in: spec)
         if host == nil { host = chooseOriginHost(of: mount, in: spec, group, homes) }
         guard let host else {
@@ -220,18 +220,18 @@ struct BindOrigins {
     /// Chooses the origin host of a new bind mount. This is normally the applying host, or another host if only that one has the
     /// path. Returns nil to leave the origin undecided, for example if the placement conditions exclude the applying host.
     private mutating func chooseOriginHost(
-        of mount: Mount, in spec: WorkloadSpec, _ group: HomeGroup, _ homes: VolumeHomeAssignments
+        of mount: Mount, in spec: WorkloadSpec, _ group: SharedHomeHostGroup, _ homes: VolumeHomeAssignments
     ) -> String? {
         guard let path = mount.origin?.path, !path.isEmpty, let status = view.status(of: here),
             spec.placement.conditions.allSatisfy(status.meetsPlacementConstraint)
         else { return nil }
         guard !hasContent(mount, of: spec) else { return here }
-        guard group.meetsConditions(status),
-            homes.projectGroup(of: spec.workload)?.meetsConditions(status) != false
+        guard group.meetsAllPlacementConstraints(status),
+            homes.projectSnapshotGroup(of: spec.workload)?.meetsAllPlacementConstraints(status) != false
         else { return nil }
         let fixed: Set<String>? =
             homes.commonHomeHosts(of: group.volumes)
-            ?? homes.projectHome(of: spec.workload, view).map { [$0] }
+            ?? homes.hostWithMostProjectVolumes(of: spec.workload, in: view).map { [$0] }
         if !draft.exists(path), !path.isWithin(path: spec.directory) {
             guard let owners = otherHosts(withPath: path) else { return nil }
             guard owners.isEmpty else { return owners.first { fixed?.contains($0) == true } ?? owners[0] }

@@ -158,7 +158,7 @@ struct ProjectPlanner {
             homes.updateAppliedSpecs(domainScopedSpecs(of: workloads))
         }
         let volumes = Set(applied.flatMap(\.volumes))
-        for split in VolumeHomeConflict.conflicts(in: works) where volumes.contains(split.volume) {
+        for split in SplitHomeVolume.conflicts(in: works) where volumes.contains(split.volume) {
             draft.plan.notes.append("warning: \(split.problem.what); \(split.problem.fix)")
         }
         return homes

@@ -210,7 +210,7 @@ struct Rollout {
             if draft.defect == .choosesHomesByMember {
                 homes = VolumeHomeAssignments(standing: view.list.works, applied: [spec])
             }
-            do throws(HomeHostSelector.Refusal) {
+            do throws(HomeHostSelector.SelectionError) {
                 try HomeHostSelector(view).assignHome(&spec, former: old, &homes)
             } catch {
                 throw .noHome(error, spec)
@@ -417,7 +417,7 @@ struct Rollout {
                     $0.host == group.home && $0.verdict == .refuses
                 }),
                 let next = try? HomeHostSelector(domain.view).chooseHost(
-                    for: HomeGroup(group.members.map(\.spec)), excluding: refused)
+                    for: SharedHomeHostGroup(group.members.map(\.spec)), excluding: refused)
             else { return nil }
             return refused.contains(next) ? nil : next
         }

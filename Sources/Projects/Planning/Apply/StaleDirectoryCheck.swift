@@ -18,7 +18,7 @@ struct StaleDirectoryCheck {
             for case .path(let given) in workload.configuration.images.flatMap(\.volumes).map(\.source) {
                 let path: String = MountRoles.absolutePath(given, in: spec.directory)
                 guard case .marks(let marks)? = draft.ask(.marks(path)),
-                    let stale = OutdatedBindDirectory(marks, view),
+                    let stale = OutdatedBindSourceDirectory(marks, view),
                     !spec.mounts.contains(where: {
                         $0.path == path && spec.qualifiedName(ofVolume: $0.volume) == stale.volume
                     })

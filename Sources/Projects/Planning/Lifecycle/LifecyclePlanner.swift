@@ -109,7 +109,7 @@ struct LifecyclePlanner {
 
     func stopOneOffRuns() {
         guard let namespace = options.endsRunsIn else { return }
-        let runs: OneOffRuns = draft.oneOffRuns(in: namespace)
+        let runs: OneOffRunList = draft.oneOffRuns(in: namespace)
         if !runs.all.isEmpty {
             draft.add(.endRuns(runs.all, timeout: options.stopTimeout ?? Limits.endingDuration))
         }

@@ -39,8 +39,8 @@ struct RemovalPlanner {
 
     func plan(_ data: ServiceDataToDiscard) throws(PlanRefusal) {
         let specs: [WorkloadSpec] = facts.specs.filter { names.contains($0.workload) }
-        var (early, last): (DataDiscardRequest, DataDiscardRequest) = (
-            DataDiscardRequest(owners: names), DataDiscardRequest(owners: names)
+        var (early, last): (ServiceDataDiscardRequest, ServiceDataDiscardRequest) = (
+            ServiceDataDiscardRequest(owners: names), ServiceDataDiscardRequest(owners: names)
         )
         if data.removesAnonymous, !specs.isEmpty {
             early.removesImageVolumes = true
@@ -126,7 +126,7 @@ struct RemovalPlanner {
 
     /// Throws if a host that may have the data can't delete it, because the data would reappear at the next `up`. Any host may
     /// have a replica of a workload's state.
-    private func requireReachableHosts(_ data: DataDiscardRequest) throws(PlanRefusal) {
+    private func requireReachableHosts(_ data: ServiceDataDiscardRequest) throws(PlanRefusal) {
         let states: [WorkloadName] = data.removedStates.filter(facts.mayOperate)
         for host in otherHosts {
             let volume: String? = data.removedVolumes.first { hostStoresData(host, anyOf: [$0]) }
@@ -156,7 +156,7 @@ struct RemovalPlanner {
         }
     }
 
-    private func addDiscardOperations(for data: DataDiscardRequest) {
+    private func addDiscardOperations(for data: ServiceDataDiscardRequest) {
         draft.add(.discardData(data, host: nil))
         for host in otherHosts {
             let status: HostStatus = host.hostStatus

@@ -60,7 +60,9 @@ struct RollbackPlanner {
             }
         }
         let choice = HomeHostSelector(domain.view)
-        do throws(HomeHostSelector.Refusal) { return try choice.assignHomesForRollback(versions) } catch {
+        do throws(HomeHostSelector.SelectionError) {
+            return try choice.assignHomesForRollback(versions)
+        } catch {
             let refused: WorkloadSpec? = versions.first { (try? choice.assignHomesForRollback([$0])) == nil }?
                 .earlier
             throw .noHome(error, refused ?? first)

@@ -38,7 +38,7 @@ package indirect enum PlannedOperation {
     /// Sends archives, by their digests, to the hosts that may run their workloads, or to the managers.
     case offerFiles([String: [WorkloadName]], isForManagers: Bool)
     /// Writes the user's edits in a bind mount's directory to the volume that backs the mount.
-    case deliverEdits(RelocatedBindMount)
+    case deliverEdits(BindMountWithDataElsewhere)
     /// Submits deployment orders to the runner, which accepts all of them or none.
     case place([PlannedOrder], DeploymentOrderScope)
     /// Sets a host's scheduling status (`duty`) and labels.
@@ -54,7 +54,7 @@ package indirect enum PlannedOperation {
     case endRuns([OneOffRun], timeout: MonotonicTime.Duration)
     case awaitNeed(StartDependency, DeploymentOrderScope)
     /// Discards data on `host`, or on this host if `host` is nil.
-    case discardData(DataDiscardRequest, host: String?)
+    case discardData(ServiceDataDiscardRequest, host: String?)
     /// Waits until no host's status lists these volumes.
     case awaitDiscard([String])
     /// Removes the file archives of these replaced specs, except the archives that another spec refers to.

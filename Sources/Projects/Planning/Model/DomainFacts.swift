@@ -51,7 +51,7 @@ package struct DomainFacts {
 
 package struct ScopeFacts {
     package let scope: DeploymentOrderScope
-    package let view: DomainVolumeView
+    package let view: VolumePlacementView
     /// Each workload's deployment order. Orders without a workload spec are omitted.
     package let orders: [WorkloadName: PlacementOrder]
     @Boxed private(set) var placer: HostPlacer
@@ -61,7 +61,7 @@ package struct ScopeFacts {
     package let orphans: Set<WorkloadName>
 
     package init(
-        _ scope: DeploymentOrderScope, _ view: DomainVolumeView, orders: [WorkloadName: PlacementOrder]
+        _ scope: DeploymentOrderScope, _ view: VolumePlacementView, orders: [WorkloadName: PlacementOrder]
     ) {
         self.scope = scope
         self.view = view
@@ -80,7 +80,7 @@ package struct ScopeFacts {
     package static func empty(on host: String) -> ScopeFacts {
         var list = DeployedWorkloadList()
         list.host = host
-        return ScopeFacts(.host, DomainVolumeView(list, hosts: [], seen: [:], now: 0), orders: [:])
+        return ScopeFacts(.host, VolumePlacementView(list, hosts: [], seen: [:], now: 0), orders: [:])
     }
 
     var localHostName: String { view.list.host }

@@ -66,18 +66,18 @@ final class PlanDraft {
         workloadNames(in: .domain).compactMap { spec(of: $0, in: .domain) }.filter { !$0.volumes.isEmpty }
     }
 
-    /// Returns each workload's volume group key (see `SnapshotGroupPlanner`), as it will be once `specs` have replaced the domain's
+    /// Returns each workload's volume group key (see `SharedSnapshotGroupPlanner`), as it will be once `specs` have replaced the domain's
     /// current specs.
     func volumeGroupKeys(with specs: [WorkloadSpec]) -> [WorkloadName: String] {
         let names = Set(specs.map(\.workload))
         let current: [WorkloadSpec] = domainSpecs
         let all: [WorkloadSpec] = current.filter { !names.contains($0.workload) } + specs
-        var keys: [WorkloadName: String] = SnapshotGroupPlanner(among: facts.domain?.view.hosts ?? [])
+        var keys: [WorkloadName: String] = SharedSnapshotGroupPlanner(among: facts.domain?.view.hosts ?? [])
             .groupKeys(
                 for: all.filter { !$0.placement.home.isEmpty })
         // Keep the volume group key of a workload whose home host is changing. A new key would reissue the workload's stale
         // deployment order, and the agent would then no longer detect and repair that order.
-        for spec in SnapshotGroupPlanner.specsWithConflictingHomes(in: current)
+        for spec in SharedSnapshotGroupPlanner.specsInGroupsWithSeveralHomes(in: current)
         where keys[spec.workload] == "" {
             keys[spec.workload] = spec.placement.data.group
         }
@@ -92,9 +92,9 @@ final class PlanDraft {
         let completed: [PlannedOrder] = orders.map { given in
             var order: PlannedOrder = given
             order.expected = plannedSubject(of: order.name, in: scope)
-            order.subject = order.subject.continuingLease(of: order.expected?.spec, at: time)
+            order.subject = order.subject.inheritingTakeoverLease(from: order.expected?.spec, at: time)
             if case .fallback(let fallback) = order.former {
-                order.former = .fallback(fallback.continuingLease(of: order.subject.spec, at: time))
+                order.former = .fallback(fallback.inheritingTakeoverLease(from: order.subject.spec, at: time))
             }
             planned[scope, default: [:]][order.name] = order.subject
             return order
@@ -187,8 +187,8 @@ final class PlanDraft {
         if case .archive(let archive)? = ask(.archive(of: directory)) { archive } else { nil }
     }
 
-    func oneOffRuns(in namespace: String) -> OneOffRuns {
-        if case .runs(let runs)? = ask(.runs(namespace: namespace)) { runs } else { OneOffRuns() }
+    func oneOffRuns(in namespace: String) -> OneOffRunList {
+        if case .runs(let runs)? = ask(.runs(namespace: namespace)) { runs } else { OneOffRunList() }
     }
 
     func formerOrder(of name: WorkloadName, in scope: DeploymentOrderScope) -> PlacementOrder? {

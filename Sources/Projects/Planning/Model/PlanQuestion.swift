@@ -16,7 +16,7 @@ package enum PlanQuestion: Hashable {
     case marks(String)
     /// The user's edits in a bind mount's directory that haven't been delivered to the mount's volume yet; answered by
     /// `PlanAnswer.edits`.
-    case edits(RelocatedBindMount)
+    case edits(BindMountWithDataElsewhere)
     /// A regular file that can be embedded in a deployment order, unless a symbolic link points outside `confinement`; answered
     /// by `files`.
     case file(String, confinement: String?)
@@ -88,14 +88,14 @@ package indirect enum PlanAnswer {
     case flag(Bool)
     case text(String?)
     case path(PathState)
-    case marks([FormerVolumeEvidence])
-    case edits(RelocatedBindMount.Edits)
+    case marks([PastVolumeUseEvidence])
+    case edits(BindMountWithDataElsewhere.LocalEdits)
     case pathOwners(PathOwners)
     /// The requested files, or empty if they are missing, unreadable or too large.
     case files([EmbeddedFile])
     case order(PlacementOrder?)
     case configuration(WorkloadConfiguration?)
-    case runs(OneOffRuns)
+    case runs(OneOffRunList)
     case holds([VolumeBlockDetails])
     case addressBook(VirtualAddressDirectory?)
     case policy(CompiledPolicy?)

@@ -5,10 +5,10 @@ import Workloads
 /// The reason why the planner rejects a command without changing anything.
 package indirect enum PlanRefusal: Error {
     case invalid(String, fix: String, exitCode: Int32 = 1)
-    case noHome(HomeHostSelector.Refusal, WorkloadSpec)
+    case noHome(HomeHostSelector.SelectionError, WorkloadSpec)
     /// This host has no operator key for the subject, which is a workload name or a description of the change.
     case noOperatorKey(for: String)
-    case blockedEdits(RelocatedBindMount.Edits, of: RelocatedBindMount, Mount)
+    case blockedEdits(BindMountWithDataElsewhere.LocalEdits, of: BindMountWithDataElsewhere, Mount)
     case alertsNeedManager
 
     /// Whether a host status that is about to arrive may resolve the refusal, such as after a volume was restored or moved.

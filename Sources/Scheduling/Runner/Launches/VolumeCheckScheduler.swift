@@ -1,4 +1,4 @@
-// Blocks a workload's start until a `mesh` subprocess has checked its volumes; see `VolumeStartCheck`.
+// Blocks a workload's start until a `mesh` subprocess has checked its volumes; see `VolumeDirectoryVerifier`.
 
 import CLinuxShims
 import Glibc

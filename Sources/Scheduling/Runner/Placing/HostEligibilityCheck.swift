@@ -99,7 +99,7 @@ struct HostEligibilityCheck {
 
     /// Returns a reason not to start if the deployment order refers to a previous machine with this host's name. The workload
     /// would then start with an empty volume. This check is for orders of release 0.2.0, which don't identify the machine.
-    /// `VolumeStartCheck` handles orders of later releases.
+    /// `VolumeDirectoryVerifier` handles orders of later releases.
     private func previousMachineVolumeProblem(for spec: WorkloadSpec) -> String? {
         guard spec.placement.home == host, spec.placement.data.homeMachine == 0,
             let volume = spec.volumes.first(where: { !placing.facts.volumes.contains($0) }),

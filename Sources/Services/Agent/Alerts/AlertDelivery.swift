@@ -40,7 +40,7 @@ package enum AlertDelivery {
         guard let curl = ProgramSearch.findExecutable("curl", directory: "/", searchPath: "") else {
             throw Failure(kind: .noCurl)
         }
-        let request = AlertRequest(message, isTest: isTest, at: WallTime.current())
+        let request = AlertCurlRequest(message, isTest: isTest, at: WallTime.current())
         let file: InheritedMemoryFile
         do { file = try InheritedMemoryFile(Array(request.configuration.utf8)) } catch {
             throw Failure(kind: .other, detail: error.what)

@@ -15,7 +15,7 @@ struct DomainAlertMonitor {
 
     /// Writes the current problems to the file, at most every 10 s. The texts omit the problems' causes, which may name a user's files.
     mutating func writeAlertConditions(
-        _ groups: [VolumeGroup], _ view: DomainVolumeView, _ domain: DomainHosts
+        _ groups: [VolumeGroup], _ view: VolumePlacementView, _ domain: DomainHosts
     )
         throws
     {
@@ -35,7 +35,7 @@ struct DomainAlertMonitor {
                     "not running on any host; see mesh ps for the reason and the fix")
             }
         }
-        troubles += VolumeHomeConflict.conflicts(in: view.list.works).filter { $0.hosts.contains(own.host) }
+        troubles += SplitHomeVolume.conflicts(in: view.list.works).filter { $0.hosts.contains(own.host) }
             .map {
                 AlertCondition(
                     .severalHomes, $0.volume, on: "",
@@ -43,7 +43,7 @@ struct DomainAlertMonitor {
                 )
             }
         let protected: [VolumeGroup] = groups.filter { $0.home == own.host && $0.copies > 1 }
-        for line in protected.isEmpty ? [] : LossForecast(losing: own, protected, view).lines {
+        for line in protected.isEmpty ? [] : HostLossForecast(losing: own, protected, view).lines {
             guard let unmet = line.unmet else { continue }
             troubles.append(
                 AlertCondition(

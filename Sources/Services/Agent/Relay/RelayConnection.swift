@@ -5,7 +5,7 @@ import Glibc
 import SystemIO
 
 /// The client's or the callee's socket of a relayed connection.
-struct RelaySide {
+struct RelayedSocket {
     let socket: Int32
     /// Bytes not yet written to this side.
     var waiting: ArraySlice<UInt8> = []
@@ -34,7 +34,7 @@ struct RelaySide {
 }
 
 final class RelayConnection {
-    enum State: Equatable {
+    enum ForwardingStatus: Equatable {
         case goesOn
         /// Both sides have finished sending.
         case ended
@@ -42,19 +42,21 @@ final class RelayConnection {
         case failed
     }
 
-    private(set) var client: RelaySide
-    private(set) var callee: RelaySide
+    private(set) var client: RelayedSocket
+    private(set) var callee: RelayedSocket
     private var isConnected = false
 
     init(client: Int32, callee: Int32) {
-        self.client = RelaySide(client)
-        self.callee = RelaySide(callee)
+        self.client = RelayedSocket(client)
+        self.callee = RelayedSocket(callee)
     }
 
     /// Handles the epoll events of one of the connection's sockets.
     ///
     /// - Parameter scratch: a buffer for bytes in transit; its content isn't needed afterwards.
-    func handleEvents(_ socket: Int32, _ events: UInt32, _ scratch: UnsafeMutableRawBufferPointer) -> State {
+    func handleEvents(_ socket: Int32, _ events: UInt32, _ scratch: UnsafeMutableRawBufferPointer)
+        -> ForwardingStatus
+    {
         guard isConnected else {
             isConnected = Socket.pendingError(of: callee.socket) == 0
             return isConnected ? .goesOn : .failed
@@ -71,8 +73,8 @@ final class RelayConnection {
 
     /// Forwards one side's input. epoll is level-triggered, so unread input is reported again.
     private static func forward(
-        _ from: inout RelaySide, _ to: inout RelaySide, _ scratch: UnsafeMutableRawBufferPointer
-    ) -> State {
+        _ from: inout RelayedSocket, _ to: inout RelayedSocket, _ scratch: UnsafeMutableRawBufferPointer
+    ) -> ForwardingStatus {
         guard !from.hasEnded, to.waiting.isEmpty else { return .goesOn }
         let count = recv(from.socket, scratch.baseAddress, scratch.count, 0)
         if count < 0 { return errno == EAGAIN || errno == EINTR ? .goesOn : .failed }
@@ -91,7 +93,7 @@ final class RelayConnection {
 
     /// Sets each side's epoll events: input if the other side has no pending bytes, and output if this side has some.
     func updateEpoll(_ epoll: Int32) {
-        func wantedEpollEvents(_ side: RelaySide, _ other: RelaySide) -> UInt32 {
+        func wantedEpollEvents(_ side: RelayedSocket, _ other: RelayedSocket) -> UInt32 {
             let reads = !side.hasEnded && other.waiting.isEmpty
             return (reads ? UInt32(MESH_READY_IN) : 0)
                 | (side.waiting.isEmpty ? 0 : UInt32(MESH_READY_OUT))
@@ -101,7 +103,7 @@ final class RelayConnection {
             epoll, &callee, isConnected ? wantedEpollEvents(callee, client) : UInt32(MESH_READY_OUT))
     }
 
-    private static func updateEpoll(_ epoll: Int32, _ side: inout RelaySide, _ events: UInt32) {
+    private static func updateEpoll(_ epoll: Int32, _ side: inout RelayedSocket, _ events: UInt32) {
         guard events != side.watched else { return }
         mesh_epoll_want(epoll, side.socket, events, side.watched == 0 ? 0 : 1)
         side.watched = events

@@ -46,11 +46,11 @@ final class RelayLoop {
             if isFull { setAccepting(true) }
             for entry in ready.prefix(Int(max(0, count))) {
                 if entry.descriptor == channel {
-                    guard receiveListener() else { return }
+                    guard receiveListeningSocket() else { return }
                 } else if callees[entry.descriptor] != nil {
                     acceptClients(entry.descriptor)
                 } else if let connection = connections[entry.descriptor] {
-                    handleEvent(connection, entry)
+                    handleSocketReadiness(connection, entry)
                 }
             }
             // Close connections only after the batch of events, because a reused descriptor would get the pending events of its
@@ -63,7 +63,7 @@ final class RelayLoop {
     // MARK: Listeners
 
     /// Receives a listening socket from the channel. Returns false if the channel was closed.
-    private func receiveListener() -> Bool {
+    private func receiveListeningSocket() -> Bool {
         var bytes = [UInt8](repeating: 0, count: 512)
         var descriptors: [Int32] = [-1]
         var count = 0
@@ -120,7 +120,7 @@ final class RelayLoop {
         return true
     }
 
-    private func handleEvent(_ connection: RelayConnection, _ entry: mesh_readiness) {
+    private func handleSocketReadiness(_ connection: RelayConnection, _ entry: mesh_readiness) {
         let state = connection.handleEvents(entry.descriptor, entry.events, scratch)
         guard state != .goesOn else { return connection.updateEpoll(epoll) }
         connections[connection.client.socket] = nil

@@ -12,7 +12,7 @@ package enum StateRelay {
     /// Listens on the port of each target, and relays its connections.
     ///
     /// - Parameter targets: each as `NAME:PORT`.
-    package static func run(_ targets: [String]) -> Never {
+    package static func run(forwardingTo targets: [String]) -> Never {
         guard let ends = Socket.pair(.packets, isBlocking: true) else {
             StandardError.write("cannot create a socket: \(errorText(errno))\n")
             exit(1)

@@ -11,7 +11,7 @@ import SystemIO
 import Workloads
 
 final class RemoteExecServer {
-    private let server: QueryServer
+    private let server: HostQueryServer
     private let terminal: PseudoTerminal?
     private var process: pid_t = 0
     private var input: Int32 = -1
@@ -25,7 +25,7 @@ final class RemoteExecServer {
     /// The secret and config files that were sent with a `mesh run`, which are deleted when it exits.
     private var sentFiles: [String] = []
 
-    init(_ query: HostToHostQuery, _ server: QueryServer) throws {
+    init(_ query: HostToHostQuery, _ server: HostQueryServer) throws {
         guard let workload = query.name, let instance = query.details["instance"].text,
             let order = query.details["order"].text.flatMap({ [UInt8](hex: $0) }).flatMap({
                 try? ProgramExecRequest(canonical: $0, needsWords: query.kind == .exec)
@@ -38,7 +38,7 @@ final class RemoteExecServer {
                 && Instance.instances(matching: instance, in: server.paths).allSatisfy {
                     $0.workload == workload
                 }
-        guard workload.contains("/"), server.isAuthorized(workload), isOfWorkload else {
+        guard workload.contains("/"), server.peerMayOperate(workload), isOfWorkload else {
             throw server.unauthorizedError(of: workload)
         }
         self.server = server
@@ -64,7 +64,7 @@ final class RemoteExecServer {
         // Pass the request in an in-memory file, because its variables may be secrets.
         let orderFile: InheritedMemoryFile? =
             query.kind == .exec ? try InheritedMemoryFile(order.encoded()) : nil
-        let specFile: InheritedMemoryFile? = query.kind == .run ? try makeSpecFile(query) : nil
+        let specFile: InheritedMemoryFile? = query.kind == .run ? try makeInMemorySpecFile(from: query) : nil
         defer { withExtendedLifetime((orderFile, specFile)) {} }
         if let orderFile {
             if query.details["interactive"].bool == true { words.append(Array("-i".utf8)) }
@@ -98,7 +98,7 @@ final class RemoteExecServer {
             for own in [input] + outputs.map(\.descriptor) { _ = fcntl(own, F_SETFL, O_NONBLOCK) }
         }
         let child: pid_t? = ChildProcess.fork(parentDeathSignal: SIGHUP) {
-            execute(words, variables, streams)
+            execProgramInChild(arguments: words, environment: variables, streams: streams)
         }
         guard let child else {
             throw CommandError(
@@ -110,7 +110,7 @@ final class RemoteExecServer {
     }
 
     /// Returns an in-memory file with the spec that the requesting host sent, or nil if the applied version should run.
-    private func makeSpecFile(_ query: HostToHostQuery) throws -> InheritedMemoryFile? {
+    private func makeInMemorySpecFile(from query: HostToHostQuery) throws -> InheritedMemoryFile? {
         guard let text = query.details["spec"].text else { return nil }
         // The spec must be for the workload that the query names, because the peer's key was checked only for that name.
         guard let bytes = [UInt8](hex: text), let spec = try? WorkloadSpec(canonical: bytes),
@@ -121,7 +121,9 @@ final class RemoteExecServer {
         return try InheritedMemoryFile(bytes)
     }
 
-    private func execute(_ words: [[UInt8]], _ variables: [[UInt8]], _ streams: [Int32]) -> Never {
+    private func execProgramInChild(
+        arguments words: [[UInt8]], environment variables: [[UInt8]], streams: [Int32]
+    ) -> Never {
         func copy(_ bytes: [UInt8]) -> UnsafeMutablePointer<CChar>? {
             strdup((bytes + [0]).map { CChar(truncatingIfNeeded: $0) })
         }
@@ -138,7 +140,7 @@ final class RemoteExecServer {
         let ending = mesh_pidfd_open(process)
         do {
             defer { for file in sentFiles { unlink(file) } }
-            while try !relayOnce(pidfd: ending) { try server.verifyOperatorKey() }
+            while try !runRelayIteration(pidfd: ending) { try server.reverifyPeerOperatorRights() }
         } catch {
             kill(process, SIGHUP)
             if Poll.wait(for: .input(ending), milliseconds: 5_000) == .timedOut { kill(process, SIGKILL) }
@@ -146,7 +148,7 @@ final class RemoteExecServer {
         }
         let status = ChildProcess.wait(for: process)
         for index in outputs.indices { while try forwardOutput(streamIndex: index) {} }
-        try reportFirstInputRead()
+        try notifyPeerOfFirstStdinRead()
         try server.send(RemoteExecFrameType.end.frame(numbers: [UInt16(truncatingIfNeeded: status)]))
         // Drain the remaining input, which would otherwise reset the connection before the peer has read the exit status.
         server.link.stream.setTimeout(seconds: AuthenticatedHostConnection.silenceSeconds)
@@ -155,7 +157,7 @@ final class RemoteExecServer {
     }
 
     /// Runs one iteration of the relay loop, and returns whether the program has exited.
-    private func relayOnce(pidfd ending: Int32) throws -> Bool {
+    private func runRelayIteration(pidfd ending: Int32) throws -> Bool {
         var polled = ([ending, server.link.stream.descriptor] + outputs.map(\.descriptor)).map(
             Poll.Source.input)
         polled.append(Poll.Source.output(waiting.isEmpty && (watch == nil || written == 0) ? -1 : input))
@@ -164,12 +166,12 @@ final class RemoteExecServer {
             try handleFrame(try server.link.receive(atMost: 2 * RemoteExecFrameType.inputBytes))
         }
         try writePendingInput()
-        try reportFirstInputRead()
+        try notifyPeerOfFirstStdinRead()
         for index in outputs.indices where polled[2 + index].isReady { try forwardOutput(streamIndex: index) }
         return polled[0].isReady
     }
 
-    private func reportFirstInputRead() throws {
+    private func notifyPeerOfFirstStdinRead() throws {
         guard watch?.restorePipeSizeIfProgramHasRead(bytesWritten: written) == true else { return }
         watch = nil
         try server.send([RemoteExecFrameType.read.rawValue])

@@ -22,8 +22,8 @@ final class VolumeRequestHandler {
     let hosts: DomainHosts
     /// The link to the destination host of a move, retained from the first copy pass for the final one.
     private var target: AuthenticatedHostConnection?
-    private let move = MoveSnapshotSource()
-    /// The signed deployment orders that restart a paused service. See `ServicePause`.
+    private let move = VolumeMoveSnapshotter()
+    /// The signed deployment orders that restart a paused service. See `TemporaryServiceStop`.
     private var resumptions: [[UInt8]] = []
 
     init(_ link: AuthenticatedHostConnection, _ paths: MeshPaths) throws {
@@ -39,13 +39,13 @@ final class VolumeRequestHandler {
     }
 
     func resumePausedServices() {
-        ServicePause.submitResumptionOrders(resumptions, hosts)
+        TemporaryServiceStop.submitOrdersToResumeServices(resumptions, hosts: hosts)
         resumptions = []
     }
 
     /// Stores signed deployment orders that restart the volume's services. `resumePausedServices` submits them later.
-    func storeResumeOrders(_ orders: [[UInt8]], for volume: String) throws {
-        _ = try authorizedGroup(volume)
+    func storeOrdersToResumeServices(_ orders: [[UInt8]], for volume: String) throws {
+        _ = try authorizePeerForVolumeGroup(containing: volume)
         resumptions = orders
     }
 
@@ -53,7 +53,7 @@ final class VolumeRequestHandler {
     /// can arrive before the deployment order that caused it.
     ///
     /// - Returns: the current group, even if it doesn't satisfy `isExpected`.
-    private func waitForGroup(withVolume volume: String, until isExpected: (VolumeGroup) -> Bool) throws
+    private func waitForVolumeGroup(containing volume: String, until isExpected: (VolumeGroup) -> Bool) throws
         -> VolumeGroup
     {
         var found: VolumeGroup?
@@ -72,14 +72,16 @@ final class VolumeRequestHandler {
     /// - Parameters:
     ///   - isHome: whether this host must be the volume's home host.
     ///   - workloads: the workloads that the peer expects in the group; empty to accept any.
-    func authorizedGroup(_ volume: String, isHome: Bool = false, workloads: [String] = []) throws
+    func authorizePeerForVolumeGroup(
+        containing volume: String, mustBeHome isHome: Bool = false, expectedWorkloads workloads: [String] = []
+    ) throws
         -> VolumeGroup
     {
-        func hasExpectedMembers(_ group: VolumeGroup) -> Bool {
+        func hasExpectedWorkloads(_ group: VolumeGroup) -> Bool {
             workloads.isEmpty || group.workloads == workloads
         }
-        let group: VolumeGroup = try waitForGroup(withVolume: volume) {
-            (!isHome || $0.home == own.host) && hasExpectedMembers($0)
+        let group: VolumeGroup = try waitForVolumeGroup(containing: volume) {
+            (!isHome || $0.home == own.host) && hasExpectedWorkloads($0)
         }
         guard link.peer.mayOperateAll(group.workloads) || link.peer.host == own.host else {
             throw CommandError(
@@ -91,7 +93,7 @@ final class VolumeRequestHandler {
                 "the hosts disagree on where the data is: "
                     + "that host expects \(group.title) on \(group.home)", fix: "try again")
         }
-        guard hasExpectedMembers(group) else {
+        guard hasExpectedWorkloads(group) else {
             throw CommandError(
                 "the hosts disagree on which services move with \(volume): "
                     + "that host expects \(group.workloads.joined(separator: ", "))", fix: "try again")
@@ -99,7 +101,7 @@ final class VolumeRequestHandler {
         return group
     }
 
-    private func requireInvitedToRun(_ group: VolumeGroup) throws {
+    private func requireThisHostMayRun(_ group: VolumeGroup) throws {
         guard own.mayRunAll(group.workloads) else {
             throw CommandError(
                 "the host wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
@@ -109,14 +111,15 @@ final class VolumeRequestHandler {
     // MARK: Requests to a host that stores a copy
 
     /// Returns whether this host's copy is the snapshot with this digest. If not, the volume's home host has to offer the snapshot.
-    func confirmCopyUnchanged(_ record: VolumeRecord, _ digest: [UInt8]) throws -> Bool {
-        let record: VolumeRecord = try validatedRecord(record)
-        return try StoredVolumeCopy(of: record.volumes, paths).confirmUnchanged(record, digest)
+    func confirmStoredCopyIsCurrent(_ record: VolumeRecord, snapshotDigest digest: [UInt8]) throws -> Bool {
+        let record: VolumeRecord = try validatedCopyRecordFromHome(record)
+        return try StoredVolumeCopy(of: record.volumes, paths).storeRecordIfContentUnchanged(
+            record, digest: digest)
     }
 
     /// Validates the metadata of a volume copy that the volume's home host has sent. Returns the metadata in the form in which
     /// this host stores it.
-    private func validatedRecord(_ record: VolumeRecord) throws -> VolumeRecord {
+    private func validatedCopyRecordFromHome(_ record: VolumeRecord) throws -> VolumeRecord {
         var record = record
         record.ownClock = record.sourceClock == 0 ? 0 : VolumeRecordStore.currentMilliseconds
         let peer: AuthenticatedHost = link.peer
@@ -124,7 +127,8 @@ final class VolumeRequestHandler {
             group.home == peer.host && record.volumes.allSatisfy(group.volumes.contains)
                 && record.workloads == group.workloads
         }
-        let group: VolumeGroup = try waitForGroup(withVolume: record.volumes.first ?? "", until: matches)
+        let group: VolumeGroup = try waitForVolumeGroup(
+            containing: record.volumes.first ?? "", until: matches)
         // Accept copies only from the current home host. A previous home host that doesn't know it was replaced must not
         // overwrite its successor's copies.
         guard matches(group), record.source == peer.host, peer.mayRunAll(group.workloads) else {
@@ -133,26 +137,28 @@ final class VolumeRequestHandler {
                     + "it expects \(group.title) on \(group.home)",
                 fix: "run mesh ps --wide on that host")
         }
-        try requireInvitedToRun(group)
+        try requireThisHostMayRun(group)
         return record
     }
 
-    func receiveCopy(_ offered: VolumeRecord, _ digest: [UInt8], _ processor: String) throws {
-        let record: VolumeRecord = try validatedRecord(offered)
+    func receiveVolumeCopy(
+        _ offered: VolumeRecord, snapshotDigest digest: [UInt8], cpuArchitecture processor: String
+    ) throws {
+        let record: VolumeRecord = try validatedCopyRecordFromHome(offered)
         let peer: AuthenticatedHost = link.peer
-        guard processor == CopySender.cpuArchitecture else {
+        guard processor == VolumeCopySender.cpuArchitecture else {
             throw CommandError(
-                "the host's architecture is \(CopySender.cpuArchitecture), but the data is from \(processor)",
+                "the host's architecture is \(VolumeCopySender.cpuArchitecture), but the data is from \(processor)",
                 fix: "add a host with the same architecture")
         }
         let records = VolumeRecordStore(paths: paths)
         if records.recordsOfCopies(containing: record.volumes).isEmpty {
-            fetchPrerequisites(of: record)
+            fetchImagesAndProjectFiles(for: record)
             // Validate again, because the volume's home host may have changed during a long fetch.
-            _ = try validatedRecord(offered)
+            _ = try validatedCopyRecordFromHome(offered)
         }
         if let newer = records.recordsOfCopies(containing: record.volumes).first(where: {
-            CopyRules.verdict(on: record, over: $0) == .refuse
+            VolumeCopyRetentionRules.action(forOffer: record, storedCopy: $0) == .refuse
         }) {
             throw CommandError(
                 "the host has a copy of newer data, from \(newer.source)",
@@ -163,9 +169,9 @@ final class VolumeRequestHandler {
             // Check the stored copy's metadata again now that the copy is locked, because only the value read under the lock is
             // authoritative.
             if let held = copy.record,
-                CopyRules.verdict(on: record, over: held) != .replace
+                VolumeCopyRetentionRules.action(forOffer: record, storedCopy: held) != .replace
             {
-                try copy.setAside(held)
+                try copy.unpackAsSetAsideVolumes(held)
             }
             try copy.receive(record, digest, over: link)
         }
@@ -174,17 +180,18 @@ final class VolumeRequestHandler {
         for older in records.recordsOfCopies(containing: record.volumes) where older.volumes != record.volumes
         {
             guard
-                CopyRules.isSuperseded(
-                    older, by: record, localCopies: records.recordsOfCopies(containing: older.volumes),
-                    try hosts.volumeGroups())
+                VolumeCopyRetentionRules.isCopySuperseded(
+                    older, byOffer: record, localCopies: records.recordsOfCopies(containing: older.volumes),
+                    groups: try hosts.volumeGroups())
             else { continue }
-            try StoredVolumeCopy(of: older.volumes, paths).removeOrSetAside(
-                homeLineages: record.lineages, home: peer.host, splittingOff: try unmountedVolumes(of: older))
+            try StoredVolumeCopy(of: older.volumes, paths).removeOrSetAsideObsoleteCopy(
+                homeLineages: record.lineages, home: peer.host,
+                splittingOff: try volumesNoLongerMounted(in: older))
         }
     }
 
-    private func unmountedVolumes(of copy: VolumeRecord) throws -> [String] {
-        CopyRules.unmountedVolumes(
+    private func volumesNoLongerMounted(in copy: VolumeRecord) throws -> [String] {
+        VolumeCopyRetentionRules.retainedUnmountedVolumes(
             of: copy, localCopies: VolumeRecordStore(paths: paths).recordsOfCopies(containing: copy.volumes),
             try hosts.fetchDomainVolumeView())
     }
@@ -193,12 +200,12 @@ final class VolumeRequestHandler {
     /// users expect the service to survive the loss of that host.
     ///
     /// A failure is only logged, because the data must be copied anyway. The agent's jobs retry fetching both the images and the files.
-    private func fetchPrerequisites(of record: VolumeRecord) {
-        let namespaces: Set<String> = StandbyImages.namespaces(of: [record])
+    private func fetchImagesAndProjectFiles(for record: VolumeRecord) {
+        let namespaces: Set<String> = FailoverImagePrefetcher.namespaces(ofVolumeCopies: [record])
         var home: DomainHosts.Host?
         // Wait, because a newly joined host may still lack the home host's status, or the encrypted parts of the deployment
         // orders. Those parts name the images and files.
-        let group: VolumeGroup? = try? waitForGroup(withVolume: record.volumes[0]) { group in
+        let group: VolumeGroup? = try? waitForVolumeGroup(containing: record.volumes[0]) { group in
             home = try? hosts.allHosts().first { $0.hostStatus.host == record.source }
             return home?.isAlive == true && !group.members.contains(where: \.spec.isOutline)
         }
@@ -207,14 +214,14 @@ final class VolumeRequestHandler {
         do {
             _ = try ProjectArchiveTransfer(paths).fetchArchives(
                 Set(group.members.flatMap(\.spec.projectDirectories).map(\.digest)))
-            try StandbyImages.fetchImages(.withoutRegistry, ofNamespaces: namespaces, paths)
+            try FailoverImagePrefetcher.fetchImages(.withoutRegistry, ofNamespaces: namespaces, paths)
         } catch {
             AgentLog.write("preparing for the first copy of \(group.title): \(CommandError(error))")
         }
     }
 
-    func prepareToRun(_ group: VolumeGroup) throws {
-        try requireInvitedToRun(group)
+    func checkHostAndFetchImages(for group: VolumeGroup) throws {
+        try requireThisHostMayRun(group)
         for member in group.members {
             let described = member.spec.paths.filter { !$0.hasPrefix("/") }
             let failure =
@@ -230,12 +237,14 @@ final class VolumeRequestHandler {
                     "\(path) does not exist, but \(member.spec.workload) mounts it",
                     fix: "copy it to that host: mesh moves only the mounts that hold data")
             }
-            try StandbyImages.fetchImages(for: member.spec, paths)
+            try FailoverImagePrefetcher.fetchImages(for: member.spec, paths)
         }
     }
 
-    func adoptCopy(_ group: VolumeGroup, _ time: UInt64, _ isLoss: Bool) throws {
-        try requireInvitedToRun(group)
+    func adoptCopyAsLiveVolumes(of group: VolumeGroup, notOlderThan time: UInt64, isHomeLost isLoss: Bool)
+        throws
+    {
+        try requireThisHostMayRun(group)
         let records = VolumeRecordStore(paths: paths)
         guard let record = records.recordsOfCopies(containing: group.volumes).first, record.time >= time
         else {
@@ -253,22 +262,22 @@ final class VolumeRequestHandler {
         // Skip the check for a later restore if the volume is blocked on its home host. In that case the user has chosen this
         // copy, and no move is under way.
         if !isLoss, try BlockedVolumeDiagnosis(among: group.volumes, home: group.home, hosts) == nil {
-            try requireNotRestored(since: record)
+            try requireNoVolumeRestored(since: record)
         }
         // If the home host was lost, adopt the volumes of all its groups of services. Adoption removes the copy, and services
         // that have just left this group may have no other copy.
         let wanted: [String] =
             isLoss
             ? try hosts.volumeGroups().filter { $0.home == group.home }.flatMap(\.volumes) : group.volumes
-        try StoredVolumeCopy(of: record.volumes, paths).adoptAsLiveVolumes(
+        try StoredVolumeCopy(of: record.volumes, paths).convertToLiveVolumes(
             record, only: wanted.filter(record.volumes.contains),
-            splittingOff: isLoss ? try unmountedVolumes(of: record) : [],
+            splittingOff: isLoss ? try volumesNoLongerMounted(in: record) : [],
             takeover: isLoss ? record.makeTakeoverRecord(at: VolumeRecordStore.currentMilliseconds) : nil)
     }
 
     /// Throws if a volume was restored on this host after `copy` was made. A restore can finish during a move, and the move must
     /// not overwrite the restored data.
-    private func requireNotRestored(since copy: VolumeRecord) throws {
+    private func requireNoVolumeRestored(since copy: VolumeRecord) throws {
         for volume in copy.volumes {
             guard let own = VolumeLineageStore(paths: paths).record(of: volume), own.chosenOver != nil,
                 own.lineage?.id != copy.lineages[volume]?.id ?? own.lineage?.id,
@@ -283,7 +292,7 @@ final class VolumeRequestHandler {
 
     /// Returns 1 for each path that exists, and 0 otherwise. Any operator may ask, because deploying a workload that mounts the
     /// paths would reveal the same.
-    func existenceFlags(forPaths paths: [String]) throws -> [UInt8] {
+    func checkWhichPathsExist(_ paths: [String]) throws -> [UInt8] {
         guard !link.peer.operates.isEmpty else {
             throw CommandError(
                 "\(link.peer.host) has no operator key",
@@ -292,15 +301,17 @@ final class VolumeRequestHandler {
         return paths.map { FileStatus($0) == nil ? 0 : 1 }
     }
 
-    func acceptCurrentData(_ group: VolumeGroup, _ acceptance: HostMessage.VolumeAcceptanceScope) throws {
-        try requireInvitedToRun(group)
-        try VolumeExaminer(group, paths).acceptCurrentData(acceptance)
+    func unblockVolumesWithCurrentData(
+        of group: VolumeGroup, scope acceptance: HostMessage.VolumeAcceptanceScope
+    ) throws {
+        try requireThisHostMayRun(group)
+        try VolumeDataVerifier(group, paths).acceptCurrentVolumeContents(scope: acceptance)
     }
 
     /// Deletes this host's copies of a volume, or sets them aside under another name.
     ///
     /// - Parameter lineages: the version history of each volume on the home host; empty if a user requested the deletion.
-    func dropCopies(_ volume: String, _ lineages: [String: VolumeLineage]) throws {
+    func removeOrSetAsideCopies(of volume: String, homeLineages lineages: [String: VolumeLineage]) throws {
         let peer: AuthenticatedHost = link.peer
         let home = (try? hosts.volumeGroup(withVolume: volume))?.home
         for record in VolumeRecordStore(paths: paths).recordsOfCopies(containing: [volume]) {
@@ -314,20 +325,22 @@ final class VolumeRequestHandler {
             }
             let copy = try StoredVolumeCopy(of: record.volumes, paths)
             if lineages.isEmpty {
-                try copy.remove(record)
+                try copy.removeCopyAndRecord(record)
             } else {
-                try copy.removeOrSetAside(
-                    homeLineages: lineages, home: peer.host, splittingOff: try unmountedVolumes(of: record))
+                try copy.removeOrSetAsideObsoleteCopy(
+                    homeLineages: lineages, home: peer.host,
+                    splittingOff: try volumesNoLongerMounted(in: record))
             }
         }
     }
 
     // MARK: Requests to a volume's home host
 
-    func restoreSetAsideVolume(_ title: String) throws -> [String] {
-        let group: VolumeGroup = try authorizedGroup(String(title.prefix { $0 != "@" }), isHome: true)
+    func restoreSetAsideVolume(named title: String) throws -> [String] {
+        let group: VolumeGroup = try authorizePeerForVolumeGroup(
+            containing: String(title.prefix { $0 != "@" }), mustBeHome: true)
         try ManagedVolume(title, in: paths).restoreSetAsideVersion(paths)
-        return BindMountOriginDirectory.restoreOriginalPaths(of: group, paths)
+        return BindMountSourceDirectory.moveDataBackToOriginalPaths(of: group, paths)
     }
 
     /// Applies file edits to a volume, even if the workload isn't deployed yet. An operator could make the same changes by
@@ -341,14 +354,17 @@ final class VolumeRequestHandler {
                 "\(link.peer.host) has no operator key for \(workload)",
                 fix: "run this command on a manager (see mesh hosts)")
         }
-        return try EditWriter.applyEditsInWorker(edits, on: managed, paths)
+        return try VolumeEditWriter.applyEditsInWorker(edits, on: managed, paths)
     }
 
-    func updateCopies(_ group: VolumeGroup, _ host: String, _ isLast: Bool) throws -> HostMessage {
+    func sendVolumeCopies(of group: VolumeGroup, toHost host: String, isFinalPass isLast: Bool) throws
+        -> HostMessage
+    {
         guard !host.isEmpty else {
-            return try CopySender.updateCopies(group, in: try hosts.fetchDomainVolumeView(), tries: 5, paths)
+            return try VolumeCopySender.updateCopiesAndRecordOutcome(
+                group, in: try hosts.fetchDomainVolumeView(), tries: 5, paths)
         }
-        if isLast, !VolumeWriters(of: group.volumes, in: paths).launches.isEmpty {
+        if isLast, !VolumeWriterProcesses(of: group.volumes, in: paths).launches.isEmpty {
             throw CommandError(
                 "a program is still writing to the volume",
                 fix: "find it with mesh status on the volume's host, and stop it")
@@ -357,20 +373,21 @@ final class VolumeRequestHandler {
         let link =
             try target.flatMap { $0.peer.host == host ? $0 : nil }
             ?? CommandError.withHostPrefix(host) { try AuthenticatedHostConnection(to: host, paths) }
-        let sender = try CopySender(group, tries: 5, paths, move: move)
+        let sender = try VolumeCopySender(group, tries: 5, paths, move: move)
         target = sender.isDraft ? nil : link
         guard !isLast || !sender.isDraft else {
             throw CommandError("a program has started writing to the volume", fix: "try again")
         }
-        try CommandError.withHostPrefix(host) { try sender.send(over: link) }
+        try CommandError.withHostPrefix(host) { try sender.offerAndSendSnapshot(over: link) }
         if isLast {
             // Ignore errors, because a full disk may have no space for the move's receipt file. Without the receipt, the moved
             // volumes are set aside (kept under another name) instead of being removed.
             try? KeyFiles.writeAtomically(
-                CopySender.moveReceiptPath(group, paths), sender.moveReceipt(from: host))
-            RelocatedBindMount.saveListingsForMove(of: group, paths)
+                VolumeCopySender.volumeMoveReceiptPath(group, paths),
+                sender.volumeMoveReceiptContents(from: host))
+            BindMountWithDataElsewhere.saveDirectoryListingsDuringMove(of: group, paths: paths)
             resumptions = []
         }
-        return sender.renewalResponse([host])
+        return sender.copiesUpdatedResponse(hosts: [host])
     }
 }

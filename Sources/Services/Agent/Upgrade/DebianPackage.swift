@@ -95,7 +95,7 @@ package struct DebianPackage: Equatable {
 
     // MARK: Installation
 
-    /// Installs the package with dpkg. `MESH_UPGRADE` keeps the package's scripts from restarting anything, because `HostUpgrade`
+    /// Installs the package with dpkg. `MESH_UPGRADE` keeps the package's scripts from restarting anything, because `HostUpgradeExecutor`
     /// restarts the daemons after testing the release.
     static func install(_ file: String, reportProgress say: (String) -> Void) throws(CommandError) {
         let lock: Int32 = try acquireDpkgLock(reportProgress: say)

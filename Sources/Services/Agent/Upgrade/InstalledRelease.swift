@@ -21,7 +21,7 @@ struct InstalledRelease {
     private let debianPackage: DebianPackage?
     let digests = FileDigestCache()
 
-    init(_ paths: MeshPaths, for request: UpgradeRequest) {
+    init(_ paths: MeshPaths, for request: UpgradeStepRequest) {
         self.paths = paths
         wanted = request.digests
         debianPackage = request.debianPackage
@@ -116,9 +116,9 @@ struct InstalledRelease {
     }
 
     /// Finds the sidecars and daemons that run another release, and notes why some sidecars are skipped.
-    func findOutdatedProcesses() throws -> OutdatedProcesses {
-        var survey = OutdatedProcesses()
-        let instances = try AdminClient.$timeout.withValue(ReplaceableSidecar.timeout) {
+    func findOutdatedProcesses() throws -> OutdatedProcessReport {
+        var survey = OutdatedProcessReport()
+        let instances = try AdminClient.$timeout.withValue(SidecarReplacer.timeout) {
             try Instance.allRunning(in: paths)
         }
         let domain = DomainHosts.connectIfRunning(paths)
@@ -150,7 +150,7 @@ struct InstalledRelease {
                 let hasOthers =
                     elsewhere.contains(instance.workload)
                     || instances.count { $0.workload == instance.workload && $0.isReady } > 1
-                survey.sidecars.append(ReplaceableSidecar(instance, process: process, hasOthers: hasOthers))
+                survey.sidecars.append(SidecarReplacer(instance, process: process, hasOthers: hasOthers))
             }
         }
         survey.sidecars.sort { ($0.replacementOrder, $0.name) < ($1.replacementOrder, $1.name) }
@@ -160,9 +160,9 @@ struct InstalledRelease {
         return survey
     }
 
-    struct OutdatedProcesses {
+    struct OutdatedProcessReport {
         /// The outdated sidecars, in the order in which they are replaced.
-        var sidecars: [ReplaceableSidecar] = []
+        var sidecars: [SidecarReplacer] = []
         var needsNewNode = false
         /// Whether the runner must be restarted. A restart also restarts the runner's internal workloads, such as the domain's
         /// state store.

@@ -23,7 +23,7 @@ package struct ReleaseArchive {
     package init(package: String?, scratch: String) throws(CommandError) {
         (self.scratch, packed) = (scratch, package)
         let own: String = ProgramSearch.ownDirectory + "/mesh"
-        digest = package == nil ? try OpenReleaseFile(own).digest : nil
+        digest = package == nil ? try ReleaseFileHandle(own).digest : nil
         debianPackage =
             try package.map { (file) throws(CommandError) in try DebianPackage(file: file) }
             ?? (DebianPackage.isOwnedByPackage(own) ? DebianPackage.installed : nil)
@@ -34,7 +34,7 @@ package struct ReleaseArchive {
     /// Returns whether another machine already has this release.
     ///
     /// - Parameter facts: the properties collected from that machine.
-    package func isInstalled(onMachineWith facts: [String: String]) -> Bool {
+    package func isInstalled(onMachineWithProperties facts: [String: String]) -> Bool {
         guard let found = facts["digest"] else { return false }
         return found == digest || debianPackage.map { facts["package"] == "installed \($0.version)" } == true
     }
@@ -67,7 +67,7 @@ package struct ReleaseArchive {
     }
 
     /// Returns the path of the release file. If no package was given, the first call packs this installation.
-    package mutating func packedFilePath() throws(CommandError) -> String {
+    package mutating func archivePathPackingIfNeeded() throws(CommandError) -> String {
         if let packed { return packed }
         let path: String = scratch + "/release"
         if let prefix {

@@ -67,7 +67,7 @@ package enum ReleaseFile: String, CaseIterable {
     {
         defer { for file in sources.keys { unlink(file.temporaryPath(in: directory)) } }
         for (file, path) in sources {
-            let source = try OpenReleaseFile(path)
+            let source = try ReleaseFileHandle(path)
             try file.writeTemporaryFile(in: directory, digest: digests[file], source.chunkReader())
         }
         for file in allCases where sources[file] != nil { try file.moveIntoPlace(in: directory) }
@@ -87,7 +87,7 @@ package enum ReleaseFile: String, CaseIterable {
 }
 
 /// An open file, whose content stays readable even if its path is replaced.
-package final class OpenReleaseFile {
+package final class ReleaseFileHandle {
     private let descriptor: Int32
     private let path: String
 
@@ -136,23 +136,23 @@ final class FileDigestCache {
             Int(truncatingIfNeeded: status.st_dev), Int(truncatingIfNeeded: status.st_ino),
             status.st_mtim.tv_sec, status.st_mtim.tv_nsec,
         ]
-        if known[key] == nil { known[key] = (try? OpenReleaseFile(path))?.digest }
+        if known[key] == nil { known[key] = (try? ReleaseFileHandle(path))?.digest }
         return known[key]
     }
 }
 
 /// The release that `mesh upgrade` was given.
-package struct ReleaseSource {
-    package private(set) var files: [ReleaseFile: OpenReleaseFile] = [:]
+package struct UpgradeSourceFiles {
+    package private(set) var files: [ReleaseFile: ReleaseFileHandle] = [:]
     package private(set) var debianPackage: DebianPackage?
 
     /// - Parameter path: a Debian package, an unpacked archive, or the directory of the executables.
     package init(_ path: String, _ paths: MeshPaths) throws {
         guard FileStatus(path)?.isDirectory != true else {
-            try openExecutables(below: path, sourcePath: path)
+            try findAndOpenExecutables(under: path, pathForErrors: path)
             return
         }
-        files[.package] = try OpenReleaseFile(path)
+        files[.package] = try ReleaseFileHandle(path)
         let directory = "\(paths.upgradeDirectory)/unpacked-\(getpid())"
         try KeyFiles.makeDirectory(directory)
         defer { _ = try? removeTree(directory) }
@@ -162,11 +162,13 @@ package struct ReleaseSource {
                 "cannot unpack \(path): \(unpacked?.lastFailure ?? "dpkg-deb isn't installed")",
                 fix: "specify mesh's Debian package, or the directory of an unpacked archive")
         }
-        try openExecutables(below: directory, sourcePath: path)
+        try findAndOpenExecutables(under: directory, pathForErrors: path)
         debianPackage = try DebianPackage(file: path)
     }
 
-    private mutating func openExecutables(below top: String, sourcePath given: String) throws(CommandError) {
+    private mutating func findAndOpenExecutables(under top: String, pathForErrors given: String)
+        throws(CommandError)
+    {
         let directory = ["", "/bin", "/usr/bin", "/.build/release"].map { top + $0 }.first { directory in
             ReleaseFile.executables.allSatisfy { FileStatus($0.path(in: directory))?.isDirectory == false }
         }
@@ -175,7 +177,7 @@ package struct ReleaseSource {
             throw CommandError(
                 "\(given) does not contain a mesh release", fix: "specify a directory that contains \(names)")
         }
-        for file in ReleaseFile.executables { files[file] = try OpenReleaseFile(file.path(in: directory)) }
+        for file in ReleaseFile.executables { files[file] = try ReleaseFileHandle(file.path(in: directory)) }
     }
 
     /// Returns a closure that reads these files in chunks, one file after another. An empty chunk ends each file.

@@ -74,7 +74,7 @@ package struct EdgeGraph {
     private static let characterWidth = 8
 
     /// Returns each node's column: the length of the longest path to it, ignoring the edges that close a cycle.
-    private func nodeColumns() -> [Int] {
+    private func columnIndexOfEachNode() -> [Int] {
         var callees = [[Int]](repeating: [], count: names.count)
         var isCalled = [Bool](repeating: false, count: names.count)
         for (from, to) in ends where from != to {
@@ -83,7 +83,7 @@ package struct EdgeGraph {
         }
         // Start at nodes without callers. Nodes that are reachable only from a cycle follow, in the order of `names`.
         let roots = names.indices.filter { !isCalled[$0] } + names.indices.filter { isCalled[$0] }
-        let (order, closing) = EdgeGraph.depthFirstSearch(callees, from: roots)
+        let (order, closing) = EdgeGraph.topologicalOrderAndBackEdges(callees, from: roots)
         var column = [Int](repeating: 0, count: names.count)
         for node in order {
             for (index, callee) in callees[node].enumerated() where !closing[node].contains(index) {
@@ -94,7 +94,7 @@ package struct EdgeGraph {
     }
 
     /// A depth-first walk. Returns the nodes in topological order, and for each node the indices of its back edges.
-    private static func depthFirstSearch(_ callees: [[Int]], from roots: [Int]) -> (
+    private static func topologicalOrderAndBackEdges(_ callees: [[Int]], from roots: [Int]) -> (
         order: [Int], closing: [Set<Int>]
     ) {
         enum State { case new, open, done }
@@ -126,7 +126,7 @@ package struct EdgeGraph {
     }
 
     /// Returns the nodes of each column, from top to bottom.
-    private func orderedColumns(_ columns: [Int]) -> [[Int]] {
+    private func orderedNodesByColumn(_ columns: [Int]) -> [[Int]] {
         var neighbours = [[Int]](repeating: [], count: names.count)
         for (from, to) in ends where from != to {
             neighbours[from].append(to)
@@ -155,11 +155,11 @@ package struct EdgeGraph {
         values.isEmpty ? nil : values.reduce(0, +) / Double(values.count)
     }
 
-    private func layOutBoxes() -> [Box] {
-        let columns = nodeColumns()
+    private func layOutNodeBoxes() -> [Box] {
+        let columns = columnIndexOfEachNode()
         var boxes = [Box](repeating: Box(x: 0, y: 0, width: 0), count: names.count)
         var x = EdgeGraph.margin
-        for (column, nodes) in orderedColumns(columns).enumerated() {
+        for (column, nodes) in orderedNodesByColumn(columns).enumerated() {
             let characters = nodes.map { ConnectionEdge.displayName(ofIdentity: names[$0]).count }.max() ?? 0
             let width = characters * EdgeGraph.characterWidth + 24
             for (row, node) in nodes.enumerated() {
@@ -180,7 +180,7 @@ package struct EdgeGraph {
     // MARK: SVG
 
     package var svg: String {
-        let boxes = layOutBoxes()
+        let boxes = layOutNodeBoxes()
         let right = boxes.map { $0.x + $0.width }.max() ?? 0
         let bottom = boxes.map { $0.y + EdgeGraph.boxHeight }.max() ?? 0
         let width = max(360, right + EdgeGraph.margin)
@@ -210,7 +210,7 @@ package struct EdgeGraph {
             let (path, middle) = EdgeGraph.edgeCurve(boxes[from], boxes[to], number)
             text += EdgeGraph.svgPath(for: edge, path)
             let half = edge.label.count * 3 + 4
-            let row = labels.reserveRow(spanning: middle.x - half..<middle.x + half, near: middle.y)
+            let row = labels.reserveLabelRow(xRange: middle.x - half..<middle.x + half, nearY: middle.y)
             texts += EdgeGraph.svgLabel(for: edge, middle.x, row)
         }
         for (name, box) in zip(names, boxes) {
@@ -310,7 +310,7 @@ private struct LabelPlacer {
 
     /// Reserves the horizontal range `width` in the free row nearest to `height`, and returns that row's y coordinate. Returns
     /// `height` if no row within 19 rows is free.
-    mutating func reserveRow(spanning width: Range<Int>, near height: Int) -> Int {
+    mutating func reserveLabelRow(xRange width: Range<Int>, nearY height: Int) -> Int {
         let wanted = height / LabelPlacer.rowHeight
         for distance in 0..<20 {
             for row in [wanted + distance, wanted - distance]

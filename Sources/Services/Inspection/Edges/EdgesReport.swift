@@ -8,19 +8,19 @@ package enum EdgesReport {
     package enum Format { case table, json, dot, svg }
 
     package static func makeOutput(
-        about workload: String?, hosts: HostSelection, recordDirectories: [String] = [], as format: Format,
+        about workload: String?, hosts: HostQueryScope, recordDirectories: [String] = [], as format: Format,
         _ paths: MeshPaths
     ) throws -> CommandOutput {
-        var table = EdgeTable()
+        var table = ConnectionEdgeTable()
         let own = InspectionQueryHandler(paths: paths)
         var view = try DomainQuerySession(hosts, own.paths, about: workload) {
             own.knowsWorkload(workload ?? "")
         }
         let files = FlowRecordFile.all(in: paths, and: recordDirectories).filter {
-            own.isShown($0.workload, requestedByName: false)
+            own.shouldReportWorkload($0.workload, requestedByName: false)
         }
-        var reports = view.includesOwn ? [try own.edgesReport(in: files)] : []
-        reports += try view.gatherRemoteReports(HostToHostQuery(kind: .edges)).map(\.report)
+        var reports = view.includesOwn ? [try own.callGraphReport(in: files)] : []
+        reports += try view.queryRemoteHosts(HostToHostQuery(kind: .edges)).map(\.report)
         for report in reports { table.merge(report: report) }
         let unread = reports.flatMap { $0["unread"].list.compactMap(\.text) }
         let edges = table.sorted.filter { edge in
@@ -36,10 +36,10 @@ package enum EdgesReport {
         }
         if table.omitted > 0 {
             warning +=
-                "mesh: \(table.omitted) records omitted: more than \(EdgeTable.edgesMaximum) edges\n"
+                "mesh: \(table.omitted) records omitted: more than \(ConnectionEdgeTable.edgesMaximum) edges\n"
         }
-        return view.addingHostWarnings(
-            CommandOutput(
+        return view.addingUnqueriedHostWarnings(
+            to: CommandOutput(
                 text: render(edges, table, format), exitCode: unread.isEmpty ? 0 : 1,
                 warning: Table.sanitizedLines(warning)))
     }
@@ -50,7 +50,9 @@ package enum EdgesReport {
         return own == name || own.hasSuffix("/" + name) || identity == name
     }
 
-    private static func render(_ edges: [ConnectionEdge], _ table: EdgeTable, _ format: Format) -> String {
+    private static func render(_ edges: [ConnectionEdge], _ table: ConnectionEdgeTable, _ format: Format)
+        -> String
+    {
         switch format {
         case .dot: return EdgeGraph(edges).dot
         case .svg: return EdgeGraph(edges).svg

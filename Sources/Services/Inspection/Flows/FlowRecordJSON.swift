@@ -18,7 +18,7 @@ package struct FlowRecordJSON {
     package var event: String { json["event"].text ?? "-" }
 
     /// Describes an end of the flow: its workload, if it is in the mesh, and its address.
-    package func endDescription(_ key: String) -> String {
+    package func describeFlowEnd(jsonKey key: String) -> String {
         let end = json[key]
         let identity = end["identity"].text.map { identity in
             (try? SPIFFEIdentity(parsing: identity))?.workload?.description ?? identity
@@ -34,7 +34,7 @@ package struct FlowRecordJSON {
     var refusedTarget: String? { json["tried"].text }
 
     /// Returns the workload at one end of the flow, omitting the namespace `default`. Returns the address for an end outside the mesh.
-    func endpointName(_ key: String) -> String {
+    func flowEndName(jsonKey key: String) -> String {
         let end = json[key]
         let address = end["addr"].text ?? "?"
         let host = address.lastIndex(of: ":").map { String(address[..<$0]) } ?? address
@@ -46,7 +46,7 @@ package struct FlowRecordJSON {
     }
 
     /// Returns the record with the reporting workload and instance added.
-    func json(toldBy workload: String, _ instance: String) -> JSON {
+    func jsonWithReporter(workload: String, instance: String) -> JSON {
         json.addingMembers(["workload": .text(workload), "instance": .text(instance)])
     }
 
@@ -92,7 +92,10 @@ package struct FlowTable {
         // Swap the counts of an inbound record, so that SENT always means from FROM to TO.
         let amounts = flow.json["direction"].text == "inbound" ? [cells[7], cells[6]] : [cells[6], cells[7]]
         let row =
-            [flow.endpointName("src"), flow.refusedTarget ?? "\(flow.endpointName("dst")):\(flow.service)"]
+            [
+                flow.flowEndName(jsonKey: "src"),
+                flow.refusedTarget ?? "\(flow.flowEndName(jsonKey: "dst")):\(flow.service)",
+            ]
             + amounts
             + [cells[8], String(flow.id.prefix(8))]
         table.addRow(
@@ -113,7 +116,7 @@ package struct FlowTable {
 
     /// Formats a flow as a standalone line, for streaming output.
     package static func streamingLine(_ flow: FlowRecordJSON, seenBy workload: String) -> String {
-        if flow.event == "gap" { return lostRecordsLine(flow, seenBy: workload) }
+        if flow.event == "gap" { return formatLostFlowRecordsLine(flow, seenBy: workload) }
         let cells = rowCells(flow, workload).map(Table.sanitized)
         return
             "\(cells[0])  \(cells[1])  \(cells[2]): \(cells[3]) -> \(cells[4]) \(cells[5]), \(flow.verdict), "
@@ -122,7 +125,7 @@ package struct FlowTable {
     }
 
     /// Formats a line that reports lost records.
-    static func lostRecordsLine(_ flow: FlowRecordJSON, seenBy workload: String) -> String {
+    static func formatLostFlowRecordsLine(_ flow: FlowRecordJSON, seenBy workload: String) -> String {
         let json = flow.json
         let text =
             "\(json["time"].text ?? "-")  gap  \(workload): \(json["lost"].integer ?? 0) records lost from "
@@ -137,8 +140,8 @@ package struct FlowTable {
         let rule = json["rule"].text ?? ""
         let reason = flow.event == "denied" && !rule.isEmpty ? rule : ending ?? rule
         return [
-            json["time"].text ?? "-", flow.event, workload, flow.endDescription("src"),
-            flow.endDescription("dst"),
+            json["time"].text ?? "-", flow.event, workload, flow.describeFlowEnd(jsonKey: "src"),
+            flow.describeFlowEnd(jsonKey: "dst"),
             json["protocol"].text ?? "-", HumanReadable.bytes(json["bytes_sent"].integer),
             HumanReadable.bytes(json["bytes_recv"].integer),
             HumanReadable.duration(milliseconds: json["duration_ms"].integer),

@@ -26,8 +26,8 @@ package struct HistoryReport {
     }
 
     package func makeOutput(_ paths: MeshPaths, isJSON: Bool) throws -> CommandOutput {
-        let hosts = HistoryReport.syncRunnerAndListLiveHosts(paths)
-        let history = try StoredHistory(paths)
+        let hosts = HistoryReport.flushRunnerHistoryAndListLiveHosts(paths)
+        let history = try StoredEventHistory(paths)
         var events = try selectedEvents(from: history.events, paths)
         let limit = last ?? (since == nil ? 100 : .max)
         let earlier = max(0, events.count - limit)
@@ -61,18 +61,18 @@ package struct HistoryReport {
     /// handling the next.
     ///
     /// - Returns: the domain's live hosts.
-    private static func syncRunnerAndListLiveHosts(_ paths: MeshPaths) -> [String] {
+    private static func flushRunnerHistoryAndListLiveHosts(_ paths: MeshPaths) -> [String] {
         guard let runner = try? RunnerClient(paths), (try? runner.listInstances()) != nil else { return [] }
         return ((try? DomainHosts(runner)?.allHosts()) ?? []).filter(\.isAlive).map(\.hostStatus.host)
     }
 
-    private func selectedEvents(from all: [StoredHistory.Event], _ paths: MeshPaths) throws
-        -> [StoredHistory.Event]
+    private func selectedEvents(from all: [StoredEventHistory.Event], _ paths: MeshPaths) throws
+        -> [StoredEventHistory.Event]
     {
         var workloads = [String]()
         var hosts = [String]()
         for name in names {
-            if all.contains(where: { $0.isAbout(name) }) {
+            if all.contains(where: { $0.matchesWorkload(name) }) {
                 workloads.append(name)
             } else if all.contains(where: { $0.host == name }) {
                 hosts.append(name)
@@ -90,13 +90,13 @@ package struct HistoryReport {
             }
         }
         return all.filter { event in
-            (names.isEmpty || workloads.contains(where: event.isAbout) || hosts.contains(event.host))
+            (names.isEmpty || workloads.contains(where: event.matchesWorkload) || hosts.contains(event.host))
                 && (host == nil || event.host == host) && (kinds.isEmpty || kinds.contains(event.entry.kind))
                 && since.map { event.entry.time.rfc3339 >= $0 } != false
         }
     }
 
-    private static func tableText(_ events: [StoredHistory.Event]) -> String {
+    private static func tableText(_ events: [StoredEventHistory.Event]) -> String {
         guard !events.isEmpty else { return "No history recorded.\n" }
         var table = Table(["TIME", "HOST", "WORKLOAD", "KIND", "EVENT"])
         for event in events {

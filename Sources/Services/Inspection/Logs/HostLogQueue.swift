@@ -1,4 +1,4 @@
-// Buffers a host's lines for `DomainLogs`, and tracks where to resume after an interruption.
+// Buffers a host's lines for `DomainLogMerger`, and tracks where to resume after an interruption.
 
 import HostSupport
 import Primitives
@@ -59,7 +59,7 @@ final class HostLogQueue {
     }
 
     /// Handles the payload of a `LogFrameType.pause` message.
-    func handlePause(_ state: JSON) {
+    func handlePauseMessage(_ state: JSON) {
         isBehind = false
         hasFailed = false
         isWritten = state["written"].bool == true
@@ -68,7 +68,7 @@ final class HostLogQueue {
     }
 
     /// Returns the selection for a new call that resumes after the last received line.
-    func resumedSelection(_ selection: LogSelection) -> LogSelection {
+    func prepareToResume(_ selection: LogSelection) -> LogSelection {
         origins = []
         guard let newest else { return selection }
         var rest = selection

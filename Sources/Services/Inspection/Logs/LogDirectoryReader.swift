@@ -14,7 +14,7 @@ struct LogDirectoryReader {
     private var start = 0
     /// Whether log files were deleted before they could be read.
     private(set) var hasMissed = false
-    /// The current entry; nil before the first `advance`, after `takeEntry`, and if there is no entry at the moment.
+    /// The current entry; nil before the first `advanceToNextEntry`, after `takeCurrentEntry`, and if there is no entry at the moment.
     private(set) var next: OutputLine?
 
     private var filter: LogFilter?
@@ -40,12 +40,12 @@ struct LogDirectoryReader {
     /// Skips the older log files that hold none of the last `count` lines.
     ///
     /// - Returns: the number of the program's lines in the remaining files. This is at least `count`, unless the whole log has fewer.
-    mutating func skipFiles(keepingLastLines count: Int, where isWanted: (OutputLine) -> Bool) -> Int {
+    mutating func skipFilesBeforeLastLines(count: Int, where isWanted: (OutputLine) -> Bool) -> Int {
         var lines = 0
         for (index, file) in files.enumerated().reversed() {
             var reader = LogDirectoryReader(directory, only: file, filter: filter)
             var counted = CompletedLineCounter()
-            while reader.advance(), let line = reader.next {
+            while reader.advanceToNextEntry(), let line = reader.next {
                 if isWanted(line) { lines += counted.countCompletedLines(after: line) }
             }
             lseek(file.descriptor, 0, SEEK_SET)
@@ -58,7 +58,7 @@ struct LogDirectoryReader {
     }
 
     /// Removes and returns the current entry, without advancing.
-    mutating func takeEntry() -> OutputLine? {
+    mutating func takeCurrentEntry() -> OutputLine? {
         defer { next = nil }
         return next
     }
@@ -67,11 +67,13 @@ struct LogDirectoryReader {
     ///
     /// - Returns: false if there is none at the moment; more may be written later.
     @discardableResult
-    mutating func advance() -> Bool {
+    mutating func advanceToNextEntry() -> Bool {
         while let entry = nextRawEntry() {
             guard let line = OutputLine(entry), filter?.matches(line.text) != false else { continue }
             // When a filter is set, a partial line that matches is treated as a complete line.
-            next = filter == nil || line.isWhole ? line : OutputLine(line.encodedEntry(isWhole: true)[...])
+            next =
+                filter == nil || line.isWhole
+                ? line : OutputLine(line.encodedLogFileEntry(isWhole: true)[...])
             return true
         }
         next = nil
@@ -80,7 +82,7 @@ struct LogDirectoryReader {
 
     private mutating func nextRawEntry() -> ArraySlice<UInt8>? {
         while true {
-            skipToPossibleMatch()
+            skipEntriesThatCannotMatch()
             if let newline = LogDirectoryReader.indexOfNewline(in: buffer, from: start) {
                 defer { start = newline + 1 }
                 return buffer[start..<newline]
@@ -90,7 +92,7 @@ struct LogDirectoryReader {
     }
 
     /// Skips the buffered entries that the filter can't match.
-    private mutating func skipToPossibleMatch() {
+    private mutating func skipEntriesThatCannotMatch() {
         guard let needles = filter?.needles, !needles.isEmpty, start < buffer.count else { return }
         if hits.isEmpty { hits = needles.map { _ in -1 } }
         var (hits, start) = (hits, start)
@@ -124,12 +126,12 @@ struct LogDirectoryReader {
         start = 0
         hits = []
         while true {
-            if let file = files.first, appendChunk(from: file) { return true }
+            if let file = files.first, readChunkIntoBuffer(from: file) { return true }
             if files.count > 1 {
                 // Discard a leftover partial entry, which was cut off by a crash.
                 buffer = []
                 files.removeFirst()
-            } else if !followRotation() {
+            } else if !appendRotatedFiles() {
                 return false
             }
         }
@@ -137,7 +139,7 @@ struct LogDirectoryReader {
 
     /// Appends the files that log rotation has created to `files`, and returns whether there are any. The current file stays at
     /// the front, because it may have grown after the last read and before it was renamed.
-    private mutating func followRotation() -> Bool {
+    private mutating func appendRotatedFiles() -> Bool {
         let newest = FileIdentity(path: directory.path + "/" + MeshPaths.outputName)
         guard isWhole, let newest, newest != files.first?.identity else { return false }
         var following = directory.openLogFiles()
@@ -152,7 +154,7 @@ struct LogDirectoryReader {
         return !following.isEmpty
     }
 
-    private mutating func appendChunk(from file: OpenLogFile) -> Bool {
+    private mutating func readChunkIntoBuffer(from file: OpenLogFile) -> Bool {
         let size = buffer.count
         buffer.reserveCapacity(size + LogDirectoryReader.readBytes)
         let chunk = [UInt8](unsafeUninitializedCapacity: LogDirectoryReader.readBytes) { bytes, count in
@@ -175,7 +177,7 @@ struct LogDirectoryReader {
 
 extension OutputLine {
     /// Returns the entry as it is stored in a log file, without the newline.
-    func encodedEntry(isWhole: Bool) -> [UInt8] {
+    func encodedLogFileEntry(isWhole: Bool) -> [UInt8] {
         Array(time) + " \(stream.rawValue) \(isWhole ? "F" : "P") ".utf8 + text
     }
 }

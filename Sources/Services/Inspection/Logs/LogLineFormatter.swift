@@ -25,7 +25,7 @@ package struct LogLineFormatter {
     private(set) var remarks = ""
 
     /// The origin of each log directory, indexed by its number.
-    private var origins: [LogOrigin] = []
+    private var origins: [LogSourceDirectory] = []
     /// Whether each line is prefixed with its workload and host. If false, a line is prefixed with its program's name when there
     /// are several programs.
     private let namesWorkloads: Bool
@@ -41,12 +41,12 @@ package struct LogLineFormatter {
     }
 
     /// Registers the origin of the log directory with the next number.
-    mutating func registerOrigin(_ origin: LogOrigin) {
+    mutating func registerNextLogDirectory(origin: LogSourceDirectory) {
         origins.append(origin)
         prefixes = []
     }
 
-    private func origin(ofDirectory directory: Int) -> LogOrigin? {
+    private func origin(ofDirectory directory: Int) -> LogSourceDirectory? {
         origins.indices.contains(directory) ? origins[directory] : nil
     }
 
@@ -56,7 +56,7 @@ package struct LogLineFormatter {
             let names: [String] = origins.map {
                 Table.sanitized(
                     followsCompose
-                        ? $0.containerLabel(templates: containerLabels) + " "
+                        ? $0.composeContainerLabel(templates: containerLabels) + " "
                         : $0.label(withNamespace: !isOneProject))
             }
             let width = names.map(\.count).max() ?? 0
@@ -71,7 +71,7 @@ package struct LogLineFormatter {
         return prefixes.indices.contains(directory) ? prefixes[directory] : []
     }
 
-    mutating func add(_ line: OutputLine, from directory: Int) {
+    mutating func addLogEntry(_ line: OutputLine, fromDirectoryIndex directory: Int) {
         let source = LineSource(directory: directory, stream: line.stream)
         // Flush unfinished lines before printing mesh's own notice. If the program's exit cut a line off, that line has no
         // newline to complete it.
@@ -93,24 +93,24 @@ package struct LogLineFormatter {
             return
         }
         if line.isWhole, parts[source] == nil {
-            return appendLine(line.text, since: line.time, source, isWhole: true)
+            return appendFormattedLine(line.text, startTime: line.time, source: source, isComplete: true)
         }
         parts[source, default: (line.time, [])].text += line.text
         guard line.isWhole || parts[source]!.text.count > LogLineFormatter.partBytesMaximum else { return }
         let part = parts.removeValue(forKey: source)!
-        appendLine(part.text[...], since: part.time, source, isWhole: line.isWhole)
+        appendFormattedLine(part.text[...], startTime: part.time, source: source, isComplete: line.isWhole)
     }
 
     /// Prints the lines that have no newline yet, such as a prompt.
     mutating func flushUnfinishedLines() {
         for (source, part) in parts.sorted(by: { $0.value.time.lexicographicallyPrecedes($1.value.time) }) {
-            appendLine(part.text[...], since: part.time, source, isWhole: false)
+            appendFormattedLine(part.text[...], startTime: part.time, source: source, isComplete: false)
         }
         parts = [:]
     }
 
     /// Returns the pending output, and clears it.
-    mutating func takeOutput() -> (text: [UInt8], remarks: String) {
+    mutating func takeFormattedOutput() -> (text: [UInt8], remarks: String) {
         defer {
             text = []
             remarks = ""
@@ -121,8 +121,9 @@ package struct LogLineFormatter {
     /// The maximum buffered length of a line. A longer line is printed in pieces.
     private static let partBytesMaximum = 1 << 20
 
-    private mutating func appendLine(
-        _ bytes: ArraySlice<UInt8>, since time: ArraySlice<UInt8>, _ source: LineSource, isWhole: Bool
+    private mutating func appendFormattedLine(
+        _ bytes: ArraySlice<UInt8>, startTime time: ArraySlice<UInt8>, source: LineSource,
+        isComplete isWhole: Bool
     ) {
         if form == .json {
             var members = [

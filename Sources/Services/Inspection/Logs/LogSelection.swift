@@ -44,7 +44,7 @@ package struct LogSelection {
     /// Returns whether a log directory of `workload` matches any of `patterns`.
     ///
     /// - Parameter numbers: the numbers of the instances to which the directory may belong.
-    func matches(_ workload: String, numbers: [UInt32]) -> Bool {
+    func matchesAnyPattern(workload: String, instanceNumbers numbers: [UInt32]) -> Bool {
         patterns.map(InstanceName.init).contains { name in
             fnmatch(name.workload, workload, 0) == 0 && name.number.map(numbers.contains) ?? true
         }
@@ -76,7 +76,7 @@ extension LogSelection {
 }
 
 /// A log directory on some host.
-package struct LogOrigin: Equatable {
+package struct LogSourceDirectory: Equatable {
     /// The directory's path, which distinguishes it from the host's other log directories.
     let path: String
     let workload: String
@@ -95,7 +95,7 @@ package struct LogOrigin: Equatable {
     }
 
     /// Returns the label that docker compose would use, such as `web-1`.
-    func containerLabel(templates labels: [String: String]) -> String {
+    func composeContainerLabel(templates labels: [String: String]) -> String {
         let name: String = program ?? String(workload.drop { $0 != "/" }.dropFirst())
         return (labels[name] ?? name + "-#").replacing("#", with: "\(UInt64(number) + 1)")
     }
@@ -113,7 +113,7 @@ package struct LogOrigin: Equatable {
     }
 }
 
-extension LogOrigin {
+extension LogSourceDirectory {
     init(_ json: JSON, on host: String) {
         self.init(
             path: json["path"].text ?? "", workload: json["workload"].text ?? "",

@@ -11,7 +11,7 @@ package struct LogsReport {
     package typealias Output = (_ text: [UInt8], _ remarks: String) throws -> Void
 
     private let wanted: LogSelection
-    private let hosts: HostSelection
+    private let hosts: HostQueryScope
     private let form: LogLineFormatter.OutputFormat
     package var isTerminal: Bool = false
     /// Whether each line begins with its workload's name; nil to add it only if there may be several workloads.
@@ -22,11 +22,11 @@ package struct LogsReport {
     /// replica's number.
     package var containerLabels: [String: String] = [:]
     /// Returns the workloads that a file defines, or those of the current directory's project for nil. Passed to
-    /// `LogNameResolver` as `applied`.
+    /// `LogArgumentResolver` as `applied`.
     package var workloadsOfFile: (String?) -> [String] = { _ in [] }
 
     /// - Parameter wanted: the selection, whose patterns are names as the user typed them.
-    package init(_ wanted: LogSelection, hosts: HostSelection, as form: LogLineFormatter.OutputFormat) {
+    package init(_ wanted: LogSelection, hosts: HostQueryScope, as form: LogLineFormatter.OutputFormat) {
         self.wanted = wanted
         self.hosts = hosts
         self.form = form
@@ -35,12 +35,12 @@ package struct LogsReport {
     /// Writes the logs to `output`.
     ///
     /// - Returns: the exit code, which is 1 if a host's lines are missing.
-    package func write(_ paths: MeshPaths, to output: Output) throws -> Int32 {
+    package func writeLogs(paths: MeshPaths, to output: Output) throws -> Int32 {
         var view = try DomainQuerySession(knowing: hosts, paths)
         let running = Instance.allInstanceDirectories(in: paths).map {
             Instance(directory: $0, status: .failure(.gone)).workload
         }
-        let names = try LogNameResolver(
+        let names = try LogArgumentResolver(
             wanted.patterns, here: Set(LogDirectory.all(in: paths).map(\.workload) + running),
             shared: Set(view.shared.map(\.description)),
             applied: workloadsOfFile)
@@ -52,15 +52,15 @@ package struct LogsReport {
         var printer = LogLineFormatter(
             form, isTerminal: isTerminal, namesWorkloads: namesWorkloads ?? names.isGroup)
         (printer.followsCompose, printer.containerLabels) = (followsCompose, containerLabels)
-        let logs = try DomainLogs(selection, view, printer)
-        var managed = LogFollowPolicy(
+        let logs = try DomainLogMerger(selection, view, printer)
+        var managed = LogFollowCondition(
             selection, paths, isActive: selection.follows && (names.isGroup || !view.hosts.isEmpty))
-        guard !logs.origins.isEmpty || managed.shouldContinue() else {
+        guard !logs.origins.isEmpty || managed.shouldKeepFollowing() else {
             try output([], logs.view.warning)
             if followsCompose { return logs.view.exitCode }
             throw noLogsError(logs.view, isGroup: names.isGroup)
         }
-        try logs.write(to: output) { managed.shouldContinue() }
+        try logs.printMergedLines(to: output) { managed.shouldKeepFollowing() }
         return logs.view.exitCode
     }
 

@@ -8,7 +8,7 @@ struct MergedLogReader {
     private var readers: [LogDirectoryReader]
     /// The indices of the directory readers that had no more entries when last asked.
     private var idle: Set<Int> = []
-    private var tail = TailFilter()
+    private var tail = LogTailFilter()
     private let filter: LogFilter?
     /// Entries older than this are skipped.
     private let since: [UInt8]?
@@ -31,11 +31,11 @@ struct MergedLogReader {
         var lines: [String: Int] = [:]
         for index in readers.indices {
             var reader = readers[index]
-            lines[reader.directory.workload, default: 0] += reader.skipFiles(
-                keepingLastLines: last, where: isWanted)
+            lines[reader.directory.workload, default: 0] += reader.skipFilesBeforeLastLines(
+                count: last, where: matchesStreamAndTimeFilters)
             readers[index] = reader
         }
-        tail = TailFilter(keeping: last, of: lines)
+        tail = LogTailFilter(keeping: last, of: lines)
     }
 
     /// Adds a log directory to read. Directories are numbered in the sequence in which they are added.
@@ -47,7 +47,7 @@ struct MergedLogReader {
         readers.append(LogDirectoryReader(directory, filter: filter, since: second.map { $0 - 2 }))
     }
 
-    private func isWanted(_ line: OutputLine) -> Bool {
+    private func matchesStreamAndTimeFilters(_ line: OutputLine) -> Bool {
         let isOther = only != nil && line.stream != only && line.stream != .mesh
         return !isOther && since.map(line.time.lexicographicallyPrecedes) != true
     }
@@ -55,12 +55,14 @@ struct MergedLogReader {
     var hasMissed: Bool { readers.contains(where: \.hasMissed) }
 
     /// Makes `next` check the idle readers again.
-    mutating func resetIdleReaders() { idle = [] }
+    mutating func recheckIdleReadersOnNextRead() { idle = [] }
 
     /// Returns the next entry and the number of its directory, or nil if there is none at the moment.
     mutating func next() -> (line: OutputLine, directory: Int)? {
-        while let index = readerWithEarliestLine(), let line = readers[index].takeEntry() {
-            if isWanted(line), tail.shouldKeep(line, of: readers[index].directory.workload, from: index) {
+        while let index = readerWithEarliestLine(), let line = readers[index].takeCurrentEntry() {
+            if matchesStreamAndTimeFilters(line),
+                tail.shouldKeep(line, of: readers[index].directory.workload, from: index)
+            {
                 return (line, index)
             }
         }
@@ -70,7 +72,7 @@ struct MergedLogReader {
     private mutating func readerWithEarliestLine() -> Int? {
         var best: Int?
         for index in readers.indices where !idle.contains(index) {
-            if readers[index].next == nil, !readers[index].advance() {
+            if readers[index].next == nil, !readers[index].advanceToNextEntry() {
                 idle.insert(index)
             } else if let known = best, let time = readers[known].next?.time {
                 if readers[index].next?.time.lexicographicallyPrecedes(time) == true { best = index }
@@ -83,7 +85,7 @@ struct MergedLogReader {
 }
 
 /// Skips each workload's earlier log lines, so that only the requested number of final lines remains.
-struct TailFilter {
+struct LogTailFilter {
     private var skipped: [String: Int] = [:]
     /// The line counter of each log directory, keyed by its number.
     private var counts: [Int: CompletedLineCounter] = [:]

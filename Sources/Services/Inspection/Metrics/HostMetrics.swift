@@ -24,7 +24,7 @@ package struct HostMetrics {
         runner = try? RunnerClient(paths)
         kept = (try? runner?.listInstances()) ?? []
         let slots = Dictionary(kept.map { ("\($0.workload) \($0.number)", $0.slot) }) { $1 }
-        guard !slots.isEmpty, let history = try? StoredHistory(paths, isWhole: false) else { return }
+        guard !slots.isEmpty, let history = try? StoredEventHistory(paths, isWhole: false) else { return }
         for entry in history.events.map(\.entry) where entry.kind == HistoryEntry.Kind.end.rawValue {
             if let slot = slots["\(entry.name) \(entry.instance)"] { ends[slot] = entry }
         }
@@ -53,12 +53,12 @@ package struct HostMetrics {
 
     /// Formats the `machine` JSON of a host as one line.
     package static func summaryLine(_ machine: JSON) -> String {
-        func formattedBytes(_ key: String) -> String { HumanReadable.bytes(machine[key].integer) }
+        func formattedByteCount(_ key: String) -> String { HumanReadable.bytes(machine[key].integer) }
         let load = (machine["load_milli"].integer ?? 0) / 100
         let text =
             "\(machine["host"].text ?? "?"): load \(load / 10).\(load % 10) on \(machine["processors"].integer ?? 0) processors, "
-            + "\(formattedBytes("memory_available_bytes")) of \(formattedBytes("memory_bytes")) memory available, "
-            + "\(formattedBytes("disk_free_bytes")) of \(formattedBytes("disk_bytes")) disk free"
+            + "\(formattedByteCount("memory_available_bytes")) of \(formattedByteCount("memory_bytes")) memory available, "
+            + "\(formattedByteCount("disk_free_bytes")) of \(formattedByteCount("disk_bytes")) disk free"
         return Table.sanitized(text) + "\n"
     }
 
@@ -69,17 +69,17 @@ package struct HostMetrics {
         guard let runner else { return "" }
         var text = PrometheusTextBuilder()
         let machine = json
-        func metricValue(_ key: String) -> Double? { machine[key].integer.map(Double.init) }
+        func machineMetric(_ key: String) -> Double? { machine[key].integer.map(Double.init) }
         text.addSample(
-            "mesh_host_disk_bytes", "Size of the state directory's disk.", metricValue("disk_bytes"))
+            "mesh_host_disk_bytes", "Size of the state directory's disk.", machineMetric("disk_bytes"))
         text.addSample(
             "mesh_host_disk_free_bytes", "Free space on the state directory's disk.",
-            metricValue("disk_free_bytes")
+            machineMetric("disk_free_bytes")
         )
-        text.addSample("mesh_host_memory_bytes", "Total memory of the host.", metricValue("memory_bytes"))
+        text.addSample("mesh_host_memory_bytes", "Total memory of the host.", machineMetric("memory_bytes"))
         text.addSample(
             "mesh_host_memory_available_bytes", "Memory available to programs.",
-            metricValue("memory_available_bytes"))
+            machineMetric("memory_available_bytes"))
         let issuer = ((try? StoredTrustState(paths)) ?? nil)?.issuer
         text.addSample(
             "mesh_host_certificate_end_timestamp_seconds", "When this host's certificate expires.",

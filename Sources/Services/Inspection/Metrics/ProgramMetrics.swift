@@ -23,7 +23,7 @@ package struct ProgramMetrics {
             json = .null
             return
         }
-        func limitJSON(_ amount: UInt64?) -> JSON {
+        func positiveLimitOrNull(_ amount: UInt64?) -> JSON {
             amount.flatMap { $0 > 0 ? .number(Int(clamping: $0)) : nil } ?? .null
         }
         let usage = ProcessUsage(below: launcher, isExact: true)
@@ -32,9 +32,9 @@ package struct ProgramMetrics {
         let end = kept.flatMap { host.ends[$0.slot] }
         json = .object([
             "cpu_ms": .number(Int(clamping: usage.ticks * 1_000 / ProcessUsage.ticksPerSecond)),
-            "cpu_limit_milli": limitJSON(limits?.processors),
+            "cpu_limit_milli": positiveLimitOrNull(limits?.processors),
             "memory_bytes": .number(Int(clamping: usage.memory)),
-            "memory_limit_bytes": limitJSON(limits?.memory),
+            "memory_limit_bytes": positiveLimitOrNull(limits?.memory),
             "restarts": kept.map { .number(Int(clamping: $0.restarts)) } ?? .null,
             "health": kept?.health.map { .text($0.state.rawValue) } ?? .null,
             "last_end": end.map { .text($0.displayText) } ?? .null,
@@ -71,20 +71,20 @@ package struct ProgramMetrics {
 
     package var metrics: String {
         var text = PrometheusTextBuilder()
-        func metricValue(_ key: String, per unit: Double = 1) -> Double? {
+        func numericMetric(_ key: String, per unit: Double = 1) -> Double? {
             json[key].integer.map { Double($0) / unit }
         }
         text.addSample(
             "mesh_program_cpu_seconds_total", "CPU time of the program and its children.", cpuSeconds)
         text.addSample(
             "mesh_program_cpu_limit_ratio", "CPU limit of the program, in cores.",
-            metricValue("cpu_limit_milli", per: 1_000))
+            numericMetric("cpu_limit_milli", per: 1_000))
         text.addSample(
             "mesh_program_memory_bytes", "Memory of the program and its children, without cached files.",
-            metricValue("memory_bytes"))
+            numericMetric("memory_bytes"))
         text.addSample(
             "mesh_program_memory_limit_bytes", "Memory limit of the program.",
-            metricValue("memory_limit_bytes"))
+            numericMetric("memory_limit_bytes"))
         return text.text
     }
 }

@@ -143,11 +143,11 @@ extension MetricSample {
             rest = after
         }
         let words = rest.split(separator: " ")
-        guard (1...2).contains(words.count), MetricSample.isValidSampleValue(words[0]) else { return nil }
+        guard (1...2).contains(words.count), MetricSample.isPrometheusNumber(words[0]) else { return nil }
         self.init(name: String(name), labels: labels, value: String(words[0]))
     }
 
-    private static func isValidSampleValue(_ text: Substring) -> Bool {
+    private static func isPrometheusNumber(_ text: Substring) -> Bool {
         ["NaN", "+Inf", "-Inf"].contains(text)
             || (text.utf8.allSatisfy { "+-.0123456789eE".utf8.contains($0) } && Double(text) != nil)
     }

@@ -30,16 +30,18 @@ package enum ClosedPortCheck {
     ///
     /// - Parameter workloads: the workloads to check; nil for all. With a selection, other hosts are queried only if local checks
     ///   aren't conclusive, which keeps `mesh apply` quick.
-    package static func findings(of workloads: Set<WorkloadName>?, _ paths: MeshPaths) -> [CheckFinding] {
+    package static func findClosedPorts(of workloads: Set<WorkloadName>?, _ paths: MeshPaths)
+        -> [CheckFinding]
+    {
         let names: Set<String>? = workloads.map { Set($0.map(\.description)) }
-        func portsToCheck(_ ports: [PortToCheck]) -> [PortToCheck] {
+        func selectedNonLoopbackPorts(_ ports: [PortToCheck]) -> [PortToCheck] {
             ports.filter { $0.address?.isLoopback != true && names?.contains($0.workload) != false }
         }
-        let own: [PortToCheck] = portsToCheck(localPublishedPorts(paths))
-        let view: DomainQuerySession? = try? DomainQuerySession(knowing: HostSelection(), paths)
+        let own: [PortToCheck] = selectedNonLoopbackPorts(localPublishedPorts(paths))
+        let view: DomainQuerySession? = try? DomainQuerySession(knowing: HostQueryScope(), paths)
         var others: [String: [PortToCheck]] = [:]
         for host in view?.known ?? [] where host.isAlive && host.hostStatus.host != view?.own {
-            others[host.hostStatus.host] = portsToCheck(
+            others[host.hostStatus.host] = selectedNonLoopbackPorts(
                 (host.hostStatus.details.ports ?? []).filter { $0.result == 0 }.map {
                     PortToCheck(
                         port: $0.line.port, address: $0.line.address,
@@ -48,7 +50,7 @@ package enum ClosedPortCheck {
         }
         guard !own.isEmpty || others.values.contains(where: { !$0.isEmpty }) else { return [] }
         let firewall = HostFirewall()
-        let nodes: [String: [Endpoint]] = others.isEmpty ? [:] : nodeEndpoints(paths)
+        let nodes: [String: [Endpoint]] = others.isEmpty ? [:] : nodeEndpointsByHost(paths)
         let probes: [String: [PortToCheck: ProbeResult]] = probePorts(others, nodes)
         // Query each host that has a port that wasn't found open. A port that can't be probed, such as any UDP port, can be
         // judged only by its host's firewall rules.
@@ -57,15 +59,18 @@ package enum ClosedPortCheck {
         if !own.isEmpty, workloads == nil || !firewall.isReadable, let first = others.keys.min() {
             asked.append(first)
         }
-        let answers: [String: JSON] = queryHosts(Set(asked), about: own, others, view, paths)
-        return localPortFindings(own, firewall, answers)
+        let answers: [String: JSON] = requestProbesAndFirewallChecks(
+            Set(asked), about: own, others, view, paths)
+        return findClosedLocalPorts(own, firewall: firewall, answersByHost: answers)
             + others.keys.sorted().flatMap { host in
                 others[host, default: []].compactMap { port in
                     let probe: ProbeResult? = probes[host]?[port]
                     guard probe != .open else { return nil }
-                    let obstacle = HostFirewall.PortBlock(answers[host]?["obstacles"][port.port.description])
-                    return closedPortFinding(
-                        port, on: host, obstacle, seenFrom: probe == .closed ? "this host" : nil)
+                    let obstacle = HostFirewall.BlockingFirewall(
+                        answers[host]?["obstacles"][port.port.description])
+                    return findingIfPortIsClosed(
+                        port, on: host, firewallBlock: obstacle,
+                        probedBy: probe == .closed ? "this host" : nil)
                 }
             }
     }
@@ -75,7 +80,7 @@ package enum ClosedPortCheck {
     package static func answerPortsQuery(_ query: HostToHostQuery, from host: String, _ paths: MeshPaths)
         -> JSON
     {
-        func requestedPorts(_ key: String) -> [PortToCheck] {
+        func parsePortsInQuery(_ key: String) -> [PortToCheck] {
             query.details[key].list.prefix(portsMaximum).compactMap { item in
                 guard let text = item.text, let line = try? PortPublication(parsing: text) else { return nil }
                 return PortToCheck(port: line.port, address: line.address, workload: "")
@@ -83,14 +88,17 @@ package enum ClosedPortCheck {
         }
         let firewall = HostFirewall()
         let probes: [PortToCheck: ProbeResult] =
-            probePorts([host: requestedPorts("probe")], nodeEndpoints(paths))[host] ?? [:]
+            probePorts([host: parsePortsInQuery("probe")], nodeEndpointsByHost(paths))[host] ?? [:]
         return .object([
             "obstacles": .object(
-                Set(requestedPorts("explain").map(\.port)).sorted().compactMap { port in
-                    firewall.findBlock(of: port).map { JSON.Member(key: port.description, value: $0.json) }
+                Set(parsePortsInQuery("explain").map(\.port)).sorted().compactMap { port in
+                    firewall.findFirewall(blocking: port).map {
+                        JSON.Member(key: port.description, value: $0.json)
+                    }
                 }),
             "probes": .object(
-                probes.map { JSON.Member(key: publicationText(of: $0.key), value: .text($0.value.rawValue)) }),
+                probes.map { JSON.Member(key: publishEntryText(of: $0.key), value: .text($0.value.rawValue)) }
+            ),
         ])
     }
 
@@ -117,7 +125,7 @@ package enum ClosedPortCheck {
         }
     }
 
-    private static func nodeEndpoints(_ paths: MeshPaths) -> [String: [Endpoint]] {
+    private static func nodeEndpointsByHost(_ paths: MeshPaths) -> [String: [Endpoint]] {
         let hosts: [KnownHost] = (try? NodeQueryConnection.hosts(paths)) ?? []
         return Dictionary(hosts.map { ($0.name, $0.endpoints) }) { first, _ in first }
     }
@@ -129,20 +137,21 @@ package enum ClosedPortCheck {
         let counts: [IPAddress: Int] = nodes.values.flatMap { Set($0.map(\.address)) }.reduce(into: [:]) {
             $0[$1, default: 0] += 1
         }
-        func endpointsToProbe(_ port: PortToCheck, _ host: String) -> [Endpoint] {
+        func nodeEndpointsToProbe(_ port: PortToCheck, _ host: String) -> [Endpoint] {
             guard port.port.protocol == .tcp else { return [] }
             return nodes[host, default: []].filter {
                 counts[$0.address] == 1 && !$0.address.isLoopback && $0.address == port.address ?? $0.address
             }
         }
         let groups: [[Endpoint]] = ports.flatMap { host, lines in
-            lines.map { line in endpointsToProbe(line, host).map { Endpoint($0.address, line.port.port) } }
+            lines.map { line in nodeEndpointsToProbe(line, host).map { Endpoint($0.address, line.port.port) }
+            }
         }
         let silent: Set<Endpoint> = PortProbe.unresponsiveEndpoints(in: groups)
         var doubtful: [Endpoint] = []
         for (host, lines) in ports {
             for line in lines {
-                doubtful += endpointsToProbe(line, host).filter {
+                doubtful += nodeEndpointsToProbe(line, host).filter {
                     silent.contains(Endpoint($0.address, line.port.port))
                 }
             }
@@ -152,11 +161,12 @@ package enum ClosedPortCheck {
             uniqueKeysWithValues: ports.map { host, lines in
                 var probes: [PortToCheck: ProbeResult] = [:]
                 for line in lines {
-                    guard let first = endpointsToProbe(line, host).first else { continue }
+                    guard let first = nodeEndpointsToProbe(line, host).first else { continue }
                     let isOpen: Bool = !silent.contains(Endpoint(first.address, line.port.port))
                     probes[line] =
                         isOpen
-                        ? .open : away.isSuperset(of: endpointsToProbe(line, host)) ? .unreachable : .closed
+                        ? .open
+                        : away.isSuperset(of: nodeEndpointsToProbe(line, host)) ? .unreachable : .closed
                 }
                 return (host, probes)
             })
@@ -164,7 +174,7 @@ package enum ClosedPortCheck {
 
     /// Asks `hosts` to probe this host's ports and to check their own firewall rules. Returns no answers if this host has no
     /// operator key, and none from hosts of an earlier release.
-    private static func queryHosts(
+    private static func requestProbesAndFirewallChecks(
         _ hosts: Set<String>, about own: [PortToCheck], _ others: [String: [PortToCheck]],
         _ view: DomainQuerySession?,
         _ paths: MeshPaths
@@ -176,41 +186,43 @@ package enum ClosedPortCheck {
         }
         return calls.queryAllHosts { host in
             let details = JSON.object([
-                "probe": .list(own.map { .text(publicationText(of: $0)) }),
-                "explain": .list(others[host, default: []].map { .text(publicationText(of: $0)) }),
+                "probe": .list(own.map { .text(publishEntryText(of: $0)) }),
+                "explain": .list(others[host, default: []].map { .text(publishEntryText(of: $0)) }),
             ])
             return HostToHostQuery(kind: .ports, details: details)
         }
     }
 
-    private static func publicationText(of port: PortToCheck) -> String {
+    private static func publishEntryText(of port: PortToCheck) -> String {
         PortPublication(address: port.address, port: port.port, target: port.port.port).spelling
     }
 
     // MARK: Findings
 
-    private static func localPortFindings(
-        _ own: [PortToCheck], _ firewall: HostFirewall, _ answers: [String: JSON]
+    private static func findClosedLocalPorts(
+        _ own: [PortToCheck], firewall: HostFirewall, answersByHost answers: [String: JSON]
     )
         -> [CheckFinding]
     {
         own.compactMap { port in
-            func firstHostReporting(of probe: ProbeResult) -> String? {
-                answers.filter { $0.value["probes"][publicationText(of: port)].text == probe.rawValue }.keys
+            func firstHostWithProbeResult(of probe: ProbeResult) -> String? {
+                answers.filter { $0.value["probes"][publishEntryText(of: port)].text == probe.rawValue }.keys
                     .min()
             }
-            guard firstHostReporting(of: .open) == nil else { return nil }
-            let obstacle: HostFirewall.PortBlock? =
-                port.address?.isIPv4 == false ? nil : firewall.findBlock(of: port.port)
-            return closedPortFinding(port, on: nil, obstacle, seenFrom: firstHostReporting(of: .closed))
+            guard firstHostWithProbeResult(of: .open) == nil else { return nil }
+            let obstacle: HostFirewall.BlockingFirewall? =
+                port.address?.isIPv4 == false ? nil : firewall.findFirewall(blocking: port.port)
+            return findingIfPortIsClosed(
+                port, on: nil, firewallBlock: obstacle, probedBy: firstHostWithProbeResult(of: .closed))
         }
     }
 
     /// Returns the finding for a port, or nil if nothing suggests that it is closed.
     ///
     /// - Parameter witness: the host whose probe failed.
-    private static func closedPortFinding(
-        _ port: PortToCheck, on host: String?, _ obstacle: HostFirewall.PortBlock?, seenFrom witness: String?
+    private static func findingIfPortIsClosed(
+        _ port: PortToCheck, on host: String?, firewallBlock obstacle: HostFirewall.BlockingFirewall?,
+        probedBy witness: String?
     ) -> CheckFinding? {
         let subject: String = "port \(port.port.port)/\(port.port.protocol)"
         let place: String = "\(port.workload) publishes it on \(host ?? "this host")"
@@ -235,7 +247,7 @@ package enum ClosedPortCheck {
     }
 }
 
-extension HostFirewall.PortBlock {
+extension HostFirewall.BlockingFirewall {
     fileprivate var json: JSON {
         .object(["name": .text(name), "command": .text(command), "certain": .bool(isCertain)])
     }

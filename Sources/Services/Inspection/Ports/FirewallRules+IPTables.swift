@@ -4,7 +4,7 @@ import Identity
 import Workloads
 
 extension FirewallRules {
-    package init(iptables text: String, for packet: IncomingPacket) {
+    package init(iptables text: String, for packet: InboundConnectionPacket) {
         let lines = text.split(separator: "\n").drop { $0 != "*filter" }.prefix { $0 != "COMMIT" }
         for line in lines {
             let words: [String] = FirewallRules.splitWords(of: line)
@@ -35,7 +35,7 @@ extension FirewallRules {
     }
 
     /// Parses a rule. Returns nil for a rule that only counts, logs or marks.
-    private static func parseRule(_ words: ArraySlice<String>, _ packet: IncomingPacket) -> Rule? {
+    private static func parseRule(_ words: ArraySlice<String>, _ packet: InboundConnectionPacket) -> Rule? {
         var rest: ArraySlice<String> = words
         var conditions: [Bool?] = []
         while var option = rest.popFirst() {
@@ -44,7 +44,7 @@ extension FirewallRules {
             if option == "-j" || option == "-g" {
                 let target: String = rest.first ?? ""
                 return action(forTarget: target, isJump: option == "-j").map {
-                    Rule(applies: allHold(conditions), action: $0)
+                    Rule(applies: threeValuedAnd(conditions), action: $0)
                 }
             }
             let values: ArraySlice<String> = rest.prefix { !$0.hasPrefix("-") && $0 != "!" }
@@ -64,7 +64,9 @@ extension FirewallRules {
         }
     }
 
-    private static func evaluateMatch(_ option: String, _ value: String, _ packet: IncomingPacket) -> Bool? {
+    private static func evaluateMatch(_ option: String, _ value: String, _ packet: InboundConnectionPacket)
+        -> Bool?
+    {
         let items: [Substring] = value.split(separator: ",")
         switch option {
         case "-m":
@@ -73,14 +75,14 @@ extension FirewallRules {
         case "--comment": return true
         case "-p": return value == packet.port.protocol.description
         case "-i": return packet.matchesDevice(by: value, wildcard: "+")
-        case "-s", "-d": return IncomingPacket.matchesNetwork(value)
+        case "-s", "-d": return InboundConnectionPacket.matchesNetwork(value)
         case "--state", "--ctstate":
             return items.contains("NEW") ? true : items.contains("DNAT") ? nil : false
         case "--dst-type": return items.contains("LOCAL")
         // Assume that a client's source port is never a well-known port.
         case "--sport": return UInt16(value).map { $0 < 1_024 } == true ? false : nil
         case "--dport", "--dports":
-            return anyHolds(
+            return threeValuedOr(
                 items.map { item in
                     let ends: [UInt16] = item.split(separator: ":").compactMap { UInt16($0) }
                     guard let first = ends.first, let last = ends.last else { return nil }

@@ -5,7 +5,7 @@ import Identity
 import Workloads
 
 extension FirewallRules {
-    package init(nftables ruleset: JSON, for packet: IncomingPacket) {
+    package init(nftables ruleset: JSON, for packet: InboundConnectionPacket) {
         var reader = NFTablesReader(packet: packet)
         let objects: [JSON] = ruleset["nftables"].list
         for set in objects.map({ $0["set"] }) where set != .null {
@@ -26,7 +26,7 @@ extension FirewallRules {
 }
 
 private struct NFTablesReader {
-    let packet: IncomingPacket
+    let packet: InboundConnectionPacket
     var sets: [String: [JSON]] = [:]
 
     static func tablePrefix(of object: JSON) -> String {
@@ -47,12 +47,13 @@ private struct NFTablesReader {
                 let isEqual: Bool? = evaluateMatch(value["left"], value["right"], in: table)
                 conditions.append(
                     ["==", "in"].contains(operation) ? isEqual : operation == "!=" ? isEqual.map(!) : nil)
-                conditions.append(packetHasHeader(value["left"]))
+                conditions.append(packetHasProtocolHeader(for: value["left"]))
             case "vmap" where !value["data"]["set"].list.isEmpty:
                 return value["data"]["set"].list.map { element in
                     let pair: [JSON] = element.list + [.null, .null]
                     let own: [Bool?] = [
-                        packetHasHeader(value["key"]), evaluateMatch(value["key"], pair[0], in: table),
+                        packetHasProtocolHeader(for: value["key"]),
+                        evaluateMatch(value["key"], pair[0], in: table),
                     ]
                     return makeRule(pair[1], conditions + own, in: table)
                 }
@@ -63,7 +64,9 @@ private struct NFTablesReader {
     }
 
     private func makeRule(_ verdict: JSON, _ conditions: [Bool?], in table: String) -> FirewallRules.Rule {
-        var (applies, action): (Bool?, FirewallRules.Action) = (FirewallRules.allHold(conditions), .accept)
+        var (applies, action): (Bool?, FirewallRules.Action) = (
+            FirewallRules.threeValuedAnd(conditions), .accept
+        )
         let member: JSON.Member? = if case .object(let members) = verdict { members.first } else { nil }
         let target: String = table + (member?.value["target"].text ?? "")
         switch member?.key {
@@ -73,14 +76,14 @@ private struct NFTablesReader {
         case "jump": action = .jump(target)
         case "goto": action = .goTo(target)
         // A statement that isn't understood may accept the packet.
-        default: applies = FirewallRules.allHold([applies, nil])
+        default: applies = FirewallRules.threeValuedAnd([applies, nil])
         }
         return FirewallRules.Rule(applies: applies, action: action)
     }
 
     /// Returns whether the packet has the header that `field` belongs to. nftables matches a comparison, even a negated one, only
     /// against packets that have the header.
-    private func packetHasHeader(_ field: JSON) -> Bool {
+    private func packetHasProtocolHeader(for field: JSON) -> Bool {
         guard let header = field["payload"]["protocol"].text else { return true }
         return ["ip", "th", "ether", packet.port.protocol.description].contains(header)
     }
@@ -90,13 +93,13 @@ private struct NFTablesReader {
             return sets[table + name].flatMap { evaluateMatch(field, .list($0), in: table) }
         }
         if case .list(let items) = value {
-            return FirewallRules.anyHolds(items.map { evaluateMatch(field, $0, in: table) })
+            return FirewallRules.threeValuedOr(items.map { evaluateMatch(field, $0, in: table) })
         }
         for inner in [value["set"], value["elem"]["val"]] where inner != .null {
             return evaluateMatch(field, inner, in: table)
         }
         if case .list(let fields) = field["concat"] {
-            return FirewallRules.allHold(
+            return FirewallRules.threeValuedAnd(
                 zip(fields, value["concat"].list).map { evaluateMatch($0, $1, in: table) })
         }
         let name: String? =
@@ -114,7 +117,8 @@ private struct NFTablesReader {
         case "status": return value.text == "dnat" ? false : nil
         case "iif", "iifname": return value.text.flatMap { packet.matchesDevice(by: $0, wildcard: "*") }
         case "saddr", "daddr":
-            return (value.text ?? value["prefix"]["addr"].text).flatMap(IncomingPacket.matchesNetwork)
+            return (value.text ?? value["prefix"]["addr"].text).flatMap(
+                InboundConnectionPacket.matchesNetwork)
         case "sport": return value.integer.map { $0 < 1_024 } == true ? false : nil
         default: return nil
         }

@@ -7,7 +7,7 @@ import Identity
 import Workloads
 
 /// The first packet of a connection from another host.
-package struct IncomingPacket {
+package struct InboundConnectionPacket {
     package let port: ServicePort
     /// The network interface on which the packet arrives, or nil if unknown. Never the loopback interface.
     package let device: String?
@@ -66,11 +66,11 @@ package struct FirewallRules {
     }
 
     /// Returns whether all conditions hold, or nil if the result depends on an unknown (nil) condition.
-    static func allHold(_ conditions: [Bool?]) -> Bool? {
+    static func threeValuedAnd(_ conditions: [Bool?]) -> Bool? {
         conditions.contains(false) ? false : conditions.contains(nil) ? nil : true
     }
 
-    static func anyHolds(_ conditions: [Bool?]) -> Bool? {
+    static func threeValuedOr(_ conditions: [Bool?]) -> Bool? {
         conditions.contains(true) ? true : conditions.contains(nil) ? nil : false
     }
 

@@ -9,7 +9,7 @@ import Workloads
 
 struct HostFirewall {
     /// A firewall that blocks a port, or that may block it if this user can't read the rules.
-    struct PortBlock {
+    struct BlockingFirewall {
         /// The firewall's common name, such as `ufw`.
         let name: String
         let command: String
@@ -38,53 +38,56 @@ struct HostFirewall {
 
     var isReadable: Bool { !iptables.isEmpty || nftables != nil }
 
-    func findBlock(of port: ServicePort) -> PortBlock? {
-        let packet = IncomingPacket(port: port, device: device)
+    func findFirewall(blocking port: ServicePort) -> BlockingFirewall? {
+        let packet = InboundConnectionPacket(port: port, device: device)
         for (program, rules) in iptables
         where !FirewallRules(iptables: rules, for: packet).droppingChains.isEmpty {
             if rules.split(separator: "\n").contains(where: { $0.hasPrefix(":ufw-user-input ") }),
                 HostFirewall.hasUFW
             {
-                return HostFirewall.ufwPortBlock(port, isCertain: true)
+                return HostFirewall.ufwFirewall(blocking: port, isCertain: true)
             }
             let command = "sudo \(program) -I INPUT -p \(port.protocol) --dport \(port.port) -j ACCEPT"
-            return PortBlock(name: "iptables", command: command, isCertain: true)
+            return BlockingFirewall(name: "iptables", command: command, isCertain: true)
         }
         if let chains = nftables.map({ FirewallRules(nftables: $0, for: packet).droppingChains }),
             !chains.isEmpty
         {
             if chains[0].hasPrefix("inet firewalld ") {
-                return HostFirewall.firewalldPortBlock(port, isCertain: true)
+                return HostFirewall.firewalldFirewall(blocking: port, isCertain: true)
             }
-            return HostFirewall.nftablesPortBlock(port, chains: chains, isCertain: true)
+            return HostFirewall.nftablesFirewall(blocking: port, chains: chains, isCertain: true)
         }
         guard !isReadable else { return nil }
-        if HostFirewall.hasUFW { return HostFirewall.ufwPortBlock(port, isCertain: false) }
+        if HostFirewall.hasUFW { return HostFirewall.ufwFirewall(blocking: port, isCertain: false) }
         if HostFirewall.isServiceActive("firewalld") {
-            return HostFirewall.firewalldPortBlock(port, isCertain: false)
+            return HostFirewall.firewalldFirewall(blocking: port, isCertain: false)
         }
         guard HostFirewall.isServiceActive("nftables") else { return nil }
-        return HostFirewall.nftablesPortBlock(port, chains: ["inet filter input"], isCertain: false)
+        return HostFirewall.nftablesFirewall(blocking: port, chains: ["inet filter input"], isCertain: false)
     }
 
-    private static func ufwPortBlock(_ port: ServicePort, isCertain: Bool) -> PortBlock {
-        PortBlock(name: "ufw", command: "sudo ufw allow \(port.port)/\(port.protocol)", isCertain: isCertain)
+    private static func ufwFirewall(blocking port: ServicePort, isCertain: Bool) -> BlockingFirewall {
+        BlockingFirewall(
+            name: "ufw", command: "sudo ufw allow \(port.port)/\(port.protocol)", isCertain: isCertain)
     }
 
-    private static func firewalldPortBlock(_ port: ServicePort, isCertain: Bool) -> PortBlock {
+    private static func firewalldFirewall(blocking port: ServicePort, isCertain: Bool) -> BlockingFirewall {
         let command =
             "sudo firewall-cmd --permanent --add-port=\(port.port)/\(port.protocol) && sudo firewall-cmd --reload"
-        return PortBlock(name: "firewalld", command: command, isCertain: isCertain)
+        return BlockingFirewall(name: "firewalld", command: command, isCertain: isCertain)
     }
 
-    private static func nftablesPortBlock(_ port: ServicePort, chains: [String], isCertain: Bool) -> PortBlock
+    private static func nftablesFirewall(blocking port: ServicePort, chains: [String], isCertain: Bool)
+        -> BlockingFirewall
     {
         let commands: [String] = chains.map { chain in
             let words: String = chain.split(separator: " ").map { ShellWord.quoted(String($0)) }.joined(
                 separator: " ")
             return "sudo nft insert rule \(words) \(port.protocol) dport \(port.port) accept"
         }
-        return PortBlock(name: "nftables", command: commands.joined(separator: " && "), isCertain: isCertain)
+        return BlockingFirewall(
+            name: "nftables", command: commands.joined(separator: " && "), isCertain: isCertain)
     }
 
     // MARK: Host inspection

@@ -16,8 +16,8 @@ package enum PsReport {
     /// - Parameters:
     ///   - runner: nil if no workload is managed.
     ///   - showsPorts: whether to add a column for ports and sites, which scripts that parse the table don't expect.
-    package static func commandOutput(
-        _ runner: RunnerClient?, _ paths: MeshPaths, hosts: HostSelection, isJSON: Bool,
+    package static func makeOutput(
+        runner: RunnerClient?, paths: MeshPaths, hosts: HostQueryScope, isJSON: Bool,
         showsPorts: Bool = false
     ) throws
         -> CommandOutput
@@ -35,9 +35,9 @@ package enum PsReport {
         let waiting: [WaitingWorkload] =
             ((try? WaitingWorkload.blockedOnTheirHomeHost(DomainHosts(own: runner))) ?? [])
             + (domain.flatMap { try? WaitingWorkload.all($0) } ?? [])
-        let list = try LocalPsEntries([DomainHosts(own: runner)] + [domain].compactMap { $0 })
+        let list = try LocalPsTableRows([DomainHosts(own: runner)] + [domain].compactMap { $0 })
         let view = try DomainQuerySession(knowing: hosts, runner.paths, by: domain)
-        let rows = PsRow.all(list, in: view)
+        let rows = PsRow.makeRows(localEntries: list, session: view)
         let exitCode: Int32 = !waiting.isEmpty || rows.contains(where: \.hasProblem) ? 1 : 0
         func programStatuses(_ row: PsRow) -> [ProgramStatus] {
             row.kept.process == 0
@@ -45,14 +45,16 @@ package enum PsReport {
         }
         let specs: [WorkloadName: WorkloadSpec] =
             isJSON || showsPorts ? DeploymentOrderDiskReader.specs(in: runner.paths) : [:]
-        let entrances: [WorkloadName: ExternalEndpoints] = specs.mapValues(ExternalEndpoints.init)
+        let entrances: [WorkloadName: OutsideClientEndpoints] = specs.mapValues(OutsideClientEndpoints.init)
         guard !isJSON else {
             let members = rows.map {
-                $0.addingHostState(PsReport.instanceJSON($0.kept, waits: $0.waits, programStatuses($0)))
-                    .addingMembers([
-                        "ports": .list(entrances[$0.kept.workload]?.ports.map(JSON.text) ?? []),
-                        "sites": .list(entrances[$0.kept.workload]?.sites.map(JSON.text) ?? []),
-                    ])
+                $0.addingHostAndReachability(
+                    to: PsReport.instanceJSON($0.kept, waitReason: $0.waits, programs: programStatuses($0))
+                )
+                .addingMembers([
+                    "ports": .list(entrances[$0.kept.workload]?.ports.map(JSON.text) ?? []),
+                    "sites": .list(entrances[$0.kept.workload]?.sites.map(JSON.text) ?? []),
+                ])
             }
             let lists: [JSON.Member] = [
                 .init(key: "workloads", value: .list(members)),
@@ -90,8 +92,10 @@ package enum PsReport {
     /// The instances of all hosts.
     package static func allInstanceRows(_ runner: RunnerClient) throws -> [PsRow] {
         let domain: DomainHosts? = try DomainHosts(runner)
-        let list = try LocalPsEntries([DomainHosts(own: runner)] + [domain].compactMap { $0 })
-        return PsRow.all(list, in: try DomainQuerySession(knowing: HostSelection(), runner.paths, by: domain))
+        let list = try LocalPsTableRows([DomainHosts(own: runner)] + [domain].compactMap { $0 })
+        return PsRow.makeRows(
+            localEntries: list,
+            session: try DomainQuerySession(knowing: HostQueryScope(), runner.paths, by: domain))
     }
 
     /// The row of a program, shown below its workload.
@@ -115,7 +119,9 @@ package enum PsReport {
         end.isEmpty ? "-" : end.count > 60 ? end.prefix(59) + "…" : end
     }
 
-    private static func instanceJSON(_ kept: ManagedWorkload, waits: String?, _ programs: [ProgramStatus])
+    private static func instanceJSON(
+        _ kept: ManagedWorkload, waitReason waits: String?, programs: [ProgramStatus]
+    )
         -> JSON
     {
         .object([

@@ -19,7 +19,7 @@ package struct PsRow {
     /// Whether the instance's host isn't responding. Such a row is listed only if no other host has taken the instance over.
     package var isLost = false
 
-    static func all(_ list: LocalPsEntries, in view: DomainQuerySession) -> [PsRow] {
+    static func makeRows(localEntries list: LocalPsTableRows, session view: DomainQuerySession) -> [PsRow] {
         var rows = view.includesOwn ? list.rows.map { PsRow(kept: $0, waits: list.waits[$0.slot]) } : []
         let others = view.known.filter { $0.hostStatus.host != view.own }
         guard !others.isEmpty else { return rows }
@@ -31,7 +31,7 @@ package struct PsRow {
         let now = WallTime.current()
         let intruders = ReservedNamespaceChecks.userWorkloadsInNamespace(sourceFiles: files)
         let told = others.flatMap { other in
-            instances(of: other.hostStatus, intruders, at: now).map { kept in
+            instances(reportedIn: other.hostStatus, reservedNamespaceUsers: intruders, at: now).map { kept in
                 var row = PsRow(kept: kept, host: other.hostStatus.host, isLost: !other.isAlive)
                 row.kept.source =
                     other.hostStatus.details.own.contains(kept.workload) ? "" : files[kept.workload] ?? ""
@@ -60,7 +60,9 @@ package struct PsRow {
 
     /// Returns the instances that a host's status report lists. Falls back on the host's assignments (the slots that it says it
     /// runs), because hosts of earlier releases report only assignments.
-    private static func instances(of status: HostStatus, _ intruders: Set<WorkloadName>, at now: WallTime)
+    private static func instances(
+        reportedIn status: HostStatus, reservedNamespaceUsers intruders: Set<WorkloadName>, at now: WallTime
+    )
         -> [ManagedWorkload]
     {
         let told = status.details.instances?.map { $0.makeManagedWorkloadRow(at: now) } ?? []
@@ -111,7 +113,7 @@ package struct PsRow {
         return "\(kept.workload) is \(health.state): \(health.reason)"
     }
 
-    func addingHostState(_ json: JSON) -> JSON {
+    func addingHostAndReachability(to json: JSON) -> JSON {
         (isLost ? json.addingMembers(["state": .text("unknown"), "ready": .bool(false)]) : json)
             .taggedWithHost(host)
     }

@@ -74,33 +74,33 @@ package struct RecordChainVerifier {
     ) {
         lines += 1
         if end == .newline, let previous,
-            let chain = RecordChainVerifier.verifiedHash(of: line, after: previous)
+            let chain = RecordChainVerifier.hashIfCorrectlyChained(line: line, previousHash: previous)
         {
             self.previous = chain
             isUncertain = false
-            if first != nil { verifyFirstLine(by: line) }
+            if first != nil { verifyFirstLine(usingDeletionNotice: line) }
             return
         }
         guard end == .newline, let (body, chain) = RecordChainVerifier.splitBodyAndHash(line) else {
             isUncertain = true
             let isTorn = end == .endOfFile || end == .newline && RecordChainVerifier.isPartialRecord(line)
-            return recordBreak(isTorn ? .torn : .unreadable, file, number)
+            return recordChainBreak(isTorn ? .torn : .unreadable, fileIndex: file, lineNumber: number)
         }
         defer {
             previous = chain
             isUncertain = false
         }
-        if RecordChainVerifier.hash(body, RecordChainVerifier.beginning) == chain {
+        if RecordChainVerifier.chainHash(of: body, previousHash: RecordChainVerifier.beginning) == chain {
             if previous == nil, !isUncertain { return }
-            return recordBreak(.begunAgain, file, number)
+            return recordChainBreak(.begunAgain, fileIndex: file, lineNumber: number)
         }
         // Detect a partly written line that is directly followed by the next record, without a newline.
-        if let rest = RecordChainVerifier.lastRecord(in: body),
+        if let rest = RecordChainVerifier.recordAfterPartialWrite(in: body),
             [previous ?? RecordChainVerifier.beginning, RecordChainVerifier.beginning].contains(where: {
-                RecordChainVerifier.hash(rest, $0) == chain
+                RecordChainVerifier.chainHash(of: rest, previousHash: $0) == chain
             })
         {
-            return recordBreak(.torn, file, number)
+            return recordChainBreak(.torn, fileIndex: file, lineNumber: number)
         }
         // Don't report a mismatch if the previous line was unreadable, because that break is already reported.
         if isUncertain { return }
@@ -109,15 +109,18 @@ package struct RecordChainVerifier {
             first = (Array(body), chain)
             return
         }
-        recordBreak(.changed, file, number, body: body, chain: chain)
+        recordChainBreak(.changed, fileIndex: file, lineNumber: number, body: body, statedHash: chain)
     }
 
     /// If `line` is a sidecar's notice about a deleted file, verifies the first line of the chain against the deleted file's last
     /// hash, which the notice contains.
-    private mutating func verifyFirstLine(by line: UnsafeRawBufferPointer) {
-        guard let first, let end = RecordLine.deletedFileHash(in: line) else { return }
+    private mutating func verifyFirstLine(usingDeletionNotice line: UnsafeRawBufferPointer) {
+        guard let first, let end = FlowRecordLine.deletedFileHash(in: line) else { return }
         hasCut = true
-        guard first.body.withUnsafeBytes({ RecordChainVerifier.hash($0, end) }) == first.chain else { return }
+        guard
+            first.body.withUnsafeBytes({ RecordChainVerifier.chainHash(of: $0, previousHash: end) })
+                == first.chain
+        else { return }
         isFirstLineProved = true
         self.first = nil
     }
@@ -126,11 +129,12 @@ package struct RecordChainVerifier {
     /// line. Call this after the last line.
     package mutating func finish() {
         guard hasCut, first != nil else { return }
-        recordBreak(.changed, 0, 1)
+        recordChainBreak(.changed, fileIndex: 0, lineNumber: 1)
     }
 
-    private mutating func recordBreak(
-        _ kind: BreakKind, _ file: Int, _ line: Int, body: UnsafeRawBufferPointer? = nil, chain: [UInt8] = []
+    private mutating func recordChainBreak(
+        _ kind: BreakKind, fileIndex file: Int, lineNumber line: Int, body: UnsafeRawBufferPointer? = nil,
+        statedHash chain: [UInt8] = []
     ) {
         breakCount += 1
         guard breaks.count < RecordChainVerifier.breaksMaximum else { return }
@@ -144,11 +148,12 @@ package struct RecordChainVerifier {
     package var needsPredecessorSearch: Bool { breaks.contains { $0.body != nil } }
 
     /// Tests whether `line` is the real predecessor of a line reported as changed, and if so reclassifies that line as moved.
-    package mutating func matchPredecessor(_ line: UnsafeRawBufferPointer, file: Int, number: Int) {
+    package mutating func markMovedLines(chainedTo line: UnsafeRawBufferPointer, file: Int, number: Int) {
         guard let (_, chain) = RecordChainVerifier.splitBodyAndHash(line) else { return }
         for index in breaks.indices where breaks[index].kind == .changed {
             guard let body = breaks[index].body,
-                body.withUnsafeBytes({ RecordChainVerifier.hash($0, chain) }) == breaks[index].chain
+                body.withUnsafeBytes({ RecordChainVerifier.chainHash(of: $0, previousHash: chain) })
+                    == breaks[index].chain
             else { continue }
             breaks[index].kind = .moved
             breaks[index].follows = (file, number)
@@ -162,12 +167,14 @@ package struct RecordChainVerifier {
     private static let suffixBytes = 10 + 64 + 2
 
     /// Returns the line's hash if it chains correctly from `previous`, or nil. This is the fast path, which nearly every line takes.
-    private static func verifiedHash(of line: UnsafeRawBufferPointer, after previous: [UInt8]) -> [UInt8]? {
+    private static func hashIfCorrectlyChained(line: UnsafeRawBufferPointer, previousHash previous: [UInt8])
+        -> [UInt8]?
+    {
         let start = line.count - suffixBytes
-        guard start > 0, line.first == UInt8(ascii: "{"), hasChainMarker(line, at: start),
+        guard start > 0, line.first == UInt8(ascii: "{"), hasChainFieldPrefix(in: line, at: start),
             line[line.count - 2] == UInt8(ascii: "\""), line[line.count - 1] == UInt8(ascii: "}")
         else { return nil }
-        let chain = hash(UnsafeRawBufferPointer(rebasing: line[..<start]), previous)
+        let chain = chainHash(of: UnsafeRawBufferPointer(rebasing: line[..<start]), previousHash: previous)
         var position = start + markerBytes
         for byte in chain {
             guard line[position] == Hex.digit(byte >> 4), line[position + 1] == Hex.digit(byte & 15) else {
@@ -178,7 +185,7 @@ package struct RecordChainVerifier {
         return chain
     }
 
-    private static func hasChainMarker(_ line: UnsafeRawBufferPointer, at start: Int) -> Bool {
+    private static func hasChainFieldPrefix(in line: UnsafeRawBufferPointer, at start: Int) -> Bool {
         marker.withUTF8Buffer { marker in
             memcmp(line.baseAddress! + start, marker.baseAddress!, marker.count) == 0
         }
@@ -191,7 +198,7 @@ package struct RecordChainVerifier {
         guard line.count > suffixBytes, line.first == UInt8(ascii: "{") else { return nil }
         let start = line.count - suffixBytes
         let digits = line[(start + markerBytes)..<(line.count - 2)]
-        guard hasChainMarker(line, at: start), line.last == UInt8(ascii: "}"),
+        guard hasChainFieldPrefix(in: line, at: start), line.last == UInt8(ascii: "}"),
             line[line.count - 2] == UInt8(ascii: "\""),
             // Refuse uppercase digits, so that each hash has one spelling.
             !digits.contains(where: { (UInt8(ascii: "A")...UInt8(ascii: "F")).contains($0) }),
@@ -206,12 +213,12 @@ package struct RecordChainVerifier {
         line.index(of: #"{"time":""#) == 0 && line.last != UInt8(ascii: "}")
     }
 
-    private static func hash(_ body: UnsafeRawBufferPointer, _ key: [UInt8]) -> [UInt8] {
+    private static func chainHash(of body: UnsafeRawBufferPointer, previousHash key: [UInt8]) -> [UInt8] {
         BLAKE2b.hash(body, key: key)
     }
 
     /// Returns the bytes from the start of the last record in `body`, or nil if `body` doesn't contain a second record.
-    private static func lastRecord(in body: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
+    private static func recordAfterPartialWrite(in body: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
         var last: Int?
         var position = 1
         while let next = body.index(of: #"{"time":""#, from: position) {

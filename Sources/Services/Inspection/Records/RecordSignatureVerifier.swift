@@ -73,8 +73,8 @@ package struct RecordSignatureVerifier {
     ) {
         guard end == .newline else { return }
         defer { isFirstLine = false }
-        if RecordLine.isSignature(line) {
-            return addSignature(Array(line), after: chain, file, number)
+        if FlowRecordLine.isSignatureLine(line) {
+            return verifySignatureLine(Array(line), after: chain, file, number)
         }
         isEnded = false
         if isFirstLine, !mayLackBeginning, hasTrustBundle {
@@ -90,7 +90,7 @@ package struct RecordSignatureVerifier {
                 "no signature covers the previous \(Limits.recordSignatureLines) lines: the signature was"
                     + " removed, or the lines weren't written by a sidecar")
         }
-        collectReportingIdentity(line)
+        collectRecordReporter(line)
     }
 
     private mutating func recordFinding(_ kind: ProblemKind, _ file: Int, _ line: Int, _ what: String) {
@@ -103,8 +103,8 @@ package struct RecordSignatureVerifier {
 
     /// Collects the identity that reported a record. Compares its raw bytes with the previous record's first, because they nearly
     /// always match.
-    private mutating func collectReportingIdentity(_ line: UnsafeRawBufferPointer) {
-        guard let record = RecordLine(line) else { return }
+    private mutating func collectRecordReporter(_ line: UnsafeRawBufferPointer) {
+        guard let record = FlowRecordLine(line) else { return }
         let range =
             record.bytes[record.direction].first == UInt8(ascii: "i") ? record.destination : record.source
         if record.bytes[range].elementsEqual(lastTeller) { return }
@@ -114,7 +114,9 @@ package struct RecordSignatureVerifier {
 
     // MARK: Signature lines
 
-    private mutating func addSignature(_ line: [UInt8], after chain: [UInt8], _ file: Int, _ number: Int) {
+    private mutating func verifySignatureLine(
+        _ line: [UInt8], after chain: [UInt8], _ file: Int, _ number: Int
+    ) {
         defer {
             unsignedTail = 0
             tellers = []
@@ -136,7 +138,7 @@ package struct RecordSignatureVerifier {
                 .badSignature, file, number,
                 "the signature doesn't match these lines or the certificate's key")
         }
-        guard matchesInstance(statement, made.leaf) else {
+        guard isSignedByExpectedInstance(statement, made.leaf) else {
             return recordFinding(
                 .otherSigner, file, number,
                 "the signature is for instance \(made.leaf.instance?.description.prefix(16) ?? "-"), but the"
@@ -154,7 +156,8 @@ package struct RecordSignatureVerifier {
         if serials.last != made.leaf.serial { serials.append(made.leaf.serial) }
     }
 
-    private func matchesInstance(_ statement: FlowLogSignedStatement, _ leaf: Certificate) -> Bool {
+    private func isSignedByExpectedInstance(_ statement: FlowLogSignedStatement, _ leaf: Certificate) -> Bool
+    {
         guard leaf.instance == statement.instance else { return false }
         return instance.utf8.count != 32 || statement.instance.description == instance
     }

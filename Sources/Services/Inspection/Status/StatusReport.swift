@@ -17,7 +17,7 @@ package enum StatusReport {
         let troubled = instances.filter { $0.stateStoreProblem?.stops == true || isDetailed }
         return StatusReport.instanceTable(instances, programs) + (isDetailed ? "" : host.troubleLines)
             + troubled.map(\.stateProblemText).joined() + instances.map(missingProtectionsText).joined()
-            + (isDetailed ? zip(instances, programs).map(StatusReport.detailsText).joined() : "")
+            + (isDetailed ? zip(instances, programs).map(StatusReport.instanceDetailsText).joined() : "")
     }
 
     /// Returns text that lists the protections that an instance lacks because it was started with `mesh-launch --beside`. Returns
@@ -57,7 +57,7 @@ package enum StatusReport {
         return table.text
     }
 
-    private static func detailsText(_ instance: Instance, _ program: ProgramMetrics) -> String {
+    private static func instanceDetailsText(_ instance: Instance, metrics program: ProgramMetrics) -> String {
         let report = instance.report
         var facts = Table(["", ""])
         facts.addRow(["identity", report["identity"].text ?? "-"])

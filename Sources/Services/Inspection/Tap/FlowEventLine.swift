@@ -17,11 +17,11 @@ package struct FlowEventLine {
     /// - Parameter workload: the workload whose sidecar reported the record.
     package func text(reportedBy workload: String) -> String {
         let flow = FlowRecordJSON(json: record)
-        if flow.event == "gap" { return FlowTable.lostRecordsLine(flow, seenBy: workload) }
+        if flow.event == "gap" { return FlowTable.formatLostFlowRecordsLine(flow, seenBy: workload) }
         let event = flow.event + String(repeating: " ", count: max(0, 7 - flow.event.count))
         var parts = [
-            "\(record["time"].text ?? "-")  \(event)  \(flow.workloadOrAddress(ofEnd: "src")) -> "
-                + (flow.refusedTarget ?? "\(flow.workloadOrAddress(ofEnd: "dst")) \(flow.service)")
+            "\(record["time"].text ?? "-")  \(event)  \(flow.workloadNameOrAddress(ofFlowEnd: "src")) -> "
+                + (flow.refusedTarget ?? "\(flow.workloadNameOrAddress(ofFlowEnd: "dst")) \(flow.service)")
         ]
         switch flow.event {
         case "close":

@@ -7,8 +7,10 @@ import Workloads
 package enum RequestsReport {
     /// Returns an instance's request statistics since the sample `before`. If `before` is nil or from another sidecar process,
     /// they cover the sidecar's whole uptime.
-    static func rows(of sample: TopSample, since before: TopSample?) -> [JSON] {
-        let (old, seconds): (TopSample?, Double) = sample.baselineAndSeconds(since: before)
+    static func requestStatisticsRows(of sample: InstanceMetricsSample, since before: InstanceMetricsSample?)
+        -> [JSON]
+    {
+        let (old, seconds): (InstanceMetricsSample?, Double) = sample.baselineAndElapsedSeconds(since: before)
         func roundedJSONNumber(_ value: Double?) -> JSON {
             value.flatMap { Int(exactly: $0.rounded()) }.map(JSON.number) ?? .null
         }
@@ -29,8 +31,8 @@ package enum RequestsReport {
         }
     }
 
-    /// - Parameter reports: each host's `TopSampler` report. The host name is nil for the local host.
-    package static func rows(in reports: [(host: String?, report: JSON)]) -> [JSON] {
+    /// - Parameter reports: each host's `TopReportSampler` report. The host name is nil for the local host.
+    package static func mergedRows(fromHostReports reports: [(host: String?, report: JSON)]) -> [JSON] {
         reports.flatMap { host, report in report["requests"].list.map { $0.taggedWithHost(host) } }
     }
 
@@ -52,17 +54,19 @@ package enum RequestsReport {
             ]
             let counts: [String] = ["errors", "refused"].map { "\(row[$0].integer ?? 0)" }
             let latencies: [String] = ["p50_us", "p99_us"].map { key in
-                row[key].integer.map { TopSampler.formatOneDecimal(Double($0) / 1_000) + " ms" } ?? "-"
+                row[key].integer.map { TopReportSampler.formatOneDecimal(Double($0) / 1_000) + " ms" } ?? "-"
             }
             let host: [String] = ownHost.map { [row["host"].text ?? $0] } ?? []
-            table.addRow(names + [TopSampler.formatOneDecimal(rate)] + counts + latencies + host)
+            table.addRow(names + [TopReportSampler.formatOneDecimal(rate)] + counts + latencies + host)
         }
         return "\n" + table.text
     }
 
-    package static func commandOutput(hosts: HostSelection, _ paths: MeshPaths) throws -> CommandOutput {
+    package static func collectJSONOutput(hosts: HostQueryScope, _ paths: MeshPaths) throws -> CommandOutput {
         var view = try DomainQuerySession(hosts, paths, about: nil) { true }
-        let rows: [JSON] = rows(in: try TopSampler.collectReports(of: nil, in: &view))
-        return view.addingHostWarnings(CommandOutput(text: "\(JSON.object(["requests": .list(rows)]))\n"))
+        let rows: [JSON] = mergedRows(
+            fromHostReports: try TopReportSampler.collectReports(of: nil, in: &view))
+        return view.addingUnqueriedHostWarnings(
+            to: CommandOutput(text: "\(JSON.object(["requests": .list(rows)]))\n"))
     }
 }

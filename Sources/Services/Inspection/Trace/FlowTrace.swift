@@ -9,7 +9,7 @@ package struct FlowTrace {
         case callee
     }
 
-    struct Entry {
+    struct TimelineEntry {
         let side: Side
         /// The workload whose sidecar reported the record, as `namespace/name`.
         let workload: String
@@ -35,14 +35,14 @@ package struct FlowTrace {
     }
 
     /// A value of the flow that the caller's and the callee's sidecars report differently.
-    struct Difference: Equatable {
+    struct CallerCalleeMismatch: Equatable {
         let what: String
         let caller: String
         let callee: String
     }
 
     package let id: String
-    private(set) var entries: [Entry] = []
+    private(set) var entries: [TimelineEntry] = []
     /// The number of per-minute records dropped because of `entriesMaximum`.
     private(set) var omitted = 0
 
@@ -53,21 +53,22 @@ package struct FlowTrace {
 
     /// Adds a record of this flow. Returns false if the record doesn't state whether the caller or the callee reported it.
     @discardableResult
-    mutating func addRecord(_ record: JSON, workload: String, instance: String, isLive: Bool = false) -> Bool
+    mutating func addFlowRecord(_ record: JSON, workload: String, instance: String, isLive: Bool = false)
+        -> Bool
     {
         guard let side = FlowTrace.side(of: record) else { return false }
         if record["event"].text == "minute", !isLive, entries.count >= FlowTrace.entriesMaximum {
             omitted += 1
             return true
         }
-        let entry = Entry(
+        let entry = TimelineEntry(
             side: side, workload: workload, instance: instance, record: record, isLive: isLive)
-        entries.insert(entry, at: insertionIndex(of: entry.time))
+        entries.insert(entry, at: entryInsertionIndex(forTime: entry.time))
         return true
     }
 
     /// Searches backwards for the insertion point, since records mostly arrive in time order.
-    private func insertionIndex(of time: String) -> Int {
+    private func entryInsertionIndex(forTime time: String) -> Int {
         var position = entries.count
         while position > 0, time < entries[position - 1].time { position -= 1 }
         return position
@@ -82,7 +83,7 @@ package struct FlowTrace {
     }
 
     /// Returns a side's closing record if the flow has ended, else its live state, else its last record.
-    func latestEntry(_ side: Side) -> Entry? {
+    func latestEntry(_ side: Side) -> TimelineEntry? {
         let own = entries.filter { $0.side == side }
         return own.last(where: \.isFinalRecord) ?? own.last(where: \.isLive) ?? own.last
     }
@@ -92,37 +93,39 @@ package struct FlowTrace {
 
     // MARK: Differences between the two sides
 
-    var differences: [Difference] {
+    var differences: [CallerCalleeMismatch] {
         guard let caller = latestEntry(.caller), let callee = latestEntry(.callee) else { return [] }
-        var found: [Difference] = []
-        func recordIfDifferent(_ what: String, _ caller: String?, _ callee: String?) {
+        var found: [CallerCalleeMismatch] = []
+        func addMismatchIfDifferent(_ what: String, _ caller: String?, _ callee: String?) {
             guard let caller, let callee, !caller.isEmpty, !callee.isEmpty, caller != callee else { return }
-            found.append(Difference(what: what, caller: caller, callee: callee))
+            found.append(CallerCalleeMismatch(what: what, caller: caller, callee: callee))
         }
         for (name, key) in [("source", "src"), ("destination", "dst")] {
-            recordIfDifferent(
+            addMismatchIfDifferent(
                 "\(name) identity", caller.record[key]["identity"].text, callee.record[key]["identity"].text)
-            recordIfDifferent(
+            addMismatchIfDifferent(
                 "\(name) version", caller.record[key]["version"].text, callee.record[key]["version"].text)
         }
-        recordIfDifferent("protocol", caller.record["protocol"].text, callee.record["protocol"].text)
-        recordIfDifferent(
+        addMismatchIfDifferent("protocol", caller.record["protocol"].text, callee.record["protocol"].text)
+        addMismatchIfDifferent(
             "port", caller.record["port"].integer.map(String.init),
             callee.record["port"].integer.map(String.init))
-        recordIfDifferent("verdict", caller.record["verdict"].text, callee.record["verdict"].text)
-        recordIfDifferent(
-            "policy head", FlowTrace.policyHeadText(caller.record), FlowTrace.policyHeadText(callee.record))
-        recordIfDifferent("state", FlowTrace.openOrEndedText(caller), FlowTrace.openOrEndedText(callee))
+        addMismatchIfDifferent("verdict", caller.record["verdict"].text, callee.record["verdict"].text)
+        addMismatchIfDifferent(
+            "policy head", FlowTrace.policyEpochAndHashText(of: caller.record),
+            FlowTrace.policyEpochAndHashText(of: callee.record))
+        addMismatchIfDifferent(
+            "state", FlowTrace.flowStateText(of: caller), FlowTrace.flowStateText(of: callee))
         // Compare byte counts only after both sides have closed, because an open flow may have bytes in transit.
         guard caller.isFinalRecord, callee.isFinalRecord else { return found }
-        recordIfDifferent("reason", caller.record["reason"].text, callee.record["reason"].text)
+        addMismatchIfDifferent("reason", caller.record["reason"].text, callee.record["reason"].text)
         if caller.bytesSent != callee.bytesReceived {
-            recordIfDifferent(
+            addMismatchIfDifferent(
                 "bytes to the callee", FlowTrace.sentBytesText(caller.bytesSent),
                 FlowTrace.receivedBytesText(callee.bytesReceived))
         }
         if caller.bytesReceived != callee.bytesSent {
-            recordIfDifferent(
+            addMismatchIfDifferent(
                 "bytes to the caller", FlowTrace.receivedBytesText(caller.bytesReceived),
                 FlowTrace.sentBytesText(callee.bytesSent))
         }
@@ -131,9 +134,11 @@ package struct FlowTrace {
 
     private static func sentBytesText(_ count: Int?) -> String? { count.map { "sent \($0)" } }
     private static func receivedBytesText(_ count: Int?) -> String? { count.map { "received \($0)" } }
-    private static func openOrEndedText(_ entry: Entry) -> String { entry.isFinalRecord ? "ended" : "open" }
+    private static func flowStateText(of entry: TimelineEntry) -> String {
+        entry.isFinalRecord ? "ended" : "open"
+    }
 
-    private static func policyHeadText(_ record: JSON) -> String? {
+    private static func policyEpochAndHashText(of record: JSON) -> String? {
         let head = record["policy"]["head"]
         guard let epoch = head["epoch"].integer, let hash = head["hash"].text else { return nil }
         return "\(epoch)/\(hash.prefix(8))"
@@ -151,7 +156,7 @@ package struct FlowSearch {
 
     package init(prefix: String) { self.prefix = prefix.lowercased() }
 
-    package mutating func addIfMatching(
+    package mutating func addRecordIfFlowIDMatches(
         _ record: JSON, workload: String, instance: String, isLive: Bool = false
     ) {
         guard let id = record["flow_id"].text, id.hasPrefix(prefix) else { return }
@@ -159,7 +164,7 @@ package struct FlowSearch {
             isCrowded = true
             return
         }
-        traces[id, default: FlowTrace(id: id)].addRecord(
+        traces[id, default: FlowTrace(id: id)].addFlowRecord(
             record, workload: workload, instance: instance, isLive: isLive)
     }
 }

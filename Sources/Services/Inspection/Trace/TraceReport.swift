@@ -5,7 +5,7 @@ import Identity
 
 package struct TraceReport {
     let trace: FlowTrace
-    private let differences: [FlowTrace.Difference]
+    private let differences: [FlowTrace.CallerCalleeMismatch]
 
     package init(_ trace: FlowTrace) {
         self.trace = trace
@@ -28,7 +28,7 @@ package struct TraceReport {
         let flow = FlowRecordJSON(json: entry.record)
         let port = "\(entry.record["port"].integer ?? 0)/\(entry.record["protocol"].text ?? "?")"
         return
-            "flow \(trace.id): \(flow.workloadOrAddress(ofEnd: "src")) -> \(flow.workloadOrAddress(ofEnd: "dst")) \(port)"
+            "flow \(trace.id): \(flow.workloadNameOrAddress(ofFlowEnd: "src")) -> \(flow.workloadNameOrAddress(ofFlowEnd: "dst")) \(port)"
     }
 
     /// A summary of the flow's two ends: the source and destination identities, listed once, then the addresses and verdict that
@@ -44,10 +44,10 @@ package struct TraceReport {
         }
         for side in FlowTrace.Side.allCases {
             guard let entry = trace.latestEntry(side) else { continue }
-            func endpointAddress(_ key: String) -> String { entry.record[key]["addr"].text ?? "?" }
+            func recordedAddress(_ key: String) -> String { entry.record[key]["addr"].text ?? "?" }
             facts.addRow([
                 side.rawValue,
-                "\(entry.workload) (\(entry.instance.prefix(8))) saw \(endpointAddress("src")) -> \(endpointAddress("dst")), "
+                "\(entry.workload) (\(entry.instance.prefix(8))) saw \(recordedAddress("src")) -> \(recordedAddress("dst")), "
                     + "\(entry.record["verdict"].text ?? "?") by \(entry.record["rule"].text ?? "?")",
             ])
         }
@@ -110,7 +110,7 @@ package struct TraceReport {
 
 extension FlowRecordJSON {
     /// Returns the workload name of the flow's `src` or `dst` end, or its address if that end is outside the mesh.
-    func workloadOrAddress(ofEnd key: String) -> String {
+    func workloadNameOrAddress(ofFlowEnd key: String) -> String {
         let end = json[key]
         guard let identity = end["identity"].text, !identity.isEmpty else { return end["addr"].text ?? "?" }
         return (try? SPIFFEIdentity(parsing: identity))?.workload?.description ?? identity

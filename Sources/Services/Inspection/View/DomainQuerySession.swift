@@ -10,7 +10,7 @@ import Placement
 import Workloads
 
 /// The hosts that a query targets. Defaults to the whole domain.
-package struct HostSelection {
+package struct HostQueryScope {
     let local: Bool
     let host: String?
 
@@ -44,7 +44,7 @@ package struct DomainQuerySession {
     /// - Parameter isHere: returns whether the workload `name` is on this host. Called only if `name` matches no workload in
     ///   `shared`, the workloads that other hosts may run.
     package init(
-        _ options: HostSelection, _ paths: MeshPaths, about name: String? = nil,
+        _ options: HostQueryScope, _ paths: MeshPaths, about name: String? = nil,
         isHere: () -> Bool = { false }
     ) throws {
         try self.init(knowing: options, paths)
@@ -56,7 +56,7 @@ package struct DomainQuerySession {
     /// Loads the domain's hosts and workloads, without choosing which hosts to query.
     ///
     /// - Parameter hosts: an existing connection to the runner that should be reused, if any.
-    package init(knowing options: HostSelection, _ paths: MeshPaths, by hosts: DomainHosts? = nil) throws {
+    package init(knowing options: HostQueryScope, _ paths: MeshPaths, by hosts: DomainHosts? = nil) throws {
         self.paths = paths
         guard !options.local else { return }
         if let domain = hosts ?? DomainHosts.connectIfRunning(paths) {
@@ -136,19 +136,21 @@ package struct DomainQuerySession {
     private mutating func addWarning(_ text: String) { warning += Table.sanitized("mesh: \(text)") + "\n" }
 
     /// Returns and clears the accumulated warnings.
-    package mutating func takeWarning() -> String {
+    package mutating func takeAccumulatedWarnings() -> String {
         defer { warning = "" }
         return warning
     }
 
     /// Sends `query` to the selected hosts and returns their reports. The local report comes first, with a nil host name.
-    package mutating func gatherReports(_ query: HostToHostQuery) throws -> [(host: String?, report: JSON)] {
+    package mutating func queryLocalAndRemoteHosts(_ query: HostToHostQuery) throws -> [(
+        host: String?, report: JSON
+    )] {
         let first =
             includesOwn ? [(String?.none, try InspectionQueryHandler(paths: paths).response(to: query))] : []
-        return try first + gatherRemoteReports(query).map { ($0.host, $0.report) }
+        return try first + queryRemoteHosts(query).map { ($0.host, $0.report) }
     }
 
-    package mutating func gatherRemoteReports(_ query: HostToHostQuery) throws -> [(
+    package mutating func queryRemoteHosts(_ query: HostToHostQuery) throws -> [(
         host: String, report: JSON
     )] {
         guard let calls = try startRemoteQuery(query) else { return [] }
@@ -180,7 +182,7 @@ package struct DomainQuerySession {
     }
 
     /// Returns `answer` with the warnings and the exit code for the hosts that couldn't be queried.
-    package func addingHostWarnings(_ answer: CommandOutput) -> CommandOutput {
+    package func addingUnqueriedHostWarnings(to answer: CommandOutput) -> CommandOutput {
         CommandOutput(
             text: answer.text, exitCode: answer.exitCode == 0 ? exitCode : answer.exitCode,
             warning: answer.warning + warning)

@@ -22,7 +22,7 @@ package struct InspectionQueryHandler {
         case .endedFlows:
             return endedFlows(in: visibleRecordFiles(query.name), last: query.details["last"].integer ?? 100)
         case .refusals: return try refusalsReport(of: query.name)
-        case .edges: return try edgesReport(in: visibleRecordFiles(nil))
+        case .edges: return try callGraphReport(in: visibleRecordFiles(nil))
         case .status:
             let found = try visibleInstances(query.name, includingInternal: true)
             let host = HostMetrics(paths)
@@ -35,7 +35,7 @@ package struct InspectionQueryHandler {
             let found = try visibleInstances(nil).filter { $0.matchesName(name) }
             return .object([
                 "ends": .list(InspectionQueryHandler.instanceReports(for: found)),
-                "ended": .list(lastSavedConfigurations(of: name).map { .text($0.hex) }),
+                "ended": .list(lastSavedAccessRules(ofWorkload: name).map { .text($0.hex) }),
             ])
         case .processes: return try InstanceProcesses.answerProcessQuery(query, paths, mayOperate: covers)
         case .logs, .watch, .top, .exec, .run, .ports, .ownFiles, .discard, .runs, .upgrade:
@@ -44,7 +44,7 @@ package struct InspectionQueryHandler {
     }
 
     /// Returns whether to report `workload`. The internal workloads that transport queries are hidden unless requested by name.
-    package func isShown(_ workload: String, requestedByName named: Bool) -> Bool {
+    package func shouldReportWorkload(_ workload: String, requestedByName named: Bool) -> Bool {
         covers(workload) && (named || !HostAgentSocketProvider.isHelperWorkload(workload))
     }
 
@@ -55,14 +55,15 @@ package struct InspectionQueryHandler {
     {
         let instances = if let all { all } else { try Instance.allRunning(in: paths) }
         return instances.filter {
-            isShown($0.workload, requestedByName: withCarriers || name != nil)
+            shouldReportWorkload($0.workload, requestedByName: withCarriers || name != nil)
                 && name.map($0.matchesName) ?? true
         }
     }
 
     func visibleRecordFiles(_ name: String?, from all: [FlowRecordFile]? = nil) -> [FlowRecordFile] {
         (all ?? FlowRecordFile.all(in: paths)).filter {
-            isShown($0.workload, requestedByName: name != nil) && name.map($0.matchesName) ?? true
+            shouldReportWorkload($0.workload, requestedByName: name != nil)
+                && name.map($0.matchesName) ?? true
         }
     }
 
@@ -78,7 +79,7 @@ package struct InspectionQueryHandler {
         return .object([
             "flows": .list(
                 FlowRecordJSON.openFlows(of: instances).map {
-                    $0.flow.json(toldBy: $0.instance.workload, $0.instance.id)
+                    $0.flow.jsonWithReporter(workload: $0.instance.workload, instance: $0.instance.id)
                 }),
             "silent": .list(silent.map { .text("\($0.workload) (\($0.label))") }),
         ])
@@ -91,15 +92,15 @@ package struct InspectionQueryHandler {
             found += file.readLastFlows(bytes: InspectionQueryHandler.tailBytes).filter {
                 ["close", "denied", "refused"].contains($0.event)
             }
-            .map { $0.json(toldBy: file.workload, file.instance) }
+            .map { $0.jsonWithReporter(workload: file.workload, instance: file.instance) }
         }
         return .object(["flows": .list(FlowRecordJSON.newestRecords(last, of: found))])
     }
 
     /// Returns the caller-to-callee edges seen in the records `files` and in the currently open flows.
-    package func edgesReport(in files: [FlowRecordFile]) throws(CommandError) -> JSON {
-        var table = EdgeTable()
-        let unread = files.forEachLine { _, line in table.addRecordLine(line) }
+    package func callGraphReport(in files: [FlowRecordFile]) throws(CommandError) -> JSON {
+        var table = ConnectionEdgeTable()
+        let unread = files.forEachLineReturningUnreadablePaths { _, line in table.addRecordLine(line) }
         for (_, flow) in FlowRecordJSON.openFlows(of: try visibleInstances(nil)) {
             flow.json.bytes.withUnsafeBytes { table.addRecordLine($0, isLive: true) }
         }
@@ -126,16 +127,18 @@ package struct InspectionQueryHandler {
                 refusals.addRefusedCalls(to: name, from: file, bytes: InspectionQueryHandler.tailBytes / 8)
             }
         }
-        for instance in try self.visibleInstances(nil, from: running) { refusals.updateCounts(instance) }
+        for instance in try self.visibleInstances(nil, from: running) {
+            refusals.updateCountsFromSidecar(of: instance)
+        }
         var configurations: [WorkloadConfiguration] = instances.compactMap(\.configuration)
         // If no instance is running, use its last saved configuration, because a program whose egress fails often exits before
         // the user investigates.
         if let name, instances.isEmpty {
-            configurations = lastSavedConfigurations(of: name).compactMap {
+            configurations = lastSavedAccessRules(ofWorkload: name).compactMap {
                 try? WorkloadConfiguration(canonical: $0)
             }
         }
-        let egress: [EgressProblem] = EgressProblem.problems(in: configurations)
+        let egress: [UnusableEgressRule] = UnusableEgressRule.problems(in: configurations)
         return .object([
             "known": .bool(!files.isEmpty || !instances.isEmpty),
             "refusals": .list(refusals.all.prefix(2_000).map(\.report)),
@@ -145,7 +148,7 @@ package struct InspectionQueryHandler {
         ])
     }
 
-    private func lastSavedConfigurations(of name: String) -> [[UInt8]] {
+    private func lastSavedAccessRules(ofWorkload name: String) -> [[UInt8]] {
         let workloads = Set(
             FlowRecordFile.all(in: paths).filter { covers($0.workload) && $0.matchesName(name) }.map(
                 \.workload))

@@ -20,14 +20,14 @@ package struct RefusedConnectionList {
         var counted = 0
     }
 
-    private var found: [Key: ReportedRefusal] = [:]
+    private var found: [Key: RefusedConnectionReport] = [:]
     private var tallies: [Key: [String: OccurrenceCounts]] = [:]
 
     package init() {}
 
     package mutating func addIfRefused(_ flow: FlowRecordJSON, from file: FlowRecordFile) {
         guard ["denied", "refused", "repeated"].contains(flow.event) else { return }
-        var refusal = ReportedRefusal(
+        var refusal = RefusedConnectionReport(
             workload: file.workload, record: flow, time: flow.json["time"].text ?? "")
         let key = Key(
             workload: file.workload, direction: flow.json["direction"].text ?? "",
@@ -35,8 +35,8 @@ package struct RefusedConnectionList {
             rule: refusal.rule)
         refusal.isForeseen =
             found[key]?.isForeseen != false && flow.event == "denied" && flow.json["tried"] == .null
-            && flow.json["flow_id"] == .null && refusal.workloadName(ofEnd: "src") != nil
-            && refusal.workloadName(ofEnd: "dst") != nil
+            && flow.json["flow_id"] == .null && refusal.workloadName(ofFlowEnd: "src") != nil
+            && refusal.workloadName(ofFlowEnd: "dst") != nil
         if refusal.time >= found[key]?.time ?? "" { found[key] = refusal }
         found[key]?.isForeseen = refusal.isForeseen
         var tally = tallies[key]?[file.instance] ?? OccurrenceCounts()
@@ -50,8 +50,9 @@ package struct RefusedConnectionList {
         let name = MeshDNSNames.replacingUnderscores(callee)
         for flow in file.readLastFlows(bytes: bytes) {
             guard
-                let called = ReportedRefusal(workload: file.workload, record: flow, time: "").workloadName(
-                    ofEnd: "dst"),
+                let called = RefusedConnectionReport(workload: file.workload, record: flow, time: "")
+                    .workloadName(
+                        ofFlowEnd: "dst"),
                 called.name == name || called.description == name
             else { continue }
             addIfRefused(flow, from: file)
@@ -59,7 +60,7 @@ package struct RefusedConnectionList {
     }
 
     /// Updates the counts and times of known refusals from the live counters of a running instance's sidecar.
-    package mutating func updateCounts(_ instance: Instance) {
+    package mutating func updateCountsFromSidecar(of instance: Instance) {
         for entry in instance.report["refusals"].list {
             for key in found.keys
             where key.workload == instance.workload && key.tried == entry["tried"].text
@@ -73,7 +74,7 @@ package struct RefusedConnectionList {
     }
 
     /// All refusals with their total counts, newest first.
-    package var all: [ReportedRefusal] {
+    package var all: [RefusedConnectionReport] {
         found.map { key, refusal in
             var refusal = refusal
             refusal.count = (tallies[key] ?? [:]).values.reduce(0) { $0 + max($1.records, $1.counted) }
@@ -82,7 +83,7 @@ package struct RefusedConnectionList {
     }
 
     /// Returns `refusals` newest first. If both ends recorded the same refusal, only the caller's record is retained.
-    package static func deduplicated(_ refusals: [ReportedRefusal]) -> [ReportedRefusal] {
+    package static func deduplicated(_ refusals: [RefusedConnectionReport]) -> [RefusedConnectionReport] {
         let callers = Set(refusals.lazy.filter(\.isOutbound).map(\.deduplicationKey))
         return refusals.filter { $0.isOutbound || !callers.contains($0.deduplicationKey) }.sorted {
             ($0.time, $0.attemptedDestination) > ($1.time, $1.attemptedDestination)

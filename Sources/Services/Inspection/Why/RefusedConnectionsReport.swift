@@ -15,14 +15,14 @@ package struct RefusedConnectionsReport {
     private let reports: [(host: String?, report: JSON)]
 
     /// Queries the selected hosts for their refused connections.
-    package init(about workload: String?, hosts: HostSelection, _ paths: MeshPaths) throws {
+    package init(about workload: String?, hosts: HostQueryScope, _ paths: MeshPaths) throws {
         self.workload = workload
         placed = try workload.flatMap { try PlacementExplanation($0, paths) }
         guests = workload.map { GuestInstance.instances(matching: $0, in: paths) } ?? []
         view = try DomainQuerySession(hosts, paths, about: workload) {
             InspectionQueryHandler(paths: paths).knowsWorkload(workload ?? "")
         }
-        reports = try view.gatherReports(HostToHostQuery(kind: .refusals, name: workload))
+        reports = try view.queryLocalAndRemoteHosts(HostToHostQuery(kind: .refusals, name: workload))
     }
 
     package var knowsWorkload: Bool {
@@ -32,11 +32,11 @@ package struct RefusedConnectionsReport {
     package func commandOutput(last: Int, isJSON: Bool) throws -> CommandOutput {
         let paths: MeshPaths = view.paths
         let refusals = reports.flatMap { host, report in
-            report["refusals"].list.map { ReportedRefusal($0, of: host) }
+            report["refusals"].list.map { RefusedConnectionReport($0, of: host) }
         }
         let instances = try Instance.allRunning(in: paths)
         let told = RefusedConnectionList.deduplicated(refusals).prefix(last).map { refusal in
-            guard let callee = refusal.workloadName(ofEnd: "dst") else { return refusal }
+            guard let callee = refusal.workloadName(ofFlowEnd: "dst") else { return refusal }
             var refusal = refusal
             refusal.isCalleeManaged = DeploymentOrderDiskReader.readWorkloadSpec(of: callee, in: paths) != nil
             refusal.callee =
@@ -58,16 +58,16 @@ package struct RefusedConnectionsReport {
                 report["egress"].list.map { $0.taggedWithHost(host) }
             }
             if !egress.isEmpty { members.append(.init(key: "egress", value: .list(egress))) }
-            return view.addingHostWarnings(CommandOutput(text: "\(JSON.object(members))\n"))
+            return view.addingUnqueriedHostWarnings(to: CommandOutput(text: "\(JSON.object(members))\n"))
         }
         let states = Table.sanitizedLines(reports.compactMap { $0.report["text"].text }.joined())
         let scope: String = (workload.map { " for \($0)" } ?? "") + (guests.isEmpty ? "" : " on the hosts")
         let none: String = Table.sanitized("No refused connections recorded\(scope).") + "\n"
         let now = WallTime.currentSeconds()
-        return view.addingHostWarnings(
-            CommandOutput(
+        return view.addingUnqueriedHostWarnings(
+            to: CommandOutput(
                 text: (placed?.text ?? "") + guests.runsInGuestMessage("for its own refusals, run mesh why")
                     + states
-                    + (told.isEmpty ? none : told.map { $0.text(at: now) }.joined())))
+                    + (told.isEmpty ? none : told.map { $0.formattedMessage(at: now) }.joined())))
     }
 }

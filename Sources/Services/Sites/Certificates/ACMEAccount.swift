@@ -13,9 +13,9 @@ struct ACMEAccount {
     let key: String
 
     /// Generates a new account key, and returns a record with the key and its thumbprint (RFC 7638).
-    static func generateRecord() throws -> SiteCredentialRecord {
-        var record = SiteCredentialRecord(.account)
-        record.key = try SiteTool.generateP256Key()
+    static func generateAccountKeyRecord() throws -> SharedSiteCredentialRecord {
+        var record = SharedSiteCredentialRecord(.account)
+        record.key = try SiteExternalProgram.generateP256Key()
         record.source = base64URL(
             SHA256.hash(Array(try ACMEAccount(key: record.key).publicKeyJWK().description.utf8)))
         return record
@@ -96,7 +96,9 @@ struct ACMEAccount {
             "dgst", "-sha256", "-hex", "-sign", try scratch.write(key, to: "signing-key"),
             try scratch.write(parts.joined(separator: "."), to: "signed"),
         ]
-        let hex = String(try SiteTool.runOpenSSL(words).split(whereSeparator: \.isWhitespace).last ?? "")
+        let hex = String(
+            try SiteExternalProgram.runOpenSSL(arguments: words).split(whereSeparator: \.isWhitespace).last
+                ?? "")
         // Convert the DER signature to the JWS format, which concatenates its two integers as 32 bytes each.
         let numbers = X509Summary.derElements(ArraySlice([UInt8](hex: hex) ?? [])).flatMap {
             X509Summary.derElements($0.content)

@@ -13,14 +13,14 @@ import SystemIO
 import Workloads
 
 package struct CertificateRenewalScheduler {
-    private enum Task {
+    private enum CredentialTask {
         case account
         case authority
-        case order(CertificateOrder)
+        case order(ACMECertificateOrder)
 
         var id: String {
             if case .order(let order) = self {
-                SiteCredentialRecord.id(.certificate, order.name)
+                SharedSiteCredentialRecord.recordID(kind: .certificate, siteName: order.name)
             } else {
                 "\(self)"
             }
@@ -30,7 +30,7 @@ package struct CertificateRenewalScheduler {
     private static let turnMilliseconds = 300_000
     private static let jobsMaximum = 2
 
-    private var jobs: [String: SiteBackgroundJob] = [:]
+    private var jobs: [String: SiteAgentSubprocess] = [:]
     /// The combined digest of the sites and credential records, and the time since which a task has been due without that digest
     /// changing.
     private var waiting: (digest: String, since: Int)?
@@ -63,10 +63,13 @@ package struct CertificateRenewalScheduler {
         return jobs.count < count
     }
 
-    private func dueTasks(_ plan: SitePlan, _ store: SiteRecordStore) -> [Task] {
+    private func dueKeyAndCertificateTasks(_ plan: SiteServingPlan, _ store: SiteCredentialStore)
+        -> [CredentialTask]
+    {
         let now = WallTime.currentSeconds()
-        var tasks: [Task] = store[.authority] == nil && !plan.ownAuthorityNames.isEmpty ? [.authority] : []
-        let orders = plan.acmeNames.compactMap { CertificateOrder($0, in: plan) }
+        var tasks: [CredentialTask] =
+            store[.authority] == nil && !plan.ownAuthorityNames.isEmpty ? [.authority] : []
+        let orders = plan.acmeNames.compactMap { ACMECertificateOrder($0, in: plan) }
         if !orders.isEmpty, store[.account].map({ $0.time <= lastRemoval && lastRemoval < now }) ?? true {
             return tasks + [.account]
         }
@@ -79,20 +82,20 @@ package struct CertificateRenewalScheduler {
     /// - Parameters:
     ///   - host: this host's name and capabilities.
     ///   - isServing: whether Caddy is answering challenges with the current config.
-    mutating func startDueTasks(
-        _ plan: SitePlan, _ store: SiteRecordStore, _ peers: inout SiteExchangeScheduler,
+    mutating func startDueTasksIfOwnTurn(
+        _ plan: SiteServingPlan, _ store: SiteCredentialStore, _ peers: inout SiteCredentialSyncScheduler,
         host: (name: String, status: SiteStatus.PeerStatus),
         isServing: Bool, at now: Int
     ) {
         guard now >= pausesUntil else { return }
-        let due = plan.isWanted ? dueTasks(plan, store) : []
+        let due = plan.isWanted ? dueKeyAndCertificateTasks(plan, store) : []
         problem = nil
         guard !due.isEmpty else {
             waiting = nil
             round = nil
             return
         }
-        let sites = plan.digest(.domain) + plan.digest(.host)
+        let sites = plan.sitesDigest(in: .domain) + plan.sitesDigest(in: .host)
         if waiting?.digest != sites + store.digest { waiting = (sites + store.digest, now) }
         let waited = now - (waiting?.since ?? now)
         let hosts = peers.peerStatuses.merging([host.name: host.status]) { $1 }.filter(\.value.hasKeys)
@@ -105,18 +108,18 @@ package struct CertificateRenewalScheduler {
                 // the site.
                 let isShared = plan.byName[order.name]?.first?.scope == .domain
                 able = hosts.filter { $1.hasLego && (isShared || $0 == host.name) }
-                turn += order.lastFailure(in: store)?.failures ?? 0
-            } else if plan.digest(.host) != "", host.status.hasKeys {
+                turn += order.lastFailedAttempt(in: store)?.failures ?? 0
+            } else if plan.sitesDigest(in: .host) != "", host.status.hasKeys {
                 return true
             }
             if able.isEmpty {
                 lack =
                     host.status.hasKeys
-                    ? SiteTool.lego.notInstalledError : CertificateRenewalScheduler.withoutKeys
+                    ? SiteExternalProgram.lego.notInstalledError : CertificateRenewalScheduler.withoutKeys
             }
             return !able.isEmpty && able.keys.sorted()[turn % able.count] == host.name
         }
-        if peers.haveExchanged(at: now) { problem = lack }
+        if peers.haveAllResponsiveHostsSynced(at: now) { problem = lack }
         // If it's another host's turn, wait 15 seconds. Then exchange credential records, in case this host has missed that
         // host's result.
         guard !own.isEmpty || waited > 15_000 && lack == nil else { return }
@@ -125,13 +128,13 @@ package struct CertificateRenewalScheduler {
             round = (subject, now)
             peers.scheduleExchanges(at: now)
         }
-        guard isServing, peers.haveExchanged(since: round?.time, at: now) else { return }
+        guard isServing, peers.haveAllResponsiveHostsSynced(since: round?.time, at: now) else { return }
         for task in own where jobs[task.id] == nil && jobs.count < CertificateRenewalScheduler.jobsMaximum {
-            jobs[task.id] = SiteBackgroundJob {
+            jobs[task.id] = SiteAgentSubprocess {
                 switch task {
-                case .account: try store.addLocalRecords([try ACMEAccount.generateRecord()])
+                case .account: try store.addLocalRecords([try ACMEAccount.generateAccountKeyRecord()])
                 case .authority: try store.addLocalRecords([try PrivateSiteAuthority.makeRoot(store.paths)])
-                case .order(let order): try order.obtainAndStore(store)
+                case .order(let order): try order.obtainAndStoreCertificate(in: store)
                 }
                 return ""
             }

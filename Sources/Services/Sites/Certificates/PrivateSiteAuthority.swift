@@ -19,18 +19,19 @@ package enum PrivateSiteAuthority {
     /// root wins, because clients may already trust it.
     ///
     /// - Parameter former: the root that the new root replaces.
-    package static func makeRoot(replacing former: SiteCredentialRecord? = nil, _ paths: MeshPaths) throws
-        -> SiteCredentialRecord
+    package static func makeRoot(replacing former: SharedSiteCredentialRecord? = nil, _ paths: MeshPaths)
+        throws
+        -> SharedSiteCredentialRecord
     {
         let scratch = try ScratchDirectory(paths)
-        var record = SiteCredentialRecord(.authority)
+        var record = SharedSiteCredentialRecord(.authority)
         let age =
             1 << generationShift - UInt64(clamping: WallTime.current().milliseconds) * 1_000
             - .random(in: 1..<1_000)
         record.rank = (former.map { $0.rank >> generationShift + 1 } ?? 0) << generationShift + age
-        record.key = try SiteTool.generateP256Key()
-        record.certificate = try SiteTool.runOpenSSL(
-            request + [
+        record.key = try SiteExternalProgram.generateP256Key()
+        record.certificate = try SiteExternalProgram.runOpenSSL(
+            arguments: request + [
                 "-key", try scratch.write(record.key, to: "key"), "-days", "7300",
                 "-subj", "/O=mesh/CN=mesh sites \(String(record.rank, radix: 16))",
                 "-addext", "basicConstraints=critical,CA:TRUE,pathlen:0", "-addext",
@@ -43,19 +44,19 @@ package enum PrivateSiteAuthority {
 
     /// Returns certificates that cover `names`. They are cached on this host until they are due for renewal or their names change.
     static func cachedOrNewCertificates(
-        for names: [String], by root: SiteCredentialRecord, _ paths: MeshPaths
+        for names: [String], by root: SharedSiteCredentialRecord, _ paths: MeshPaths
     ) throws
-        -> [SiteCredentialRecord]
+        -> [SharedSiteCredentialRecord]
     {
         let directory = paths.sitesDirectory + "/own"
         try PrivateDirectory.createWithParents(directory, inStateDirectoryOf: paths)
-        var (found, files) = ([SiteCredentialRecord](), Set<String>())
+        var (found, files) = ([SharedSiteCredentialRecord](), Set<String>())
         for start in stride(from: 0, to: names.count, by: namesMaximum) {
             let part = Array(names[start...].prefix(namesMaximum))
             let file = SHA256.hash(Array("\(root.rank) \(part)".utf8)).prefix(12).hex
             files.insert(file)
             let kept = (try? CBOR(canonical: try FileContent.read("\(directory)/\(file)", atMost: 1 << 20)))
-                .flatMap { SiteCredentialRecord($0) }
+                .flatMap { SharedSiteCredentialRecord($0) }
             if let kept, (kept.begin..<max(kept.begin, kept.renewsAt)).contains(WallTime.currentSeconds()) {
                 found.append(kept)
                 continue
@@ -70,15 +71,15 @@ package enum PrivateSiteAuthority {
     }
 
     private static func issueCertificate(
-        for names: [String], by root: SiteCredentialRecord, _ paths: MeshPaths
+        for names: [String], by root: SharedSiteCredentialRecord, _ paths: MeshPaths
     ) throws
-        -> SiteCredentialRecord
+        -> SharedSiteCredentialRecord
     {
         let scratch = try ScratchDirectory(paths)
-        var record = SiteCredentialRecord(.certificate)
-        record.key = try SiteTool.generateP256Key()
-        record.certificate = try SiteTool.runOpenSSL(
-            request + [
+        var record = SharedSiteCredentialRecord(.certificate)
+        record.key = try SiteExternalProgram.generateP256Key()
+        record.certificate = try SiteExternalProgram.runOpenSSL(
+            arguments: request + [
                 "-key", try scratch.write(record.key, to: "key"), "-days", "90", "-subj", "/O=mesh",
                 "-CA", try scratch.write(root.certificate, to: "root"), "-CAkey",
                 try scratch.write(root.key, to: "root.key"),
@@ -91,7 +92,7 @@ package enum PrivateSiteAuthority {
     }
 }
 
-extension SiteCredentialRecord {
+extension SharedSiteCredentialRecord {
     mutating func setValidityFromCertificate() throws {
         guard let facts = X509Summary(pem: certificate), facts.begin < facts.end else {
             throw CommandError("cannot read the new certificate", fix: "try again")

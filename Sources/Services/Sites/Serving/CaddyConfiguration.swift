@@ -1,4 +1,4 @@
-// Generates Caddy's JSON config for a `SitePlan`. All certificates are embedded, so Caddy never contacts a certificate authority.
+// Generates Caddy's JSON config for a `SiteServingPlan`. All certificates are embedded, so Caddy never contacts a certificate authority.
 
 import AgentLogic
 import HostSupport
@@ -11,7 +11,7 @@ struct CaddyConfiguration {
     /// The name of a marker file. While it exists, Caddy adds `Connection: close` to its responses.
     static let closingFile = "closing"
 
-    let plan: SitePlan
+    let plan: SiteServingPlan
     private let thumbprint: String?
     private let pairs: [JSON]
     private let digest: UInt64
@@ -21,7 +21,8 @@ struct CaddyConfiguration {
     ///   - certificates: the certificates to load, in addition to those that the sites supply in their own files.
     ///   - thumbprint: the thumbprint of the domain's ACME account key.
     init(
-        plan: SitePlan, certificates: [SiteCredentialRecord], thumbprint: String?, keepsStreams: Bool = false
+        plan: SiteServingPlan, certificates: [SharedSiteCredentialRecord], thumbprint: String?,
+        keepsStreams: Bool = false
     ) {
         self.keepsStreams = keepsStreams
         self.plan = plan
@@ -48,7 +49,7 @@ struct CaddyConfiguration {
     }
 
     /// - Parameter datagrams: the addresses at which HTTP/3 is served, for each port of the host.
-    func json(http3Addresses datagrams: [UInt16: [String]] = [:]) -> JSON {
+    func makeConfigJSON(http3Addresses datagrams: [UInt16: [String]] = [:]) -> JSON {
         var servers = Set(plan.routes.map(\.site.httpPort)).sorted().map {
             ("http-\($0)", httpServer(at: $0))
         }
@@ -103,7 +104,8 @@ struct CaddyConfiguration {
         }
         routes += CaddyConfiguration.sortedByPrecedence(plan.closures + own).map { route, names in
             guard !route.isPlainHTTP else {
-                return CaddyRoute(route, keepsStreams: keepsStreams).json(for: names)
+                return CaddySiteRouteBuilder(route, keepsStreams: keepsStreams).makeRouteJSON(
+                    forHostNames: names)
             }
             let port = route.site.httpsPort == 443 ? "" : ":\(route.site.httpsPort)"
             let location = JSON.object([
@@ -122,14 +124,16 @@ struct CaddyConfiguration {
     private func httpsServers(at port: UInt16, http3Addresses datagrams: [String]) -> [(String, JSON)] {
         let own = plan.routes.filter { !$0.isPlainHTTP && $0.site.httpsPort == port }
         let routes = CaddyConfiguration.sortedByPrecedence(plan.closures + own).map {
-            CaddyRoute($0, keepsStreams: keepsStreams).json(for: $1)
+            CaddySiteRouteBuilder($0, keepsStreams: keepsStreams).makeRouteJSON(forHostNames: $1)
         }
-        func httpsServer(first: [JSON], _ protocols: [String]) -> JSON {
+        func httpsServerJSON(first: [JSON], _ protocols: [String]) -> JSON {
             serverJSON(at: port, first + routes, own).addingMembers([
                 "tls_connection_policies": .list([.object([:])]), "protocols": .stringList(protocols),
             ])
         }
-        guard !datagrams.isEmpty else { return [("https-\(port)", httpsServer(first: [], ["h1", "h2"]))] }
+        guard !datagrams.isEmpty else {
+            return [("https-\(port)", httpsServerJSON(first: [], ["h1", "h2"]))]
+        }
         // Don't serve address-restricted sites over HTTP/3, because QUIC's first flight can carry a request from a forged address.
         let limited = JSON.object([
             "host": .stringList(Set(own.filter { !$0.site.from.isEmpty }.flatMap(\.site.names)).sorted())
@@ -138,12 +142,12 @@ struct CaddyConfiguration {
         let offer = JSON.caddyRoute(
             .object(["not": .list([limited])]), [.caddyHandler("headers", ["response": header])])
         let inner = internalUDPPort(for: port)
-        let quic = httpsServer(first: [.caddyRoute(limited, [.caddyStaticResponse(421)])], ["h1", "h3"])
+        let quic = httpsServerJSON(first: [.caddyRoute(limited, [.caddyStaticResponse(421)])], ["h1", "h3"])
         // Create one server per address, because on reload Caddy 2.6 closes only the last of a server's addresses.
         return [
             (
                 "https-\(port)",
-                httpsServer(first: [CaddyConfiguration.connectionCloseRoute, offer], ["h1", "h2"])
+                httpsServerJSON(first: [CaddyConfiguration.connectionCloseRoute, offer], ["h1", "h2"])
             )
         ]
             + datagrams.map {
@@ -152,7 +156,7 @@ struct CaddyConfiguration {
     }
 
     /// - Parameter served: the routes that the server serves. Requests for sites that require a password or a login are logged.
-    private func serverJSON(at port: UInt16, _ routes: [JSON], _ served: [SitePlan.Route]) -> JSON {
+    private func serverJSON(at port: UInt16, _ routes: [JSON], _ served: [SiteServingPlan.Route]) -> JSON {
         let server = JSON.object([
             "listen": .stringList([":\(port)"]), "automatic_https": .object(["disable": .bool(true)]),
             "read_header_timeout": .text("60s"),
@@ -170,7 +174,7 @@ struct CaddyConfiguration {
     }
 
     /// Sorts routes for first-match routing: exact names before wildcards, and longer paths before shorter ones. The sort is stable.
-    static func sortedByPrecedence(_ routes: [SitePlan.Route]) -> [(SitePlan.Route, [String])] {
+    static func sortedByPrecedence(_ routes: [SiteServingPlan.Route]) -> [(SiteServingPlan.Route, [String])] {
         let sorted = routes.sorted {
             ($0.site.path.count, $0.site.isExact ? 1 : 0) > ($1.site.path.count, $1.site.isExact ? 1 : 0)
         }

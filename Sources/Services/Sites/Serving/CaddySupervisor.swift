@@ -29,7 +29,7 @@ struct CaddySupervisor {
     private var loaded: (process: Int32, ports: [ServicePort], refusal: CommandError?)?
     private var startingSince: Int?
     private(set) var controller = SiteController()
-    private var caddy: CaddyProgram?
+    private var caddy: CaddyExecutable?
 
     private static let timeoutMilliseconds = 20_000
     /// The uptime below which a reload skips the one-second connection drain, so that a new Caddy gets its first certificates promptly.
@@ -45,8 +45,8 @@ struct CaddySupervisor {
     private var configFile: String { directory + "/caddy.json" }
 
     /// Returns `plan` without the sites that Caddy rejects.
-    mutating func removingRejectedSites(_ plan: SitePlan) -> SitePlan {
-        let found = CaddyProgram(after: caddy)
+    mutating func removingSitesCaddyRejects(from plan: SiteServingPlan) -> SiteServingPlan {
+        let found = CaddyExecutable(after: caddy)
         if found?.build != caddy?.build {
             controller.clearCheckCache()
             made = nil
@@ -56,7 +56,9 @@ struct CaddySupervisor {
         return controller.removingRejectedRoutes(plan) { [paths] in found.validationError(of: $0, paths) }
     }
 
-    mutating func reconcile(_ plan: SitePlan, _ store: SiteRecordStore, _ runner: RunnerClient, at now: Int)
+    mutating func reconcile(
+        _ plan: SiteServingPlan, _ store: SiteCredentialStore, _ runner: RunnerClient, at now: Int
+    )
         throws
     {
         let row = try runner.listInstances().first { $0.workload == .sites }
@@ -66,12 +68,14 @@ struct CaddySupervisor {
         let gateway = DeploymentOrderDiskReader.readDeploymentOrder(
             forKey: PlacementOrder.storeKey(of: .gateway), scope: .host, in: paths)?.spec?
             .decodedConfiguration
-        let (ports, obstacles) = SiteController.partitionPorts(
-            of: plan, alreadyOpen: held, gateway: gateway?.publish ?? [], obstacle: bindError)
+        let (ports, obstacles) = SiteController.splitIntoOpenAndBlockedPorts(
+            of: plan, alreadyOpen: held, gateway: gateway?.publish ?? [], obstacle: errorFromTrialBind)
         blocked = Dictionary(
             uniqueKeysWithValues: obstacles.map { ($0.description, CommandError($1.what, fix: $1.fix)) })
         isStarting = false
-        problem = plan.isWanted && SiteTool.caddy.path == nil ? SiteTool.caddy.notInstalledError : nil
+        problem =
+            plan.isWanted && SiteExternalProgram.caddy.path == nil
+            ? SiteExternalProgram.caddy.notInstalledError : nil
         guard plan.isWanted, ports.contains(where: { $0.protocol == .tcp }) else {
             if standing != nil { _ = try runner.sendRequest(.forget(.sites)) }
             unlink(configFile)
@@ -112,7 +116,7 @@ struct CaddySupervisor {
 
     // MARK: Ports
 
-    private func bindError(to port: ServicePort) -> ConfigurationError? {
+    private func errorFromTrialBind(to port: ServicePort) -> ConfigurationError? {
         let what = "cannot open port \(port)"
         let isTCP = port.protocol == .tcp
         let trial = Socket.makeBound(
@@ -147,7 +151,7 @@ struct CaddySupervisor {
     }
 
     private func caddySpec(
-        _ plan: SitePlan, _ ports: [ServicePort], _ caddy: CaddyProgram,
+        _ plan: SiteServingPlan, _ ports: [ServicePort], _ caddy: CaddyExecutable,
         _ caddyConfiguration: CaddyConfiguration, hasLivePorts: Bool
     ) -> WorkloadSpec {
         var configuration = WorkloadConfiguration(workload: .sites)
@@ -183,7 +187,7 @@ struct CaddySupervisor {
 
     // MARK: Caddy's config
 
-    private mutating func cachedOrNewConfiguration(_ plan: SitePlan, _ store: SiteRecordStore)
+    private mutating func cachedOrNewConfiguration(_ plan: SiteServingPlan, _ store: SiteCredentialStore)
         -> CaddyConfiguration
     {
         let source = "\(CBOR.texts((plan.routes + plan.closures).map(\.id)).shortHash) \(store.digest)"
@@ -218,7 +222,7 @@ struct CaddySupervisor {
         mkdir(directory, 0o700)
         // Write the file elsewhere and rename it, to avoid opening anything in a directory that Caddy owns.
         let fresh = paths.sitesDirectory + "/caddy.json"
-        try KeyFiles.writeAtomically(fresh, Array(configuration.json().description.utf8))
+        try KeyFiles.writeAtomically(fresh, Array(configuration.makeConfigJSON().description.utf8))
         if let account = CaddySupervisor.unprivilegedAccount {
             for path in [fresh, directory] { lchown(path, account.user, gid_t.max) }
         }
@@ -246,7 +250,7 @@ struct CaddySupervisor {
             ["127.0.0.1"] + (status.json?["datapath"].text == "veth" ? ["\(PortProxyAddress.v4)"] : [])
         let datagrams = Dictionary(ports.filter { $0.protocol == .udp }.map { ($0.port, addresses) }) { $1 }
         let request = AdminHTTPRequest.post(
-            "/load", Array(configuration.json(http3Addresses: datagrams).description.utf8))
+            "/load", Array(configuration.makeConfigJSON(http3Addresses: datagrams).description.utf8))
         // First tell active clients to close their connections. A reload closes idle connections, and would lose a request that
         // is in transit on one.
         let closing = "\(directory)/\(CaddyConfiguration.closingFile)"
@@ -259,13 +263,13 @@ struct CaddySupervisor {
             return false
         }
         if answer.isOK {
-            for call in controller.recordLoadedPlan(configuration.plan) {
+            for call in controller.recordPlanAndFindRevokedBackends(configuration.plan) {
                 _ = AdminClient.send(
                     instance + "/" + MeshPaths.adminSocketName, .post("/cut", Array(call.spelling.utf8)))
             }
             try writeStartupConfig(configuration)
         }
-        let reason: String = CaddyProgram.rootCause(in: answer.json?["error"].text ?? answer.text)
+        let reason: String = CaddyExecutable.rootCause(in: answer.json?["error"].text ?? answer.text)
         let refusal = CommandError(
             "Caddy rejected its config: \(reason)", fix: "correct the most recent site change")
         loaded = (process, ports, answer.isOK ? nil : refusal)

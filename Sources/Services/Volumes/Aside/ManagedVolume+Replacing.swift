@@ -35,18 +35,19 @@ extension ManagedVolume {
     /// - Parameter lineage: the version history of the copy that `source` came from. Nil for a backup, which starts a new history.
     package func replaceContent(with source: String, lineage: VolumeLineage? = nil, _ paths: MeshPaths) throws
     {
-        let highest: UInt64 = VolumeExaminer.highestEpoch(of: qualifiedName, paths)
+        let highest: UInt64 = VolumeDataVerifier.highestKnownEpoch(ofVolume: qualifiedName, paths: paths)
         let records = VolumeLineageStore(paths: paths)
         try records.withLock(qualifiedName) {
             var record = VolumeIdentityRecord(
                 adopting: lineage, over: highest, nonce: .random(in: 0 ... .max))
             // Record now whether the directory has entries. The check before a service starts can then detect a change, even if
             // the service stays stopped for a long time.
-            record.hadEntries = (try? MarkerAttribute.observedState(of: source))?.isEmpty == false
-            if let marker = record.markerToWrite, MarkerAttribute.write(marker, at: source) {
+            record.hadEntries =
+                (try? VolumeMarkerAttribute.inspectVolumeDirectory(at: source))?.isEmpty == false
+            if let marker = record.markerToWrite, VolumeMarkerAttribute.write(marker, at: source) {
                 record.marked = marker.point
             }
-            try setAside(paths)
+            try setAsideAndRemoveRecords(paths)
             // Write the record before the move, because it tells other hosts that the replacement is unfinished.
             try records.write(record, of: qualifiedName)
             try moveContent(source, to: directory, paths)
@@ -64,7 +65,7 @@ extension ManagedVolume {
     }
 
     /// Returns the volume from which this version was set aside.
-    package func originalVolume(_ paths: MeshPaths) -> ManagedVolume {
+    package func volumeOfSetAsideVersion(_ paths: MeshPaths) -> ManagedVolume {
         ManagedVolume(String(qualifiedName.prefix { $0 != "@" }), in: paths)
     }
 
@@ -81,8 +82,8 @@ extension ManagedVolume {
                 fix: "archive it with tar, and restore the archive"
             )
         }
-        let volume: ManagedVolume = originalVolume(paths)
-        guard VolumeWriters(of: [volume.qualifiedName], in: paths).launches.isEmpty else {
+        let volume: ManagedVolume = volumeOfSetAsideVersion(paths)
+        guard VolumeWriterProcesses(of: [volume.qualifiedName], in: paths).launches.isEmpty else {
             throw CommandError(
                 "\(volume.qualifiedName) is in use by a program", fix: "stop the program first")
         }
@@ -91,7 +92,7 @@ extension ManagedVolume {
     }
 
     /// Returns advice for a set-aside version that holds a database's latest writes, or nil for any other name.
-    package static func laterWritesAdvice(forVersion title: String) -> String? {
+    package static func newerDatabaseWritesAdvice(forVersion title: String) -> String? {
         guard title.contains("@"), title.hasSuffix(laterWritesSuffix) else { return nil }
         return "has database writes newer than its project's snapshot, and related files may be missing; "
             + "to continue with them, and drop all writes since the failover: mesh volume restore \(title)"
@@ -99,7 +100,7 @@ extension ManagedVolume {
 
     /// Sets the volume's directory aside (renames it), but retains the volume's records, so that its services wait if no
     /// replacement content arrives. Does nothing if the volume has no lineage (version history) record.
-    func setAsideKeepingRecords(_ paths: MeshPaths) throws {
+    func setDirectoryAsideKeepingRecords(_ paths: MeshPaths) throws {
         let records = VolumeLineageStore(paths: paths)
         try records.withLock(qualifiedName) {
             guard var record = records.record(of: qualifiedName),
@@ -121,7 +122,7 @@ extension ManagedVolume {
         let run = try UserNamespaceRunner.runInUserNamespace(["mv", "-T", "--", source, location])
         guard run.hasSucceeded else {
             throw CommandError(
-                "cannot create \(qualifiedName): \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
+                "cannot create \(qualifiedName): \(ImageToolErrorTranslator.lastErrorMessage(inToolOutput: run.errorOutput))",
                 fix: "check free disk space")
         }
         for changed in [home, paths.volumesDirectory] { try DiskSpace.syncFile(changed) }
@@ -140,7 +141,7 @@ extension ManagedVolume {
 
     /// Renames the volume to a set-aside name and deletes its record. If the volume links to a user's directory, only the link is
     /// renamed.
-    func setAside(_ paths: MeshPaths) throws {
+    func setAsideAndRemoveRecords(_ paths: MeshPaths) throws {
         if FileStatus(directory, followsLink: false) != nil, case let location = unusedSetAsidePath(paths) {
             guard DurableFileOperations.rename(directory, to: location) else {
                 throw DiskSpace.writeError(location)

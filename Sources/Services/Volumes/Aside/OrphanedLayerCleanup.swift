@@ -1,5 +1,5 @@
 // Cleans up the writable layers of instances that have left this host. Image-declared volumes are set aside (kept under another
-// name). Data outside volumes (`ContainerLayerData`) is also set aside if the workload continues on another host with the same
+// name). Data outside volumes (`WritableLayerData`) is also set aside if the workload continues on another host with the same
 // image. Everything else is removed.
 //
 // The runner renames an instance's directory to `left.NAMESPACE.NAME.NUMBER`, and starts `mesh` to clean it up. If a cleanup is
@@ -17,7 +17,7 @@ import SystemIO
 import Workloads
 
 package enum OrphanedLayerCleanup {
-    package static func runIfRequested(_ words: [String]) {
+    package static func runAndExitIfCleanupSubcommand(_ words: [String]) {
         guard words == [MeshPaths.orphanedChangesSubcommand] else { return }
         let failures = cleanUpOrphanedLayers(.current())
         for failure in failures { AgentLog.write(failure.description) }
@@ -45,14 +45,15 @@ package enum OrphanedLayerCleanup {
                 let workload = try? WorkloadName(namespace: String(parts[1]), name: String(parts[2]))
             else { return nil }
             do {
-                for (program, changes) in ContainerLayerData.writableLayers(in: directory) {
+                for (program, changes) in WritableLayerData.writableLayers(in: directory) {
                     let owner: WorkloadName =
                         (try? WorkloadName(namespace: workload.namespace, name: program)) ?? workload
-                    try setVolumesAside(in: changes, of: owner, paths)
-                    guard isDeployedWithSameImage(changes, of: workload, paths),
-                        !ContainerLayerData.dataDirectories(in: changes).isEmpty
+                    try setAsideImageVolumes(in: changes, of: owner, paths)
+                    guard isStillDeployedWithImage(ofLayer: changes, workload: workload, paths),
+                        !WritableLayerData.likelyDataDirectories(inWritableLayer: changes).isEmpty
                     else { continue }
-                    try setAside(changes + "/upper", as: "\(owner.namespace)/\(owner.name)_files", paths)
+                    try moveToSetAsideVolume(
+                        changes + "/upper", named: "\(owner.namespace)/\(owner.name)_files", paths)
                 }
                 _ = try UserNamespaceRunner.removeTrees([directory], staysOnFileSystem: true)
                 return nil
@@ -65,7 +66,8 @@ package enum OrphanedLayerCleanup {
         }
     }
 
-    private static func setVolumesAside(in changes: String, of owner: WorkloadName, _ paths: MeshPaths) throws
+    private static func setAsideImageVolumes(in changes: String, of owner: WorkloadName, _ paths: MeshPaths)
+        throws
     {
         let directories = FileBytes.entryNames(inDirectory: changes + "/volumes").map {
             "\(changes)/volumes/\($0)"
@@ -80,14 +82,14 @@ package enum OrphanedLayerCleanup {
                 owner: owner, target: target ?? String(directory.suffix(16))
             )
             .name
-            try setAside(directory, as: "\(owner.namespace)/\(name.prefix(128))", paths)
+            try moveToSetAsideVolume(directory, named: "\(owner.namespace)/\(name.prefix(128))", paths)
         }
     }
 
     /// Returns whether the workload is still deployed with the image of the writable layer `changes`, or with an image that can't
     /// be compared. If not, the layer's files are discarded, as in Docker.
-    private static func isDeployedWithSameImage(
-        _ changes: String, of workload: WorkloadName, _ paths: MeshPaths
+    private static func isStillDeployedWithImage(
+        ofLayer changes: String, workload: WorkloadName, _ paths: MeshPaths
     )
         -> Bool
     {
@@ -99,7 +101,9 @@ package enum OrphanedLayerCleanup {
         return digests.isEmpty || digests.contains { base?.hasPrefix($0) != false }
     }
 
-    private static func setAside(_ directory: String, as title: String, _ paths: MeshPaths) throws {
+    private static func moveToSetAsideVolume(_ directory: String, named title: String, _ paths: MeshPaths)
+        throws
+    {
         let volume = ManagedVolume(title, in: paths)
         let parent = FilePath.directory(of: volume.directory)
         try PrivateDirectory.createWithParents(parent, inStateDirectoryOf: paths)
@@ -107,7 +111,8 @@ package enum OrphanedLayerCleanup {
             "sh", "-c", script, "sh", directory, volume.unusedSetAsidePath(paths), "\(parent)/.left",
         ])
         guard run.hasSucceeded else {
-            throw CommandError(ImageToolErrors.lastErrorMessage(run.errorOutput), fix: "")
+            throw CommandError(
+                ImageToolErrorTranslator.lastErrorMessage(inToolOutput: run.errorOutput), fix: "")
         }
         for changed in [parent, paths.volumesDirectory] { try DiskSpace.syncFile(changed) }
     }

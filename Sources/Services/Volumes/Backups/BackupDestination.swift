@@ -30,7 +30,7 @@ struct BackupDestination {
     /// for each namespace, so only volumes in the same namespace count there.
     private var backedUpVolumeRecords: [VolumeRecord] {
         VolumeRecordStore(paths: paths).all.filter { record in
-            !record.isCopy && record.backups.resetUnlessMatching(settings).hasRepository
+            !record.isCopy && record.backups.emptiedIfDestinationOrKeyChanged(settings).hasRepository
                 && (settings.host == nil || record.volumes.allSatisfy { $0.hasPrefix(group.namespace + "/") })
         }
     }
@@ -48,7 +48,7 @@ struct BackupDestination {
 
     /// Returns the keys of the project's other services at this destination. Keys of other projects are excluded, because using
     /// them would expose those projects' backups.
-    func otherKeys() -> [BackupKey] {
+    func keysOfOtherProjectServices() -> [BackupKey] {
         var keys: [String: BackupKey] = [:]
         for user in users where user.namespace == group.namespace {
             for other in user.backups where other.repository == settings.repository {
@@ -73,7 +73,7 @@ struct BackupDestination {
     /// Returns the error for a repository that once existed but can't be opened.
     ///
     /// - Parameter reason: why a remote repository can't be opened, or nil if the repository is missing.
-    func lostRepositoryError(_ reason: String?) -> CommandError {
+    func missingOrUnopenableRepositoryError(reason: String?) -> CommandError {
         guard let reason else {
             let host =
                 settings.host == nil ? ImageServerWorkload.localHostName(paths).map { " on \($0)" } : nil
@@ -97,7 +97,7 @@ struct BackupDestination {
     }
 
     /// Clears the backup records of this host's volumes for this destination, so that it is treated as new.
-    func clearBackupRecords() throws {
+    func resetBackupStatusOfLocalVolumes() throws {
         for volume in backedUpVolumeRecords.flatMap(\.volumes) {
             try VolumeRecordStore(paths: paths).update(volume) { $0.backups = VolumeRecord.BackupStatus() }
         }

@@ -28,7 +28,7 @@ package struct BackupKey {
         "\(paths.backupKeysDirectory)/\(ManagedVolume(volume, in: paths).namespace)"
     }
 
-    private static func read(_ file: String) -> BackupKey? {
+    private static func readKeyFile(at file: String) -> BackupKey? {
         (try? FileContent.read(file, atMost: 4_096)).map {
             BackupKey(text: String(decoding: $0, as: UTF8.self))
         }
@@ -39,7 +39,7 @@ package struct BackupKey {
         -> BackupKey?
     {
         guard settings.password.isEmpty else { return BackupKey(text: settings.password) }
-        return read("\(keyDirectory(forVolume: volume, paths))/\(settings.keyID)").flatMap {
+        return readKeyFile(at: "\(keyDirectory(forVolume: volume, paths))/\(settings.keyID)").flatMap {
             $0.id == settings.keyID ? $0 : nil
         }
     }
@@ -60,7 +60,7 @@ package struct BackupKey {
     /// Returns the most recently saved key of the first volume in `volumes` that has a saved key on this host.
     package static func lastSavedKey(of volumes: [String], _ paths: MeshPaths) -> BackupKey? {
         volumes.lazy.compactMap {
-            read("\(keyDirectory(forVolume: $0, paths))/of-\(ManagedVolume($0, in: paths).name)")
+            readKeyFile(at: "\(keyDirectory(forVolume: $0, paths))/of-\(ManagedVolume($0, in: paths).name)")
         }
         .first
     }
@@ -68,7 +68,7 @@ package struct BackupKey {
     // MARK: Fetching keys from other hosts
 
     /// Whether this host may run the service, and lacks its key.
-    package static func isMissing(for group: VolumeGroup, _ paths: MeshPaths) -> Bool {
+    package static func isNeededButNotStored(for group: VolumeGroup, _ paths: MeshPaths) -> Bool {
         guard let settings = group.backups.first, !settings.keyID.isEmpty else {
             return false
         }
@@ -105,7 +105,9 @@ package struct BackupKey {
         )
     }
 
-    package static func keyResponse(to peer: AuthenticatedHost, for group: VolumeGroup, _ paths: MeshPaths)
+    package static func responseToKeyRequest(
+        from peer: AuthenticatedHost, for group: VolumeGroup, _ paths: MeshPaths
+    )
         throws
         -> HostMessage
     {

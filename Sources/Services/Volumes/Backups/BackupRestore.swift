@@ -22,18 +22,21 @@ package enum BackupRestore {
     ///   - stopProject: called after the backup has been read, if it contains volumes of services that must be stopped.
     /// - Returns: the restored volumes, and the backup's age in seconds.
     package static func restore(
-        _ volume: ManagedVolume, from repository: String?, _ choice: BackupRules.Choice, stopsAll: Bool,
+        _ volume: ManagedVolume, from repository: String?, _ choice: BackupCatalog.BackupSelector,
+        stopsAll: Bool,
         _ directories: MeshDirectories, stopProject: () throws -> Void
     ) throws -> (volumes: [ManagedVolume], age: Int) {
         let paths = directories.paths
         let typed: BackupKey? = keyFromEnvironment
         let restic: Restic = try openRepository(for: volume.qualifiedName, at: repository, paths)
         if !stopsAll { try VolumeRecovery.requireNotRunning(volume.qualifiedName, paths) }
-        let backups: BackupRules = try restic.backups()
-        guard let backup = backups.backup(of: volume.qualifiedName, choice) else {
+        let backups: BackupCatalog = try restic.listBackups()
+        guard let backup = backups.backup(of: volume.qualifiedName, matching: choice) else {
             throw choice.notFoundError(of: volume.qualifiedName)
         }
-        if choice == .newest, let last = backups.lastMadeBackup(of: volume.qualifiedName), last != backup {
+        if choice == .newest, let last = backups.mostRecentlyCreatedBackup(of: volume.qualifiedName),
+            last != backup
+        {
             UserNotices.send(
                 Table.sanitized(
                     "note: the later backup \(last.id.prefix(8)) has data that was abandoned; "
@@ -41,11 +44,12 @@ package enum BackupRestore {
                 ) + "\n")
         }
         if !stopsAll {
-            try VolumeRecovery.requireUsableOnThisHost(volume.qualifiedName, restoring: backup.volumes, paths)
+            try VolumeRecovery.requireServicesCanMoveHere(
+                volume: volume.qualifiedName, restoring: backup.volumes, paths)
         }
         let groups: [VolumeGroup] = try VolumeGroup.localAndDomainVolumeGroups(in: paths)
         let group: VolumeGroup? = groups.first { $0.volumes.contains(volume.qualifiedName) }
-        let foreign: [String] = group.map { self.unrelatedVolumes(outside: $0, in: groups) } ?? []
+        let foreign: [String] = group.map { self.volumesOfUnrelatedServices(outside: $0, in: groups) } ?? []
         let own: [String] = backup.volumes.filter { !foreign.contains($0) }
         let volumes: [ManagedVolume] = own.map { ManagedVolume($0, in: paths) }.filter {
             $0.namespace == volume.namespace && (try? ConfigurationGrammar.parseVolumeName($0.name)) != nil
@@ -70,7 +74,7 @@ package enum BackupRestore {
                 "mesh: restoring the backup \(backup.id.prefix(8)) of \(WallTime.rfc3339(seconds: backup.seconds))"
             ) + "\n")
         let store = try SnapshotStore(.backup, of: volumes.map(\.qualifiedName), in: paths)
-        defer { store.remove() }
+        defer { store.deleteStoreDirectory() }
         let tree = try restic.restore(backup, into: store)
         guard volumes.allSatisfy({ FileStatus("\(tree)/\($0.name)", followsLink: false)?.isLink == false })
         else {
@@ -81,19 +85,21 @@ package enum BackupRestore {
         try DiskSpace.syncFileSystem(store.directory)
         if let typed {
             try typed.save(for: volumes.map(\.qualifiedName), paths)
-            try switchOrdersToKey(typed, at: repository, of: volume, paths)
+            try setBackupKeyInDeploymentOrders(typed, at: repository, of: volume, paths)
         }
         if volumes.contains(where: { others.contains($0.qualifiedName) }) { try stopProject() }
         for volume in volumes { try volume.requireNotRunning(directories) }
         // Set all volumes aside first, so that after a crash midway the services can't start on a mix of old and restored data.
-        for volume in volumes where volumes.count > 1 { try volume.setAsideKeepingRecords(paths) }
+        for volume in volumes where volumes.count > 1 { try volume.setDirectoryAsideKeepingRecords(paths) }
         for volume in volumes { try volume.restoreContent(from: "\(tree)/\(volume.name)", paths) }
         return (volumes, max(0, WallTime.currentSeconds() - backup.seconds))
     }
 
     /// Returns the volumes of services outside `group`. A restore skips these volumes even if they are in the backup. Membership
     /// is decided by the specs' group keys, which stay valid during a move to another host.
-    private static func unrelatedVolumes(outside group: VolumeGroup, in groups: [VolumeGroup]) -> [String] {
+    private static func volumesOfUnrelatedServices(outside group: VolumeGroup, in groups: [VolumeGroup])
+        -> [String]
+    {
         let keys = Set(group.members.map(\.spec.placement.data.group)).subtracting([""])
         return groups.filter { other in
             !other.volumes.contains(where: group.volumes.contains)
@@ -103,7 +109,7 @@ package enum BackupRestore {
 
     /// Sets `key` as the backup key in the project's deployment orders. A `mesh apply` before the restore may have generated a
     /// new key that can't open the repository.
-    private static func switchOrdersToKey(
+    private static func setBackupKeyInDeploymentOrders(
         _ key: BackupKey, at place: String?, of volume: ManagedVolume, _ paths: MeshPaths
     ) throws {
         guard let runner = try RunnerClient(paths),
@@ -149,7 +155,9 @@ package enum BackupRestore {
         else { return "" }
         let all = try hosts.allHosts().map(\.hostStatus)
         guard !all.contains(where: { $0.host == group.home }), own.mayRunAll(group.workloads),
-            all.contains(where: { $0.host == own.host && $0.duty == .open && group.meetsConditions($0) }),
+            all.contains(where: {
+                $0.host == own.host && $0.duty == .open && group.placementConditionsAreMet(by: $0)
+            }),
             hosts.mayOperateAllServices(in: group)
         else {
             return
@@ -201,7 +209,7 @@ package enum BackupRestore {
         // For a namespace, use an arbitrary volume name, because the repository depends only on the namespace.
         let restic = try Restic(
             settings, key: key, for: subject.contains("/") ? subject : subject + "/data", paths)
-        try restic.chooseKeyFile()
+        try restic.selectKeyFileWithoutRepair()
         return restic
     }
 }

@@ -49,8 +49,8 @@ package struct HostedRepository {
             directory: directory, draft: "\(directory)/.coming-\(VolumeRecord.shortHash(of: group.volumes))",
             paths: paths)
         try link.send(.done)
-        while let head = try? link.receive(atMost: 2 * RepositoryRequest.headBytesMaximum) {
-            guard let request = RepositoryRequest(parsing: head) else { throw HostMessage.unexpected }
+        while let head = try? link.receive(atMost: 2 * ResticRESTRequest.headBytesMaximum) {
+            guard let request = ResticRESTRequest(parsing: head) else { throw HostMessage.unexpected }
             let body = try link.receive(atMost: request.bodyBytes)
             guard [.get, .head].contains(request.method) || link.peer.host == group.home else {
                 throw CommandError(
@@ -62,10 +62,10 @@ package struct HostedRepository {
         }
     }
 
-    private func handleRequest(_ request: RepositoryRequest, _ body: [UInt8]) throws -> [UInt8] {
+    private func handleRequest(_ request: ResticRESTRequest, _ body: [UInt8]) throws -> [UInt8] {
         switch (request.method, request.subject) {
         case (.post, .repository):
-            for kind in RepositoryRequest.kinds {
+            for kind in ResticRESTRequest.kinds {
                 try PrivateDirectory.createWithParents("\(directory)/\(kind)", inStateDirectoryOf: paths)
             }
             try DiskSpace.syncFileSystem(directory)
@@ -77,7 +77,7 @@ package struct HostedRepository {
             return try readResponse(forFile: "\(directory)/\(name)", request)
         case (.post, .file(let name)): try write(body, to: name)
         case (.delete, .file(let name)) where name.hasPrefix("keys/"):
-            try RepositoryDirectory(path: directory).setAside(key: String(name.dropFirst(5)))
+            try RepositoryDirectory(path: directory).moveKeyFileAside(named: String(name.dropFirst(5)))
         case (.delete, .file(let name)): unlink("\(directory)/\(name)")
         default: return httpResponse("405 Method Not Allowed")
         }
@@ -97,7 +97,7 @@ package struct HostedRepository {
             })
     }
 
-    private func readResponse(forFile path: String, _ request: RepositoryRequest) throws -> [UInt8] {
+    private func readResponse(forFile path: String, _ request: ResticRESTRequest) throws -> [UInt8] {
         guard let size = FileStatus(path)?.size else { return httpResponse("404 Not Found") }
         guard request.method == .get else { return httpResponse(length: size) }
         let file = try OpenSnapshotFile(path, O_RDONLY)

@@ -9,7 +9,7 @@ import Workloads
 
 package struct ProjectBackups {
     /// The backups at each destination, with the volumes to look for in them.
-    private var sources: [(rules: BackupRules, volumes: [String])] = []
+    private var sources: [(rules: BackupCatalog, volumes: [String])] = []
     /// The volumes that deployed services back up; empty before the first apply.
     package private(set) var volumesInUse: [String] = []
 
@@ -24,18 +24,21 @@ package struct ProjectBackups {
             !$0.backups.isEmpty && $0.volumes.contains(where: isMeant)
         }
         for group in groups {
-            let rules: BackupRules = try BackupRestore.openRepository(for: group.volumes[0], at: place, paths)
-                .backups()
+            let rules: BackupCatalog = try BackupRestore.openRepository(
+                for: group.volumes[0], at: place, paths
+            )
+            .listBackups()
             sources.append((rules, group.dataVolumes.filter(isMeant)))
         }
         volumesInUse = sources.flatMap(\.volumes)
         guard groups.isEmpty else { return }
-        let rules: BackupRules = try BackupRestore.openRepository(for: subject, at: place, paths).backups()
+        let rules: BackupCatalog = try BackupRestore.openRepository(for: subject, at: place, paths)
+            .listBackups()
         sources = [(rules, Set(rules.backups.flatMap(\.volumes)).filter(isMeant).sorted())]
     }
 
     /// All backups, the oldest first.
-    package var all: [BackupRules.Backup] {
+    package var all: [BackupCatalog.Backup] {
         Set(
             sources.flatMap { rules, volumes in
                 rules.backups.filter { $0.volumes.contains(where: volumes.contains) }
@@ -48,22 +51,23 @@ package struct ProjectBackups {
     ///
     /// A backup id selects the backup of one volume group. For the project's other groups, the backups made at about the same
     /// time are selected. The result is empty if the id matches several backups.
-    package func selectedBackups(by choice: BackupRules.Choice) -> [(
-        volume: String, backup: BackupRules.Backup
+    package func backupsToRestore(matching choice: BackupCatalog.BackupSelector) -> [(
+        volume: String, backup: BackupCatalog.Backup
     )] {
-        let found: [(volume: String, backup: BackupRules.Backup)] = sources.flatMap {
-            $0.rules.backups(of: $0.volumes, choice)
+        let found: [(volume: String, backup: BackupCatalog.Backup)] = sources.flatMap {
+            $0.rules.backupsToRestore($0.volumes, matching: choice)
         }
         guard case .id = choice, let named = found.first?.backup else { return found }
         guard found.count == 1 else { return [] }
-        let others: [(volume: String, backup: BackupRules.Backup)] = sources.flatMap {
-            $0.rules.backups(of: $0.volumes.filter { !named.volumes.contains($0) }, .round(named.seconds))
+        let others: [(volume: String, backup: BackupCatalog.Backup)] = sources.flatMap {
+            $0.rules.backupsToRestore(
+                $0.volumes.filter { !named.volumes.contains($0) }, matching: .round(named.seconds))
         }
         return found + others.filter { Set($0.backup.volumes).isDisjoint(with: named.volumes) }
     }
 }
 
-extension BackupRules.Choice {
+extension BackupCatalog.BackupSelector {
     /// The error if no backup matches.
     func notFoundError(of subject: String) -> CommandError {
         let fix: String = "see mesh volume backups \(subject)"

@@ -13,7 +13,7 @@ protocol RepositoryFiles {
     /// - Parameter name: `config` or `keys/NAME`.
     func read(_ name: String) throws -> [UInt8]?
     func keyFileNames() throws -> [String]
-    func setAside(key name: String) throws
+    func moveKeyFileAside(named name: String) throws
 }
 
 struct RepositoryDirectory: RepositoryFiles {
@@ -35,10 +35,10 @@ struct RepositoryDirectory: RepositoryFiles {
         }
     }
 
-    func setAside(key name: String) throws { try setAside("keys/" + name) }
+    func moveKeyFileAside(named name: String) throws { try moveToAsideDirectory("keys/" + name) }
 
     /// Moves `KIND/…/NAME` to `KIND-aside/NAME`, where restic doesn't look.
-    func setAside(_ name: String) throws {
+    func moveToAsideDirectory(_ name: String) throws {
         let parts = name.split(separator: "/")
         let aside = "\(path)/\(parts[0])-aside"
         mkdir(aside, 0o700)
@@ -81,12 +81,13 @@ final class RemoteRepositoryFiles: RepositoryFiles {
         return names.filter { ContainerImageName.isDigest("sha256:" + $0) }
     }
 
-    func setAside(key name: String) throws { _ = try sendRequest(.delete, "keys/" + name) }
+    func moveKeyFileAside(named name: String) throws { _ = try sendRequest(.delete, "keys/" + name) }
 
     /// Sends a request for the file `name`. Returns the response body, or nil for any status other than 200.
-    private func sendRequest(_ method: RepositoryRequest.Method, _ name: String) throws -> [UInt8]? {
+    private func sendRequest(_ method: ResticRESTRequest.Method, _ name: String) throws -> [UInt8]? {
         let response = try CommandError.withHostPrefix(host) {
-            let open = try link ?? RepositoryRelay.openLink(sending: request, to: host, paths)
+            let open =
+                try link ?? RepositoryRelay.connectToBackupHost(sending: request, to: host, paths: paths)
             link = open
             try open.send(Array("\(method.rawValue) /mesh/\(name) HTTP/1.1".utf8))
             try open.send([UInt8]())

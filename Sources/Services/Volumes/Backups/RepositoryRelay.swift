@@ -31,7 +31,7 @@ final class RepositoryRelay {
         }
         let request = HostMessage.repository(volume: volume, keyID: keyID)
         let link = try CommandError.withHostPrefix(host) {
-            try RepositoryRelay.openLink(sending: request, to: host, paths)
+            try RepositoryRelay.connectToBackupHost(sending: request, to: host, paths: paths)
         }
         guard let (listener, boundPort) = Socket.openTCPListener(onPort: 0, isLoopback: true) else {
             throw CommandError(
@@ -60,7 +60,9 @@ final class RepositoryRelay {
 
     /// Connects to the backup host and sends `request`. Retries on failure, because the backup host may not yet know of a new
     /// deployment or of a host's removal.
-    static func openLink(sending request: HostMessage, to host: String, _ paths: MeshPaths, tries: Int = 4)
+    static func connectToBackupHost(
+        sending request: HostMessage, to host: String, paths: MeshPaths, tries: Int = 4
+    )
         throws
         -> AuthenticatedHostConnection
     {
@@ -72,7 +74,7 @@ final class RepositoryRelay {
         } catch {
             guard tries > 1 else { throw error }
             sleep(2)
-            return try openLink(sending: request, to: host, paths, tries: tries - 1)
+            return try connectToBackupHost(sending: request, to: host, paths: paths, tries: tries - 1)
         }
     }
 
@@ -103,8 +105,8 @@ final class RepositoryRelay {
         client.setTimeout(seconds: AuthenticatedHostConnection.silenceSeconds)
         guard
             let head = HTTPMessageHead.read(
-                from: client.descriptor, atMost: RepositoryRequest.headBytesMaximum),
-            let request = RepositoryRequest(parsing: head.lines),
+                from: client.descriptor, atMost: ResticRESTRequest.headBytesMaximum),
+            let request = ResticRESTRequest(parsing: head.lines),
             BLAKE2b.hash(Array(request.token.utf8)) == BLAKE2b.hash(Array(token.utf8)),
             head.rest.count <= request.bodyBytes,
             let rest = try? client.readUnframed(request.bodyBytes - head.rest.count)

@@ -39,14 +39,14 @@ final class Restic {
             command.repository = HostedRepository.directory(of: volume, keyID: key.id, paths)
             // If the backup host isn't among the domain's hosts, use the local repository directory if it exists. A host that has
             // left its domain still has the backups that it stored.
-            func isBackupHostKnown() throws -> Bool {
+            func isBackupHostInDomain() throws -> Bool {
                 try DomainHosts.connectIfDomainStateReceived(paths)?.allHosts().contains {
                     $0.hostStatus.host == host
                 }
                     ?? false
             }
             if host != ImageServerWorkload.localHostName(paths),
-                try isBackupHostKnown() || FileStatus(command.repository) == nil
+                try isBackupHostInDomain() || FileStatus(command.repository) == nil
             {
                 let relay = try RepositoryRelay(to: host, volume: volume, keyID: key.id, paths)
                 command.relay = relay
@@ -63,7 +63,7 @@ final class Restic {
     /// Runs `body` once no other process on this host uses the destination. `body` receives a store for temporary files.
     func withDestinationLock<Value>(_ body: (SnapshotStore) throws -> Value) throws -> Value {
         let turn = try SnapshotStore(.repository, of: [settings.repository], in: paths)
-        defer { turn.remove() }
+        defer { turn.deleteStoreDirectory() }
         return try body(turn)
     }
 
@@ -74,13 +74,13 @@ final class Restic {
     /// - Parameter tree: the directory that contains the volumes under their names.
     func backUp(_ volumes: [String], _ lineages: [String: VolumeLineage], in tree: String) throws {
         let names = volumes.map { String($0.split(separator: "/").last ?? "") }
-        let tags: [String] = try backups().newBackupTags(for: volumes, lineages)
+        let tags: [String] = try listBackups().tagsForNewBackup(of: volumes, lineages: lineages)
         let words = ["backup", "--host", "mesh", "--tag", tags.joined(separator: ","), "--"] + names
         try withDestinationLock { _ in
             do { try runRetryingOnLock(words, in: tree) } catch {
                 guard let directory, isDiskFull else { throw error }
                 // Prune the partial backup, so that it doesn't keep the disk full.
-                _ = try? command.run(["prune"])
+                _ = try? command.runAndReturnOutput(arguments: ["prune"])
                 throw CommandError(
                     "the disk of \(directory) is too full for the backup: \(CommandError(error).what)",
                     fix: "free disk space, or lower keep:")
@@ -101,8 +101,8 @@ final class Restic {
         guard volumes.allSatisfy({ VolumeLineageStore(paths: paths).record(of: $0)?.hold == nil }) else {
             return
         }
-        let expired: [String] = try backups().expiredBackups(
-            of: volumes, lineages, keeping: Int(clamping: count)
+        let expired: [String] = try listBackups().backupsToPrune(
+            of: volumes, lineages: lineages, keeping: Int(clamping: count)
         )
         .map(\.id)
         guard !expired.isEmpty else { return }
@@ -112,14 +112,14 @@ final class Restic {
         }
     }
 
-    func backups() throws -> BackupRules {
+    func listBackups() throws -> BackupCatalog {
         let output: [UInt8] = try withDestinationLock { _ in
             try runRetryingOnLock(["snapshots", "--json", "--no-lock", "--host", "mesh"])
         }
-        return BackupRules(
+        return BackupCatalog(
             (JSON(parsing: output)?.list ?? []).compactMap { backup in
                 backup["id"].text.map {
-                    BackupRules.Backup(
+                    BackupCatalog.Backup(
                         id: $0, seconds: WallTime.seconds(rfc3339: backup["time"].text ?? "") ?? 0,
                         tags: backup["tags"].list.compactMap(\.text))
                 }
@@ -128,8 +128,8 @@ final class Restic {
 
     /// Restores a backup into the directory `tree` of `store`, and verifies each file's hashes. restic is confined to writing in
     /// the store.
-    func restore(_ backup: BackupRules.Backup, into store: SnapshotStore) throws -> String {
-        store.remove()
+    func restore(_ backup: BackupCatalog.Backup, into store: SnapshotStore) throws -> String {
+        store.deleteStoreDirectory()
         try store.createDirectories()
         let tree = store.directory + "/tree"
         try withDestinationLock { _ in
@@ -140,7 +140,8 @@ final class Restic {
             defer { command.progress = nil }
             // Probe for `--sparse`, which restic supports from version 0.15 and rejects before.
             let options: [String] =
-                try command.runUnchecked(["restore", "--sparse", "--help"]).hasSucceeded ? ["--sparse"] : []
+                try command.runIgnoringExitStatus(arguments: ["restore", "--sparse", "--help"]).hasSucceeded
+                ? ["--sparse"] : []
             try runRetryingOnLock(
                 ["restore", "--no-lock", "--verify"] + options + ["--target", tree, "--", backup.id],
                 writingTo: store.directory)
@@ -174,15 +175,18 @@ final class Restic {
         var triesWithoutLock = 3
         while true {
             // Remove the locks of killed processes.
-            if takesLock { _ = try? command.run(["unlock"]) }
-            let run = try command.runUnchecked(words, in: directory, writingTo: only)
+            if takesLock { _ = try? command.runAndReturnOutput(arguments: ["unlock"]) }
+            let run = try command.runIgnoringExitStatus(
+                arguments: words, in: directory, writableDirectory: only)
             if run.hasSucceeded { return run.output }
             let failure = command.commandError(for: run, subcommand: words[0])
             guard command.relay?.failure == nil, Restic.lockedCodes.contains(run.status >> 8), !isDiskFull
             else {
                 throw failure
             }
-            if takesLock, (try? command.run(["list", "locks", "--no-lock"]))?.isEmpty == false {
+            if takesLock,
+                (try? command.runAndReturnOutput(arguments: ["list", "locks", "--no-lock"]))?.isEmpty == false
+            {
                 guard MonotonicTime.millisecondsExcludingSuspend() < deadline else { return nil }
             } else {
                 triesWithoutLock -= 1

@@ -20,8 +20,8 @@ struct ResticCommand {
     var progress: RestoreProgress?
 
     @discardableResult
-    func run(_ words: [String]) throws -> [UInt8] {
-        let run = try runUnchecked(words)
+    func runAndReturnOutput(arguments words: [String]) throws -> [UInt8] {
+        let run = try runIgnoringExitStatus(arguments: words)
         guard run.hasSucceeded else { throw commandError(for: run, subcommand: words[0]) }
         return run.output
     }
@@ -30,7 +30,9 @@ struct ResticCommand {
     /// can't read.
     ///
     /// - Parameter only: if set, the only directory to which restic may write.
-    func runUnchecked(_ words: [String], in directory: String = "/", writingTo only: String? = nil) throws
+    func runIgnoringExitStatus(
+        arguments words: [String], in directory: String = "/", writableDirectory only: String? = nil
+    ) throws
         -> ExternalToolResult
     {
         let own = ["RESTIC_REPOSITORY": repository, "RESTIC_PASSWORD": key.text, "TZ": "UTC"]
@@ -67,6 +69,7 @@ struct ResticCommand {
         let lines = errorOutput.split(separator: "\n")
         if let fatal = lines.first(where: { $0.hasPrefix("Fatal: ") }) { return String(fatal.dropFirst(7)) }
         let trace = lines.firstIndex { $0.hasPrefix("\t") }.map { max(1, $0 - 1) }
-        return ImageToolErrors.lastErrorMessage(lines.prefix(trace ?? lines.count).joined(separator: "\n"))
+        return ImageToolErrorTranslator.lastErrorMessage(
+            inToolOutput: lines.prefix(trace ?? lines.count).joined(separator: "\n"))
     }
 }

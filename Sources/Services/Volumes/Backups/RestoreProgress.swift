@@ -19,7 +19,7 @@ package final class RestoreProgress {
     package func reportProgressIfDue() {
         let now: Int = min(free, DiskSpace.availableBytes(at: directory) ?? free)
         if now < free,
-            let line = progress.recordTransferredBytes(
+            let line = progress.addBytesAndFormatProgressIfDue(
                 free - now, at: MonotonicTime.millisecondsExcludingSuspend())
         {
             UserNotices.send(line)

@@ -1,5 +1,5 @@
 // Implements `backup:`, which saves a single snapshot of a service's volumes to a restic repository. Once a week, the newest
-// backup is restored separately, and a trial instance of the service is started on it (`RestoreCheck`).
+// backup is restored separately, and a trial instance of the service is started on it (`BackupRestoreTrial`).
 
 import AgentLogic
 import Glibc
@@ -37,8 +37,9 @@ package struct ScheduledBackup {
     }
 
     private var state: VolumeRecord.BackupStatus {
-        (VolumeRecordStore(paths: paths).record(of: volumes[0])?.backups ?? .init()).resetUnlessMatching(
-            settings)
+        (VolumeRecordStore(paths: paths).record(of: volumes[0])?.backups ?? .init())
+            .emptiedIfDestinationOrKeyChanged(
+                settings)
     }
 
     /// The job's name. The name changes with the settings and volumes, and with the availability of the key or backup host. A new
@@ -75,7 +76,7 @@ package struct ScheduledBackup {
         {
             return true
         }
-        return BackupRules.isBackupDue(group.backups, after: state, at: KeyFiles.nowInWholeSeconds()) {
+        return BackupCatalog.isBackupDue(group.backups, after: state, at: KeyFiles.nowInWholeSeconds()) {
             moment in
             var time = time_t(moment)
             var parts = tm()
@@ -92,18 +93,19 @@ package struct ScheduledBackup {
     package func run(isForced: Bool, acceptsNewRepository: Bool = false) throws {
         let store = try SnapshotStore(.backup, of: volumes, in: paths)
         guard isForced || isDue else { return }
-        store.remove()
-        defer { store.remove() }
+        store.deleteStoreDirectory()
+        defer { store.deleteStoreDirectory() }
         var isMade = false
         do {
             let place = try BackupDestination(settings, of: group, paths)
             let isWanted = isForced || isBackupDue
-            if acceptsNewRepository { try place.clearBackupRecords() }
+            if acceptsNewRepository { try place.resetBackupStatusOfLocalVolumes() }
             let restic = try Restic(
                 settings, key: try BackupKey.loadOrFetch(for: group, paths), for: volumes[0], paths)
-            let id = try restic.open(at: place)
+            let id = try restic.openOrCreateRepository(at: place)
             // Check that the recorded backup still exists, because a repair may have set aside a backup made by an earlier release.
-            let isMissing = try !isWanted && restic.backups().lastMadeBackup(of: volumes[0]) == nil
+            let isMissing =
+                try !isWanted && restic.listBackups().mostRecentlyCreatedBackup(of: volumes[0]) == nil
             // Find the volumes already backed up to this repository. A service that joined the volume group may have used another
             // key for its volumes.
             let known: [String] = volumes.filter { volume in
@@ -114,7 +116,7 @@ package struct ScheduledBackup {
             }
             try updateBackupRecords { $0.repository = id }
             if isWanted || isMissing {
-                isMade = try backUp(
+                isMade = try snapshotAndBackUp(
                     restic, using: store,
                     unlessAlreadyBackedUp: isForced ? [] : volumesWithoutBackup.filter { !known.contains($0) }
                 )
@@ -137,13 +139,17 @@ package struct ScheduledBackup {
     ///
     /// - Parameter new: the volumes that this host has never backed up.
     /// - Returns: false, without backing up, if the repository already has a backup of any volume in `new`.
-    private func backUp(_ restic: Restic, using store: SnapshotStore, unlessAlreadyBackedUp new: [String])
+    private func snapshotAndBackUp(
+        _ restic: Restic, using store: SnapshotStore, unlessAlreadyBackedUp new: [String]
+    )
         throws -> Bool
     {
-        for volume in volumes { try ManagedVolume(volume, in: paths).requireIntactLink() }
+        for volume in volumes { try ManagedVolume(volume, in: paths).requireSymlinkNotBroken() }
         // If a service was redeployed after data loss, a new backup must not supersede the existing backup, which is about to be
         // restored.
-        if !new.isEmpty, let found = try new.compactMap(restic.backups().lastMadeBackup(of:)).first {
+        if !new.isEmpty,
+            let found = try new.compactMap(restic.listBackups().mostRecentlyCreatedBackup(of:)).first
+        {
             try updateBackupRecords {
                 ($0.time, $0.foundTime) = (UInt64(max(1, found.seconds)), UInt64(WallTime.currentSeconds()))
                 $0.jointKey = volumes.allSatisfy(found.volumes.contains) ? multiPartGroupKey : ""
@@ -152,14 +158,14 @@ package struct ScheduledBackup {
         }
         // Before the first backup, wait for the service to be healthy, because a database wouldn't start from a half-initialized
         // snapshot.
-        if !new.isEmpty { RestoreCheck.waitForLiveServices(of: group, paths) }
-        try VolumeExaminer(group, paths).verifyBeforeSnapshot(group)
+        if !new.isEmpty { BackupRestoreTrial.waitUntilRealServicesAreHealthy(of: group, paths) }
+        try VolumeDataVerifier(group, paths).verifyDataBeforeSnapshot(of: group)
         let lineages: [String: VolumeLineage] = VolumeLineageStore(paths: paths).lineages(of: volumes)
         for member in group.members { try runPreBackupCommand(of: member.spec) }
-        guard let snapshot = try Snapshot(of: volumes, in: store, tries: 10, paths) else {
-            throw Snapshot.tooBusy
+        guard let snapshot = try VolumeSnapshot(of: volumes, in: store, tries: 10, paths) else {
+            throw VolumeSnapshot.tooBusy
         }
-        try restic.backUp(volumes, lineages, in: try SnapshotUnpacking.unpack(store.directory))
+        try restic.backUp(volumes, lineages, in: try SnapshotUnpacker.unpack(store.directory))
         try updateBackupRecords {
             ($0.time, $0.jointKey) = (UInt64(clamping: snapshot.time.seconds), multiPartGroupKey)
         }
@@ -169,22 +175,22 @@ package struct ScheduledBackup {
     /// Runs the weekly restore test if it is due. The test restores into the snapshot's directory, because a snapshot of the same
     /// data has just fitted there.
     private func testRestoreIfDue(_ restic: Restic, in store: SnapshotStore) throws {
-        let trials = RestoreCheck.checks(for: group, paths)
+        let trials = BackupRestoreTrial.makeTrials(for: group, paths)
         let last = trials.isEmpty ? state.trialTime : state.startTime
         // Allow the test to run an hour early, because a daily backup could otherwise postpone it by a day.
         guard WallTime.currentSeconds() + 3_600 - Int(last) >= ScheduledBackup.trialSeconds else { return }
-        guard let backup = try restic.backups().lastMadeBackup(of: volumes[0]) else {
+        guard let backup = try restic.listBackups().mostRecentlyCreatedBackup(of: volumes[0]) else {
             throw CommandError("the repository doesn't list the new backup", fix: "inspect it with restic")
         }
         let tree = try restic.restore(backup, into: store)
         try updateBackupRecords { $0.trialTime = UInt64(WallTime.currentSeconds()) }
-        for trial in trials { try trial.runTrialInstance(on: tree) }
+        for trial in trials { try trial.testRestoredVolumes(in: tree) }
         if !trials.isEmpty { try updateBackupRecords { $0.startTime = UInt64(WallTime.currentSeconds()) } }
     }
 
     private func runPreBackupCommand(of owner: WorkloadSpec) throws {
         guard let before = owner.placement.data.backup?.before, !before.isEmpty,
-            !VolumeWriters(of: owner.volumes, in: paths).launches.isEmpty
+            !VolumeWriterProcesses(of: owner.volumes, in: paths).launches.isEmpty
         else { return }
         let places = ["--runtime-dir", paths.runtime, "--state-dir", paths.state]
         let run = try ExternalToolResult.run(
@@ -193,7 +199,7 @@ package struct ScheduledBackup {
             ])
         guard run.hasSucceeded else {
             throw CommandError(
-                "the backup's before: command failed: \(ImageToolErrors.lastErrorMessage(run.errorOutput))",
+                "the backup's before: command failed: \(ImageToolErrorTranslator.lastErrorMessage(inToolOutput: run.errorOutput))",
                 fix: "test the command with mesh exec")
         }
     }
@@ -201,7 +207,7 @@ package struct ScheduledBackup {
     private func updateBackupRecords(_ change: (inout VolumeRecord.BackupStatus) -> Void) throws {
         for volume in volumes {
             try VolumeRecordStore(paths: paths).update(volume) {
-                $0.backups = $0.backups.resetUnlessMatching(settings)
+                $0.backups = $0.backups.emptiedIfDestinationOrKeyChanged(settings)
                 change(&$0.backups)
             }
         }

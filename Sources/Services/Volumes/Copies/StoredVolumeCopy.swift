@@ -22,7 +22,7 @@ package struct StoredVolumeCopy {
     /// The file that temporarily stores an incoming snapshot's `VolumeRecord`. The file exists from just before the snapshot is
     /// committed until the record is published.
     private var offerFile: String { store.directory + StoredVolumeCopy.offerName }
-    private var receiver: CopyReceiver { CopyReceiver(of: volumes, in: store) }
+    private var receiver: SnapshotCopyReceiver { SnapshotCopyReceiver(of: volumes, in: store) }
 
     /// Opens the copy, and blocks until no other process uses it.
     package init(of volumes: [String], _ paths: MeshPaths) throws {
@@ -45,13 +45,17 @@ package struct StoredVolumeCopy {
         try finishTransfer()
         // If this host can't use the copy's file owners, fail only if the offered snapshot is the one already stored. A newer
         // snapshot may have fewer owners.
-        if let failure = try checkFileOwners(), matchesDigest(digest) { throw failure }
-        do { try receiver.receive(digest, over: link) { try stageRecord(record, digest) } } catch let unusable
-            as SnapshotOwners.UnusableOwnersError
+        if let failure = try checkAndRecordFileOwnerMapping(), matchesDigest(digest) { throw failure }
+        do {
+            try receiver.receiveSnapshot(digest: digest, over: link) {
+                try stageOfferedRecord(record, digest: digest)
+            }
+        } catch let unusable
+            as HighestSnapshotOwnerIDs.UnusableOwnersError
         {
             throw unusable.error
         }
-        try commitRecord(record)
+        try commitOfferedRecord(record)
     }
 
     private func matchesDigest(_ digest: [UInt8]) -> Bool {
@@ -60,12 +64,12 @@ package struct StoredVolumeCopy {
 
     /// Checks whether this host can map the copy's file owners, and stores the result in the copy's record, so that other hosts
     /// don't rely on a copy that can't be unpacked.
-    private func checkFileOwners() throws -> CommandError? {
+    private func checkAndRecordFileOwnerMapping() throws -> CommandError? {
         guard var held = record else { return nil }
         var failure: CommandError?
         // Ignore errors that aren't about file owners, because the next transfer repairs a damaged index.
-        do { try receiver.requireUsableOwners() } catch {
-            failure = (error as? SnapshotOwners.UnusableOwnersError)?.error
+        do { try receiver.requireUsableFileOwners() } catch {
+            failure = (error as? HighestSnapshotOwnerIDs.UnusableOwnersError)?.error
         }
         if held.trouble != failure?.what ?? "" {
             held.trouble = failure?.what ?? ""
@@ -76,22 +80,22 @@ package struct StoredVolumeCopy {
 
     /// Stores the offered `VolumeRecord` if the copy already matches `digest` and is usable. Returns whether the record was
     /// stored. The record may name an old version of the data, which is harmless because the copy's content doesn't change.
-    package func confirmUnchanged(_ offered: VolumeRecord, _ digest: [UInt8]) throws -> Bool {
+    package func storeRecordIfContentUnchanged(_ offered: VolumeRecord, digest: [UInt8]) throws -> Bool {
         try finishTransfer()
-        guard let held = record, CopyRules.isSameVersion(offered, as: held),
+        guard let held = record, VolumeCopyRetentionRules.isSameDataVersion(offered, asStoredCopy: held),
             VolumeRecordStore(paths: paths).recordsOfCopies(containing: volumes).count == 1,
-            matchesDigest(digest), try checkFileOwners() == nil
+            matchesDigest(digest), try checkAndRecordFileOwnerMapping() == nil
         else { return false }
-        try commitRecord(offered)
+        try commitOfferedRecord(offered)
         return true
     }
 
-    func stageRecord(_ record: VolumeRecord, _ digest: [UInt8]) throws {
+    func stageOfferedRecord(_ record: VolumeRecord, digest: [UInt8]) throws {
         try KeyFiles.writeAtomically(offerFile, CBOR.array([.bytes(digest), record.item]).encoded())
     }
 
-    func commitRecord(_ record: VolumeRecord) throws {
-        try StoredPostgresLog(of: volumes, paths).rebase(ontoSnapshot: record, in: store.directory)
+    func commitOfferedRecord(_ record: VolumeRecord) throws {
+        try StoredPostgresLog(of: volumes, paths).recordSnapshotAndTrimLog(record, in: store.directory)
         unlink(offerFile)
     }
 
@@ -104,14 +108,15 @@ package struct StoredVolumeCopy {
         if let offer = try? CBORFields(array: CBOR(canonical: bytes)),
             offer[0]?.asBytes == BLAKE2b.hash(index)
         {
-            try commitRecord(VolumeRecord(offer.item(1)))
+            try commitOfferedRecord(VolumeRecord(offer.item(1)))
         }
         unlink(offerFile)
     }
 
     /// Returns whether a transfer is being committed, or was interrupted during its commit. Opening the copy completes it.
-    package static func hasUnfinishedTransfer(_ record: VolumeRecord, _ paths: MeshPaths) -> Bool {
-        FileStatus(SnapshotStore.directory(.copy, of: record.volumes, in: paths) + offerName) != nil
+    package static func hasUnfinishedTransferCommit(_ record: VolumeRecord, _ paths: MeshPaths) -> Bool {
+        FileStatus(SnapshotStore.directoryPath(for: .copy, volumes: record.volumes, in: paths) + offerName)
+            != nil
     }
 
     // MARK: Adopting and removing the copy
@@ -122,12 +127,12 @@ package struct StoredVolumeCopy {
     ///   - wanted: the copy's volumes to turn into live volumes.
     ///   - departed: the volumes to split off into a separate copy. Volumes in neither list are set aside.
     ///   - takeover: the failover details to store in each volume's record, if the copy replaces a lost home host.
-    package func adoptAsLiveVolumes(
+    package func convertToLiveVolumes(
         _ record: VolumeRecord, only wanted: [String], splittingOff departed: [String] = [],
         takeover: VolumeRecord.TakeoverRecord? = nil
     ) throws {
         let kept = wanted.filter(volumes.contains).map { ManagedVolume($0, in: paths) }
-        guard VolumeWriters(of: wanted, in: paths).launches.isEmpty else {
+        guard VolumeWriterProcesses(of: wanted, in: paths).launches.isEmpty else {
             throw CommandError(
                 "a program on this host is using \(wanted.joined(separator: ", "))",
                 fix: "stop the program first")
@@ -135,10 +140,12 @@ package struct StoredVolumeCopy {
         for volume in kept { try volume.requireNoMounts() }
         // Continue if `departed` can't be split off into a separate copy. The services must start even if the disk has no space
         // for that copy's index.
-        let isSplit: Bool = !departed.isEmpty && (try? splitOffVolumes(departed, from: record)) != nil
+        let isSplit: Bool =
+            !departed.isEmpty && (try? createSeparateCopy(ofVolumes: departed, from: record)) != nil
         let needed: [String] = wanted + (isSplit ? departed : [])
-        try unpack(record, requiresSinglePointInTime: true) { tree in
-            try setAsideVolumes(volumes.filter { !needed.contains($0) }, in: tree, writtenBy: record.source)
+        try unpackAndRemoveCopy(record, requiresSinglePointInTime: true) { tree in
+            try moveToSetAsidePaths(
+                volumes: volumes.filter { !needed.contains($0) }, in: tree, writtenBy: record.source)
             for volume in kept {
                 try volume.replaceContent(
                     with: "\(tree)/\(volume.name)", lineage: record.lineages[volume.qualifiedName], paths)
@@ -157,30 +164,30 @@ package struct StoredVolumeCopy {
     /// another name) instead.
     ///
     /// - Parameter departed: the volumes to split off into a separate copy before the deletion.
-    package func removeOrSetAside(
+    package func removeOrSetAsideObsoleteCopy(
         homeLineages lineages: [String: VolumeLineage], home: String, splittingOff departed: [String]
     ) throws {
         guard let record, departed != volumes else { return }
-        let mayDelete: Bool? = try? CopyRules.mayDelete(
-            record, after: lineages,
+        let mayDelete: Bool? = try? VolumeCopyRetentionRules.mayDeleteSupersededCopy(
+            record, offeredLineages: lineages,
             localCopies: VolumeRecordStore(paths: paths).recordsOfCopies(containing: volumes)
         ) {
-            try HostVolumeInventory.lineages(on: home, paths)
+            try HostVolumeInventory.fetchUnblockedVolumeLineages(on: home, paths)
         }
-        // `mayDelete` is nil if the home host didn't respond. Keep the copy until the next attempt.
+        // `mayDeleteSupersededCopy` is nil if the home host didn't respond. Keep the copy until the next attempt.
         guard let mayDelete else { return }
-        guard mayDelete else { return try setAside(record) }
-        if !departed.isEmpty { try splitOffVolumes(departed, from: record) }
-        try remove(record)
+        guard mayDelete else { return try unpackAsSetAsideVolumes(record) }
+        if !departed.isEmpty { try createSeparateCopy(ofVolumes: departed, from: record) }
+        try removeCopyAndRecord(record)
     }
 
     /// Creates a separate copy of some volumes. It is hard-linked to this copy's files, so this copy must be removed next.
-    private func splitOffVolumes(_ titles: [String], from record: VolumeRecord) throws {
+    private func createSeparateCopy(ofVolumes titles: [String], from record: VolumeRecord) throws {
         try receiver.replayJournal()
         let names: [[UInt8]] = titles.map { Array(ManagedVolume($0, in: paths).name.utf8) }
         let index: SnapshotIndex = try SnapshotStore.readIndex(at: indexFile).subset(volumes: names)
         let target = try SnapshotStore(.copy, of: titles, in: paths)
-        target.remove()
+        target.deleteStoreDirectory()
         try target.createDirectories()
         for (id, node) in index.nodes where node.isFile {
             let file: String = SnapshotStore.contentFilePath(ofNode: id, in: target.directory)
@@ -198,9 +205,9 @@ package struct StoredVolumeCopy {
     }
 
     /// Unpacks the copy into set-aside volumes (volumes kept under other names), to preserve writes that the home host lacks.
-    package func setAside(_ record: VolumeRecord) throws {
-        try unpack(record, requiresSinglePointInTime: false) { tree in
-            try setAsideVolumes(volumes, in: tree, writtenBy: record.source)
+    package func unpackAsSetAsideVolumes(_ record: VolumeRecord) throws {
+        try unpackAndRemoveCopy(record, requiresSinglePointInTime: false) { tree in
+            try moveToSetAsidePaths(volumes: volumes, in: tree, writtenBy: record.source)
         }
         AgentLog.write(
             "setting aside the copy of \(volumes.joined(separator: ", ")): "
@@ -208,7 +215,9 @@ package struct StoredVolumeCopy {
         )
     }
 
-    private func setAsideVolumes(_ titles: [String], in tree: String, writtenBy source: String) throws {
+    private func moveToSetAsidePaths(volumes titles: [String], in tree: String, writtenBy source: String)
+        throws
+    {
         for volume in titles.map({ ManagedVolume($0, in: paths) })
         where FileStatus("\(tree)/\(volume.name)", followsLink: false) != nil {
             try volume.moveContent(
@@ -221,7 +230,7 @@ package struct StoredVolumeCopy {
     /// - Parameters:
     ///   - keepsOnePoint: whether all volumes must be from a single point in time. That is required if services will start on them.
     ///   - take: receives the path of a directory that contains each volume under its name.
-    private func unpack(
+    private func unpackAndRemoveCopy(
         _ record: VolumeRecord, requiresSinglePointInTime keepsOnePoint: Bool, _ take: (String) throws -> Void
     ) throws {
         try receiver.replayJournal()
@@ -229,7 +238,7 @@ package struct StoredVolumeCopy {
         // must not touch those files. An interrupted attempt may have renamed the directory already.
         let taken = try SnapshotStore(.taken, of: volumes, in: paths)
         if FileStatus(indexFile) != nil {
-            taken.remove()
+            taken.deleteStoreDirectory()
             guard DurableFileOperations.rename(store.directory, to: taken.directory) else {
                 throw DiskSpace.writeError(taken.directory)
             }
@@ -238,7 +247,7 @@ package struct StoredVolumeCopy {
             // Set aside the database's writes that are newer than the snapshot. Only log a failure, because the services must
             // start even if the disk has no space for a second version of the database.
             do {
-                try StoredPostgresLog(of: volumes, paths).setAsideLaterWrites(
+                try StoredPostgresLog(of: volumes, paths).setAsideVolumeWithNewerWrites(
                     snapshotDirectory: taken.directory, sourceHost: record.source)
             } catch {
                 AgentLog.write(
@@ -247,16 +256,16 @@ package struct StoredVolumeCopy {
         } else {
             try StoredPostgresLog(of: volumes, paths).merge(intoSnapshotAt: taken.directory)
         }
-        try take(try SnapshotUnpacking.unpack(taken.directory))
+        try take(try SnapshotUnpacker.unpack(taken.directory))
         VolumeRecordStore(paths: paths).remove(record)
-        taken.remove()
+        taken.deleteStoreDirectory()
     }
 
-    package func remove(_ record: VolumeRecord) throws {
+    package func removeCopyAndRecord(_ record: VolumeRecord) throws {
         try StoredPostgresLog(of: volumes, paths).remove()
         VolumeRecordStore(paths: paths).remove(record)
-        store.remove()
-        try SnapshotStore(.taken, of: volumes, in: paths).remove()
+        store.deleteStoreDirectory()
+        try SnapshotStore(.taken, of: volumes, in: paths).deleteStoreDirectory()
     }
 
     /// Returns the leftover directories that haven't been modified for an hour. Such a directory remains when an initial copy, a
@@ -267,7 +276,7 @@ package struct StoredVolumeCopy {
         -> [String]
     {
         let known: [String] = copies.flatMap { copy in
-            [.copy, .taken].map { SnapshotStore.directory($0, of: copy.volumes, in: paths) }
+            [.copy, .taken].map { SnapshotStore.directoryPath(for: $0, volumes: copy.volumes, in: paths) }
         }
         return FileBytes.entryNames(inDirectory: paths.snapshotsDirectory).filter {
             ($0.hasPrefix("copy-") || $0.hasPrefix("taken-")) && !$0.hasSuffix(".lock")

@@ -35,18 +35,18 @@ struct DatabaseFileDetector {
         ".sh", ".sql", ".txt", ".md", ".signal",
     ]
 
-    private let root: FileLocation
+    private let root: ParentRelativeFileLocation
     /// A cache of whether each examined directory belongs to a database, keyed by relative path.
     private var directories: [String: Bool] = [:]
 
-    init(in root: FileLocation) { self.root = root }
+    init(in root: ParentRelativeFileLocation) { self.root = root }
 
     /// Whether writing or removing this path would change a database. The path needn't exist.
     mutating func belongsToDatabase(_ path: String) -> Bool {
         let parts: [Substring] = path.split(separator: "/")
         let name: String = parts.last.map(String.init) ?? ""
         let head: [UInt8]? = leadingBytes(of: path)
-        if let head, isDatabaseFile(path, head) { return true }
+        if let head, looksLikeDatabaseFile(path, leadingBytes: head) { return true }
         for ending in DatabaseFileDetector.logEndings where path.hasSuffix(ending) {
             let main: String = String(path.dropLast(ending.count))
             if head != nil || self.leadingBytes(of: main) != nil { return true }
@@ -65,7 +65,7 @@ struct DatabaseFileDetector {
         return exists(path) || depth < parts.count - 1 || name.first?.isNumber == true
     }
 
-    private func isDatabaseFile(_ path: String, _ head: [UInt8]) -> Bool {
+    private func looksLikeDatabaseFile(_ path: String, leadingBytes head: [UInt8]) -> Bool {
         let name: String = path.lowercased()
         return DatabaseFileDetector.signatures.contains { head.dropFirst($0.offset).starts(with: $0.bytes) }
             || DatabaseFileDetector.endings.contains(where: name.hasSuffix)
@@ -86,8 +86,8 @@ struct DatabaseFileDetector {
 
     private func exists(_ path: String) -> Bool { state(of: path) != nil }
 
-    private func state(of path: String) -> FileState? {
-        root.descendant(path).flatMap { FileState($0.name, in: $0.parent, hashes: false) }
+    private func state(of path: String) -> FileFingerprint? {
+        root.descendant(path).flatMap { FileFingerprint($0.name, in: $0.parent, hashes: false) }
     }
 
     /// The first bytes of a regular file; nil for any other path.

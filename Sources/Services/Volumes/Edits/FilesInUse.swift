@@ -14,8 +14,10 @@ struct FilesInUse: Equatable {
 
 extension FilesInUse {
     init(of volume: ManagedVolume, _ paths: MeshPaths) {
-        let processes: [pid_t] = VolumeWriters(of: [volume.qualifiedName], in: paths, withReaders: true)
-            .processes()
+        let processes: [pid_t] = VolumeWriterProcesses(
+            of: [volume.qualifiedName], in: paths, withReaders: true
+        )
+        .programProcessIDs()
         guard !processes.isEmpty else { return }
         // An inode number identifies a file only together with its device.
         let directory: String = FilePath.resolvingSymlinks(volume.directory)

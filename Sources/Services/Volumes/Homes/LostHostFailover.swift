@@ -18,7 +18,7 @@ package struct LostHostFailover {
 
     private let host: String
     private var moves: [ManualFailoverPlan] = []
-    private let view: DomainVolumeView
+    private let view: VolumePlacementView
 
     /// Plans where each of the lost host's services restarts.
     ///
@@ -50,19 +50,21 @@ package struct LostHostFailover {
             let index: Int? = typed.firstIndex { group.workloads.contains($0.description) }
             let age: String? = index.flatMap { $0 < empty.count ? nil : accepted[$0 - empty.count].age }
             let consent: ManualFailoverPlan.AcceptedDataLoss? =
-                index == nil ? nil : try age.map(RankedVolumeCopies.parseAcceptAgeOption) ?? .empty
-            do throws(ManualFailoverPlan.Refusal) {
+                index == nil ? nil : try age.map(VolumeDataRanking.parseAcceptAgeOption) ?? .empty
+            do throws(ManualFailoverPlan.FailoverRefusal) {
                 if let move = try ManualFailoverPlan(of: group, consent: consent, view) { moves.append(move) }
             } catch { throw commandError(for: error, group, age: age ?? "") }
         }
     }
 
-    private func commandError(for refusal: ManualFailoverPlan.Refusal, _ group: VolumeGroup, age: String)
+    private func commandError(
+        for refusal: ManualFailoverPlan.FailoverRefusal, _ group: VolumeGroup, age: String
+    )
         -> CommandError
     {
         let spec: WorkloadSpec = group.members[0].spec
         let name: WorkloadName = spec.workload
-        let copies: RankedVolumeCopies = view.copies(of: group.volumes, home: group.home)
+        let copies: VolumeDataRanking = view.rankedCopies(of: group.volumes, homeHost: group.home)
         switch refusal {
         case .hasData(let other):
             return CommandError(
@@ -83,7 +85,7 @@ package struct LostHostFailover {
         }
     }
 
-    private func startDescription(of move: ManualFailoverPlan) -> String {
+    private func describeStartingData(of move: ManualFailoverPlan) -> String {
         guard let data = move.data else {
             return move.consent == nil ? "starts" : "starts with an empty volume"
         }
@@ -93,7 +95,7 @@ package struct LostHostFailover {
             data.lacking.isEmpty ? "" : "an empty \(data.lacking.joined(separator: ", ")), and with "
         return
             "starts with \(empty)\(kind), which "
-            + "\(view.copies(of: move.group.volumes, home: move.group.home).ageDescription(of: data)),"
+            + "\(view.rankedCopies(of: move.group.volumes, homeHost: move.group.home).ageDescription(of: data)),"
     }
 
     /// Starts the lost host's workloads on other hosts. Also records that the lost host no longer runs anything, regardless of
@@ -120,7 +122,7 @@ package struct LostHostFailover {
     }
 
     private func requireMajority(of hosts: [DomainHosts.Host]) throws(CommandError) {
-        guard let move = moves.first(where: { $0.needsConfirmation(knownHosts: hosts) }) else { return }
+        guard let move = moves.first(where: { $0.needsUserConfirmation(knownHosts: hosts) }) else { return }
         let living = hosts.count(where: \.isAlive)
         throw CommandError(
             "only \(living) of \(hosts.count) hosts are reachable, "
@@ -138,16 +140,19 @@ package struct LostHostFailover {
                     let notice =
                         "\(move.group.title): the copy on \(move.home) is \(held.ageText) old, and later writes are missing"
                     UserNotices.send(Table.sanitized("mesh: \(notice)") + "\n")
-                    try LostHostFailover.requestCopyAdoption(
+                    try LostHostFailover.requestCopyPromotion(
                         held, of: move.group, on: move.home, hosts.runner.paths, tries: 8)
                 }
                 if move.needsAcceptance {
-                    try VolumeRecovery.acceptCurrentData(
-                        move.group, move.consent == .empty ? .empty : .all, on: move.home, hosts.runner.paths)
+                    try VolumeRecovery.acceptCurrentDirectories(
+                        of: move.group, scope: move.consent == .empty ? .empty : .all, on: move.home,
+                        hosts.runner.paths)
                 }
                 try move.group.setHomeHost(move.home, hosts)
-                if move.data?.held?.hasSeveralParts == true { reportLaterWrites(of: move, hosts) }
-                begun += move.group.workloads.map { "\($0) \(startDescription(of: move)) on \(move.home)" }
+                if move.data?.held?.hasSeveralParts == true { warnOfSetAsideLaterWrites(of: move, hosts) }
+                begun += move.group.workloads.map {
+                    "\($0) \(describeStartingData(of: move)) on \(move.home)"
+                }
             } catch {
                 failures +=
                     Table.sanitized("mesh: cannot start \(move.group.title): \(CommandError(error))") + "\n"
@@ -156,7 +161,7 @@ package struct LostHostFailover {
         return (begun, failures)
     }
 
-    private func reportLaterWrites(of move: ManualFailoverPlan, _ hosts: DomainHosts) {
+    private func warnOfSetAsideLaterWrites(of move: ManualFailoverPlan, _ hosts: DomainHosts) {
         let known: Set<String> = view.status(of: move.home)?.volumes ?? []
         for title
             in (try? HostVolumeInventory.fetchInventory(move.home, hosts.runner.paths).volumes.subtracting(
@@ -166,7 +171,7 @@ package struct LostHostFailover {
             ?? []
         {
             guard move.group.volumes.contains(where: { title.hasPrefix($0 + "@") }),
-                let advice = ManagedVolume.laterWritesAdvice(forVersion: title)
+                let advice = ManagedVolume.newerDatabaseWritesAdvice(forVersion: title)
             else { continue }
             UserNotices.send(Table.sanitized("mesh: \(title) \(advice)") + "\n")
         }
@@ -175,7 +180,7 @@ package struct LostHostFailover {
     /// Asks `host` to turn its copy of the volumes into live volumes. The request is retried for two reasons. After a manager's
     /// removal, `host` may not have the new root certificates and deployment orders yet. Also, a restart of the host's agent
     /// takes five seconds.
-    static func requestCopyAdoption(
+    static func requestCopyPromotion(
         _ held: VolumeRecord, of group: VolumeGroup, on host: String, _ paths: MeshPaths, tries: Int
     ) throws {
         do {
@@ -186,7 +191,7 @@ package struct LostHostFailover {
         } catch {
             guard tries > 1 else { throw error }
             sleep(1)
-            try requestCopyAdoption(held, of: group, on: host, paths, tries: tries - 1)
+            try requestCopyPromotion(held, of: group, on: host, paths, tries: tries - 1)
         }
     }
 
@@ -207,7 +212,9 @@ package struct LostHostFailover {
     /// Waits until the named services have started. Skips services whose home host is still the lost `host`.
     ///
     /// - Returns: a line of output for each service that failed to start in time.
-    package static func waitUntilStarted(_ names: [WorkloadName], exceptOn host: String, _ hosts: DomainHosts)
+    package static func waitUntilServicesStart(
+        _ names: [WorkloadName], skippingHomeHost host: String, _ hosts: DomainHosts
+    )
         throws
         -> String
     {
@@ -236,8 +243,8 @@ package struct LostHostFailover {
     ///
     /// - Parameter names: the services that the removed host was supposed to run, as determined before the removal.
     /// - Returns: a report on which services have started and which are waiting, and whether all services are running.
-    package static func startServicesAfterRemoval(
-        of host: String, services names: [WorkloadName], _ paths: MeshPaths
+    package static func restartServicesOfRemovedHost(
+        _ host: String, services names: [WorkloadName], _ paths: MeshPaths
     )
         -> (text: String, areRunning: Bool)
     {
@@ -258,7 +265,8 @@ package struct LostHostFailover {
             }
             let (begun, failures) = try LostHostFailover(host, empty: [], accepted: [], hosts)
                 .performFailovers(hosts)
-            let problems: String = failures + (try waitUntilStarted(names, exceptOn: host, hosts))
+            let problems: String =
+                failures + (try waitUntilServicesStart(names, skippingHomeHost: host, hosts))
             UserNotices.send(problems)
             let waiting = try WaitingWorkload.all(hosts).filter { $0.home == host }
             return (

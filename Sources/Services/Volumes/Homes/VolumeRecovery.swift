@@ -13,12 +13,12 @@ import Workloads
 
 package enum VolumeRecovery {
     /// Makes `host` accept whatever its directories of the group's volumes now contain as the valid data.
-    package static func acceptCurrentData(
-        _ group: VolumeGroup, _ acceptance: HostMessage.VolumeAcceptanceScope, on host: String,
+    package static func acceptCurrentDirectories(
+        of group: VolumeGroup, scope acceptance: HostMessage.VolumeAcceptanceScope, on host: String,
         _ paths: MeshPaths
     ) throws {
         guard !host.isEmpty, host != ImageServerWorkload.localHostName(paths) else {
-            return try VolumeExaminer(group, paths).acceptCurrentData(acceptance)
+            return try VolumeDataVerifier(group, paths).acceptCurrentVolumeContents(scope: acceptance)
         }
         try CommandError.withHostPrefix(host) {
             try AuthenticatedHostConnection(to: host, paths).request(
@@ -27,8 +27,8 @@ package enum VolumeRecovery {
     }
 
     /// Unblocks the group's blocked volumes by accepting their current content, so that the service starts with that content.
-    package static func acceptBlockedVolumes(_ group: VolumeGroup, _ hosts: DomainHosts) throws {
-        try acceptCurrentData(group, .held, on: group.home, hosts.runner.paths)
+    package static func unblockVolumesWithCurrentData(of group: VolumeGroup, _ hosts: DomainHosts) throws {
+        try acceptCurrentDirectories(of: group, scope: .held, on: group.home, hosts.runner.paths)
         // Update the deployment order if it still has the ID of an earlier machine that had this host name. The stale ID would
         // block the next new volume.
         let machine: UInt64? = try hosts.fetchDomainVolumeView().status(of: group.home)?.details.machine
@@ -40,9 +40,11 @@ package enum VolumeRecovery {
     }
 
     /// Returns the group that uses `volume`, or nil if there is none or its home host is unreachable.
-    package static func groupWithLiveHome(_ volume: String, _ paths: MeshPaths) throws -> (
-        VolumeGroup, DomainHosts
-    )? {
+    package static func volumeGroupWithReachableHome(containing volume: String, _ paths: MeshPaths) throws
+        -> (
+            VolumeGroup, DomainHosts
+        )?
+    {
         guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
             let group = try hosts.volumeGroups().first(where: { $0.volumes.contains(volume) }),
             try HostStatusLookup.isAlive(group.home, hosts)
@@ -52,7 +54,7 @@ package enum VolumeRecovery {
 
     /// Throws if a running service uses `volume`, because its content must not be replaced while in use.
     package static func requireNotRunning(_ volume: String, _ paths: MeshPaths) throws {
-        guard let (group, hosts) = try groupWithLiveHome(volume, paths) else { return }
+        guard let (group, hosts) = try volumeGroupWithReachableHome(containing: volume, paths) else { return }
         // Check only the services that use this volume, because the restore itself stops the project's other services.
         let part: VolumeGroup = group.subgroup(containingVolume: volume)
         guard !part.members.allSatisfy(\.isStopped),
@@ -65,7 +67,8 @@ package enum VolumeRecovery {
 
     /// Returns the services that mount `volume` but needn't be stopped for a restore. These services are already stopped, or are
     /// waiting for a blocked volume.
-    static func idleServices(mounting volume: String, in group: VolumeGroup, _ hosts: DomainHosts) throws
+    static func stoppedOrBlockedServices(mounting volume: String, in group: VolumeGroup, _ hosts: DomainHosts)
+        throws
         -> [String]
     {
         let users: [VolumeGroup.Member] = group.members.filter { $0.spec.volumes.contains(volume) }
@@ -73,32 +76,35 @@ package enum VolumeRecovery {
         return users.filter { user in
             guard !user.isStopped, let home else { return true }
             return user.spec.volumes.contains { home.details.lineages?[$0]?.hold != nil }
-                && !VolumeGroup(members: [user]).assignments(on: home).contains { $0.standing == .ready }
+                && !VolumeGroup(members: [user]).memberAssignments(on: home).contains {
+                    $0.standing == .ready
+                }
         }.map(\.spec.workload.description)
     }
 
     /// Refuses to restore a backup on a host where its services can't continue.
     ///
     /// - Parameter restored: all volumes that the command restores.
-    static func requireUsableOnThisHost(_ volume: String, restoring restored: [String], _ paths: MeshPaths)
+    static func requireServicesCanMoveHere(volume: String, restoring restored: [String], _ paths: MeshPaths)
         throws
     {
         guard let own = ImageServerWorkload.localHostName(paths),
-            let (group, hosts) = try groupWithLiveHome(volume, paths),
+            let (group, hosts) = try volumeGroupWithReachableHome(containing: volume, paths),
             group.home != own
         else { return }
         let lacking: [String] = group.volumes.filter {
             !restored.contains($0) && FileStatus(ManagedVolume($0, in: paths).directory) == nil
         }
         let reason: String? =
-            try obstacle(toMoving: group, to: own, hosts) ?? lacking.first.map { "the backup lacks \($0)" }
+            try reasonGroupCannotMove(group, to: own, hosts) ?? lacking.first.map { "the backup lacks \($0)" }
         guard let reason else { return }
         throw CommandError(
             "\(group.title) can't continue on \(own), because \(reason); nothing was changed",
             fix: "run this command on its home host \(group.home)")
     }
 
-    private static func obstacle(toMoving group: VolumeGroup, to host: String, _ hosts: DomainHosts) throws
+    private static func reasonGroupCannotMove(_ group: VolumeGroup, to host: String, _ hosts: DomainHosts)
+        throws
         -> String?
     {
         guard hosts.mayOperateAllServices(in: group) else { return "this host has no operator key for it" }
@@ -110,13 +116,13 @@ package enum VolumeRecovery {
     /// Throws while the project is moving between hosts. A backup has the whole project's data, but during a move only the
     /// services on one of the hosts would use the restored data.
     static func requireNoMoveInProgress(_ volume: String, _ paths: MeshPaths) throws {
-        guard let (group, hosts) = try groupWithLiveHome(volume, paths),
+        guard let (group, hosts) = try volumeGroupWithReachableHome(containing: volume, paths),
             hosts.mayOperateAllServices(in: group)
         else {
             return
         }
-        let view: DomainVolumeView = try hosts.fetchDomainVolumeView()
-        let changing: [WorkloadSpec] = SnapshotGroupPlanner.specsWithConflictingHomes(
+        let view: VolumePlacementView = try hosts.fetchDomainVolumeView()
+        let changing: [WorkloadSpec] = SharedSnapshotGroupPlanner.specsInGroupsWithSeveralHomes(
             in: try hosts.volumeGroups().filter {
                 $0.namespace == group.namespace && view.isAlive($0.home)
             }
@@ -134,7 +140,7 @@ package enum VolumeRecovery {
     /// host sets its volumes aside (keeps them under other names).
     ///
     /// - Returns: the new home host and the copy's record.
-    package static func useNewestCopy(_ group: VolumeGroup, _ hosts: DomainHosts) throws -> (
+    package static func failOverToNewestCopy(_ group: VolumeGroup, _ hosts: DomainHosts) throws -> (
         host: String, record: VolumeRecord
     ) {
         guard hosts.mayOperateAllServices(in: group) else {
@@ -143,8 +149,9 @@ package enum VolumeRecovery {
                 fix: OperatorRoleDiagnostics.adviceForMissingSigningKey(
                     hosts.runner.paths, keyCommand: "mesh trust operator-key"))
         }
-        let view: DomainVolumeView = try hosts.fetchDomainVolumeView()
-        guard let copy = view.restorableCopy(of: group.volumes, home: group.home), let held = copy.held else {
+        let view: VolumePlacementView = try hosts.fetchDomainVolumeView()
+        guard let copy = view.bestCopyToRestore(of: group.volumes, homeHost: group.home), let held = copy.held
+        else {
             throw CommandError(
                 "no host has a copy of \(group.volumes[0])",
                 fix: "specify an archive created by mesh volume backup, or add --backup", exitCode: 64)
@@ -174,7 +181,7 @@ package enum VolumeRecovery {
     ///
     /// - Returns: `lines`, the messages for the user; and `isUsed`, which is false if a reachable home host continues to use its
     ///   own data.
-    package static func activateRestoredData(of volume: String, _ paths: MeshPaths) throws -> (
+    package static func switchServiceToRestoredData(of volume: String, _ paths: MeshPaths) throws -> (
         lines: [String], isUsed: Bool
     ) {
         let own: String? = ImageServerWorkload.localHostName(paths)
@@ -185,15 +192,17 @@ package enum VolumeRecovery {
         else {
             return ([], true)
         }
-        var lines: [String] = BindMountOriginDirectory.restoreOriginalPaths(of: group, paths)
-        guard let own, group.home != own, let (_, hosts) = try groupWithLiveHome(volume, paths) else {
+        var lines: [String] = BindMountSourceDirectory.moveDataBackToOriginalPaths(of: group, paths)
+        guard let own, group.home != own,
+            let (_, hosts) = try volumeGroupWithReachableHome(containing: volume, paths)
+        else {
             return (lines, true)
         }
-        let view: DomainVolumeView = try hosts.fetchDomainVolumeView()
+        let view: VolumePlacementView = try hosts.fetchDomainVolumeView()
         let isWhole: Bool = group.volumes.allSatisfy {
             FileStatus(ManagedVolume($0, in: paths).directory) != nil
         }
-        if isWhole, try obstacle(toMoving: group, to: own, hosts) == nil,
+        if isWhole, try reasonGroupCannotMove(group, to: own, hosts) == nil,
             (try? requireHomeReachable(of: group, view, paths)) != nil
         {
             try group.setHomeHost(own, hosts)
@@ -211,7 +220,7 @@ package enum VolumeRecovery {
 
     /// Waits until this host's published status reflects the current state of `volumes`, because the next command chooses a home
     /// host from the statuses.
-    package static func waitUntilHostReports(_ volumes: [String], _ hosts: DomainHosts) throws {
+    package static func waitUntilHostStatusShowsVolumes(_ volumes: [String], _ hosts: DomainHosts) throws {
         let paths: MeshPaths = hosts.runner.paths
         guard let own = ImageServerWorkload.localHostName(paths) else { return }
         let isShown: Bool = try hosts.runner.wait(
@@ -239,7 +248,7 @@ package enum VolumeRecovery {
     /// Throws unless the home host accepts a connection. A host that was just partitioned is still listed as alive, and may have
     /// restarted the service. Skips the check if the home host is this host, or its release can't copy volumes.
     private static func requireHomeReachable(
-        of group: VolumeGroup, _ view: DomainVolumeView, _ paths: MeshPaths
+        of group: VolumeGroup, _ view: VolumePlacementView, _ paths: MeshPaths
     )
         throws
     {

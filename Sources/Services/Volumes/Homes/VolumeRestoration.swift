@@ -11,10 +11,10 @@ import SystemIO
 import Workloads
 
 package struct VolumeRestoration {
-    package enum Source: Equatable {
+    package enum RestoreSource: Equatable {
         case copy
         /// A backup from the repository at `place`, or from the service's configured destination if `place` is nil.
-        case backup(place: String?, BackupRules.Choice = .newest)
+        case backup(place: String?, BackupCatalog.BackupSelector = .newest)
         case file(String)
     }
 
@@ -23,11 +23,11 @@ package struct VolumeRestoration {
     /// Whether the restore has taken effect. False if a service continues to use data other than the restored backup.
     package private(set) var isInEffect: Bool = true
     package private(set) var remarks: [String] = []
-    private var pauses: [ServicePause] = []
+    private var pauses: [TemporaryServiceStop] = []
     private var isPartlyRestored: Bool = false
 
-    package init(of title: String, from source: Source, _ directories: MeshDirectories) throws {
-        do { try restore(title, from: source, directories) } catch {
+    package init(of title: String, from source: RestoreSource, _ directories: MeshDirectories) throws {
+        do { try restoreVolume(named: title, from: source, directories: directories) } catch {
             guard !isPartlyRestored else {
                 let failure = CommandError(error)
                 throw CommandError(
@@ -39,31 +39,33 @@ package struct VolumeRestoration {
         }
         for pause in pauses { try pause.resume() }
         if let hosts = DomainHosts.connectIfDomainStateReceived(directories.paths) {
-            try VolumeRecovery.waitUntilHostReports(restored.map(\.volume.qualifiedName), hosts)
+            try VolumeRecovery.waitUntilHostStatusShowsVolumes(restored.map(\.volume.qualifiedName), hosts)
         }
     }
 
-    private mutating func recordRestored(_ volumes: [ManagedVolume], _ outcome: OutcomeText) {
+    private mutating func recordRestoredVolumes(_ volumes: [ManagedVolume], outcome: OutcomeText) {
         restored += volumes.map { ($0, outcome) }
     }
 
     /// Pauses the services whose volumes are snapshotted together with `volumes`.
     ///
     /// - Parameter includesUsers: whether to also pause the services that mount `volumes`. If false, the user has already stopped them.
-    private mutating func pauseServices(
+    private mutating func pauseServicesInVolumeGroups(
         of volumes: [String], includingMountingServices includesUsers: Bool, _ paths: MeshPaths
     ) throws {
         guard pauses.isEmpty, let runner = try RunnerClient(paths) else { return }
         for volume in volumes {
             let hosts: DomainHosts =
-                try VolumeRecovery.groupWithLiveHome(volume, paths)?.1 ?? DomainHosts(own: runner)
+                try VolumeRecovery.volumeGroupWithReachableHome(containing: volume, paths)?.1
+                ?? DomainHosts(own: runner)
             guard let group = try hosts.volumeGroups().first(where: { $0.volumes.contains(volume) }) else {
                 continue
             }
             let idle: [String] =
-                includesUsers ? [] : try VolumeRecovery.idleServices(mounting: volume, in: group, hosts)
+                includesUsers
+                ? [] : try VolumeRecovery.stoppedOrBlockedServices(mounting: volume, in: group, hosts)
             let skipped: [String] = idle + pauses.flatMap(\.names).map(\.description)
-            let pause = try ServicePause(
+            let pause = try TemporaryServiceStop(
                 of: group.members.map(\.spec.workload).filter { !skipped.contains($0.description) }, hosts)
             pauses.append(pause)
             for name in pause.names {
@@ -80,12 +82,13 @@ package struct VolumeRestoration {
 
     /// Restores all volumes of a namespace. The services resume only after the last volume is restored.
     private mutating func restore(
-        project namespace: String, from place: String?, _ choice: BackupRules.Choice,
+        project namespace: String, from place: String?, _ choice: BackupCatalog.BackupSelector,
         _ directories: MeshDirectories
     ) throws {
         let paths: MeshPaths = directories.paths
         let backups = try ProjectBackups(of: namespace, from: place, paths)
-        let chosen: [(volume: String, backup: BackupRules.Backup)] = backups.selectedBackups(by: choice)
+        let chosen: [(volume: String, backup: BackupCatalog.Backup)] = backups.backupsToRestore(
+            matching: choice)
         guard !chosen.isEmpty else { throw choice.notFoundError(of: namespace) }
         let lacking: [String] = backups.volumesInUse.filter { volume in
             !chosen.contains { $0.backup.volumes.contains(volume) }
@@ -102,14 +105,17 @@ package struct VolumeRestoration {
         }
         for (volume, _) in chosen {
             try VolumeRecovery.requireNoMoveInProgress(volume, paths)
-            try VolumeRecovery.requireUsableOnThisHost(
-                volume, restoring: chosen.flatMap(\.backup.volumes), paths)
+            try VolumeRecovery.requireServicesCanMoveHere(
+                volume: volume, restoring: chosen.flatMap(\.backup.volumes), paths)
         }
         for (volume, backup) in chosen {
             let (volumes, age) = try BackupRestore.restore(
                 ManagedVolume(volume, in: paths), from: place, .id(backup.id), stopsAll: true, directories
-            ) { try pauseServices(of: chosen.map(\.volume), includingMountingServices: true, paths) }
-            recordRestored(volumes, VolumeRestoration.outcome(ofBackupAged: age))
+            ) {
+                try pauseServicesInVolumeGroups(
+                    of: chosen.map(\.volume), includingMountingServices: true, paths)
+            }
+            recordRestoredVolumes(volumes, outcome: VolumeRestoration.restoredFromBackupText(ageSeconds: age))
             isPartlyRestored = true
         }
         isPartlyRestored = false
@@ -119,20 +125,22 @@ package struct VolumeRestoration {
                 try VolumeGroup.localAndDomainVolumeGroups(in: paths).first { $0.volumes.contains(volume) }?
                     .volumes
                     ?? [])
-            try activateRestoredVolume(ManagedVolume(volume, in: paths), isBackup: true, paths)
+            try switchServicesToRestoredVolume(ManagedVolume(volume, in: paths), isBackup: true, paths)
         }
         try warnOfUnrestoredVolumes(in: namespace, paths)
     }
 
-    private static func outcome(ofBackupAged seconds: Int) -> OutcomeText {
+    private static func restoredFromBackupText(ageSeconds seconds: Int) -> OutcomeText {
         let age: String = HumanReadable.duration(seconds: seconds)
         return OutcomeText("restored from a backup (\(age) old)", json: "is as it was backed up \(age) ago")
     }
 
-    private mutating func activateRestoredVolume(_ volume: ManagedVolume, isBackup: Bool, _ paths: MeshPaths)
+    private mutating func switchServicesToRestoredVolume(
+        _ volume: ManagedVolume, isBackup: Bool, _ paths: MeshPaths
+    )
         throws
     {
-        let (lines, isUsed) = try VolumeRecovery.activateRestoredData(
+        let (lines, isUsed) = try VolumeRecovery.switchServiceToRestoredData(
             of: volume.qualifiedName, paths)
         remarks += (lines + (isBackup ? [try BackupRestore.startRestoredService(volume, paths)] : [])).filter
         {
@@ -160,8 +168,9 @@ package struct VolumeRestoration {
                 + names.joined(separator: ", "))
     }
 
-    private mutating func restore(_ title: String, from source: Source, _ directories: MeshDirectories) throws
-    {
+    private mutating func restoreVolume(
+        named title: String, from source: RestoreSource, directories: MeshDirectories
+    ) throws {
         let paths: MeshPaths = directories.paths
         let parts: [String] = title.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         if title.hasSuffix(ManagedVolume.editedFilesSuffix) {
@@ -170,7 +179,7 @@ package struct VolumeRestoration {
                 fix: "export them on its host: mesh volume backup \(title) FILE")
         }
         if source == .copy, title.contains("@") {
-            try restoreSetAsideVersion(ManagedVolume(title, in: paths), directories)
+            try restoreVolumeFromSetAsideVersion(ManagedVolume(title, in: paths), directories)
             return try warnOfUnrestoredVolumes(in: parts[0], paths)
         }
         if case .backup(let place, let choice) = source, parts.count == 1, WorkloadName.isDNSLabel(title) {
@@ -184,14 +193,16 @@ package struct VolumeRestoration {
         }
         let volume = ManagedVolume(title, in: paths)
         if source == .copy,
-            let (group, hosts) = try VolumeRecovery.groupWithLiveHome(volume.qualifiedName, paths)
+            let (group, hosts) = try VolumeRecovery.volumeGroupWithReachableHome(
+                containing: volume.qualifiedName, paths)
         {
             try VolumeRecovery.requireNotRunning(volume.qualifiedName, paths)
-            try pauseServices(of: [volume.qualifiedName], includingMountingServices: false, paths)
-            let (host, record) = try VolumeRecovery.useNewestCopy(group, hosts)
-            return recordRestored(
+            try pauseServicesInVolumeGroups(
+                of: [volume.qualifiedName], includingMountingServices: false, paths)
+            let (host, record) = try VolumeRecovery.failOverToNewestCopy(group, hosts)
+            return recordRestoredVolumes(
                 group.volumes.filter(record.volumes.contains).map { ManagedVolume($0, in: paths) },
-                OutcomeText(
+                outcome: OutcomeText(
                     "restored on \(host) from the copy of \(record.source) (\(record.ageText) old)",
                     json: "is as it was on \(record.source) \(record.ageText) ago, and \(host) is its home"))
         }
@@ -199,38 +210,45 @@ package struct VolumeRestoration {
         switch source {
         case .copy:
             try restoreFromLocalCopy(of: volume, paths)
-            try activateRestoredVolume(volume, isBackup: false, paths)
+            try switchServicesToRestoredVolume(volume, isBackup: false, paths)
         case .backup(let place, let choice):
             try VolumeRecovery.requireNoMoveInProgress(volume.qualifiedName, paths)
             let (volumes, age) = try BackupRestore.restore(
                 volume, from: place, choice, stopsAll: false, directories
             ) {
-                try pauseServices(of: [volume.qualifiedName], includingMountingServices: false, paths)
+                try pauseServicesInVolumeGroups(
+                    of: [volume.qualifiedName], includingMountingServices: false, paths)
             }
-            recordRestored(volumes, VolumeRestoration.outcome(ofBackupAged: age))
-            try activateRestoredVolume(volume, isBackup: true, paths)
+            recordRestoredVolumes(volumes, outcome: VolumeRestoration.restoredFromBackupText(ageSeconds: age))
+            try switchServicesToRestoredVolume(volume, isBackup: true, paths)
         case .file(let file):
-            try ArchiveRestore.restore(volume, from: file, paths)
-            recordRestored([volume], OutcomeText("restored from \(file)", json: "is as \(file) has it"))
-            try activateRestoredVolume(volume, isBackup: false, paths)
+            try VolumeArchiveRestorer.restore(volume, from: file, paths)
+            recordRestoredVolumes(
+                [volume], outcome: OutcomeText("restored from \(file)", json: "is as \(file) has it"))
+            try switchServicesToRestoredVolume(volume, isBackup: false, paths)
             try warnOfUnrestoredVolumes(in: volume.namespace, paths)
         }
     }
 
-    private mutating func restoreSetAsideVersion(_ aside: ManagedVolume, _ directories: MeshDirectories)
+    private mutating func restoreVolumeFromSetAsideVersion(
+        _ aside: ManagedVolume, _ directories: MeshDirectories
+    )
         throws
     {
         let paths: MeshPaths = directories.paths
-        let volume: ManagedVolume = aside.originalVolume(paths)
-        recordRestored(
+        let volume: ManagedVolume = aside.volumeOfSetAsideVersion(paths)
+        recordRestoredVolumes(
             [volume],
-            OutcomeText(
+            outcome: OutcomeText(
                 "restored from \(aside.name); the previous contents were set aside under another name",
                 json: "is as \(aside.name) had it, and its former content is set aside"))
-        guard let (group, hosts) = try VolumeRecovery.groupWithLiveHome(volume.qualifiedName, paths) else {
+        guard
+            let (group, hosts) = try VolumeRecovery.volumeGroupWithReachableHome(
+                containing: volume.qualifiedName, paths)
+        else {
             try volume.requireNotRunning(directories)
             try aside.restoreSetAsideVersion(paths)
-            return try activateRestoredVolume(volume, isBackup: false, paths)
+            return try switchServicesToRestoredVolume(volume, isBackup: false, paths)
         }
         // Reject the set-aside version only if another host is known to have it. A version that was set aside just now doesn't
         // appear in any host's status yet.
@@ -249,9 +267,9 @@ package struct VolumeRestoration {
         else {
             throw CommandError("there is no volume \"\(aside.qualifiedName)\"", fix: "see mesh volume list")
         }
-        var move = try GroupMove(group, to: group.home, hosts)
+        var move = try VolumeGroupMover(group, to: group.home, hosts)
         move.aside = aside.qualifiedName
-        _ = try move.perform(returnsToOrigin: true)
+        _ = try move.moveAndWaitForServices(replacingOriginalDirectories: true)
     }
 
     private mutating func restoreFromLocalCopy(of volume: ManagedVolume, _ paths: MeshPaths) throws {
@@ -269,10 +287,10 @@ package struct VolumeRestoration {
         record.lineages = record.lineages.mapValues {
             VolumeLineage(id: .random(in: 0 ... .max), point: $0.point)
         }
-        try StoredVolumeCopy(of: record.volumes, paths).adoptAsLiveVolumes(record, only: record.volumes)
-        recordRestored(
+        try StoredVolumeCopy(of: record.volumes, paths).convertToLiveVolumes(record, only: record.volumes)
+        recordRestoredVolumes(
             record.volumes.map { ManagedVolume($0, in: paths) },
-            OutcomeText(
+            outcome: OutcomeText(
                 "restored from the copy of \(record.source) (\(record.ageText) old)",
                 json: "is as it was on \(record.source) \(record.ageText) ago"))
     }

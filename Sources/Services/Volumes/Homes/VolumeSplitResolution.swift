@@ -1,4 +1,4 @@
-// Implements `mesh volume accept VOLUME --on HOST`, which resolves a `VolumeHomeConflict` (a volume with several home hosts) in
+// Implements `mesh volume accept VOLUME --on HOST`, which resolves a `SplitHomeVolume` (a volume with several home hosts) in
 // favor of HOST's data.
 //
 // The services' deployment orders get a later epoch. Each of the other home hosts then sets its volume aside, as any former home
@@ -15,10 +15,10 @@ import Workloads
 package enum VolumeSplitResolution {
     private static let timeoutMilliseconds: Int = 60_000
 
-    package static func resolve(_ split: VolumeHomeConflict, inFavorOf host: String, _ hosts: DomainHosts)
+    package static func resolve(_ split: SplitHomeVolume, inFavorOf host: String, _ hosts: DomainHosts)
         throws
     {
-        let group: VolumeGroup = try connectedGroup(split, hosts)
+        let group: VolumeGroup = try groupOfServicesSharingVolumes(split, hosts)
         try validateChosenHost(group, of: split, on: host, hosts)
         try group.setHomeHost(host, hosts)
         // The chosen host may block its volumes because of a copy that came from a home host that the user has just rejected.
@@ -31,12 +31,13 @@ package enum VolumeSplitResolution {
                 || group.members.allSatisfy(\.isStopped)
         }
         if try BlockedVolumeDiagnosis(among: group.volumes, home: host, hosts) != nil {
-            try VolumeRecovery.acceptCurrentData(group, .held, on: host, hosts.runner.paths)
+            try VolumeRecovery.acceptCurrentDirectories(of: group, scope: .held, on: host, hosts.runner.paths)
         }
     }
 
     /// Returns all services that are connected to the conflicting volume through shared volumes, regardless of their home hosts.
-    package static func connectedGroup(_ split: VolumeHomeConflict, _ hosts: DomainHosts) throws(CommandError)
+    package static func groupOfServicesSharingVolumes(_ split: SplitHomeVolume, _ hosts: DomainHosts)
+        throws(CommandError)
         -> VolumeGroup
     {
         var rest: [VolumeGroup] = try hosts.volumeGroups()
@@ -50,16 +51,17 @@ package enum VolumeSplitResolution {
     }
 
     private static func validateChosenHost(
-        _ group: VolumeGroup, of split: VolumeHomeConflict, on host: String, _ hosts: DomainHosts
+        _ group: VolumeGroup, of split: SplitHomeVolume, on host: String, _ hosts: DomainHosts
     ) throws(CommandError) {
-        let view: DomainVolumeView = try hosts.fetchDomainVolumeView()
+        let view: VolumePlacementView = try hosts.fetchDomainVolumeView()
         guard split.hosts.contains(host), view.isAlive(host), let status = view.status(of: host) else {
             throw CommandError(
                 "\(host) is not a home host of \(split.volume), or is not responding; nothing was changed",
                 fix: "specify a reachable host among \(split.hosts.joined(separator: ", "))")
         }
         for spec in group.members.map(\.spec) where spec.placement.home != host {
-            guard hosts.mayDeployWorkload(spec.workload), HomeGroup([spec]).meetsConditions(status),
+            guard hosts.mayDeployWorkload(spec.workload),
+                SharedHomeHostGroup([spec]).meetsAllPlacementConstraints(status),
                 !spec.mounts.contains(where: \.pinsWorkloadToHost)
             else {
                 throw CommandError(

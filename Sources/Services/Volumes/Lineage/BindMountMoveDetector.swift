@@ -30,7 +30,7 @@ struct BindMountMoveDetector {
 
     /// Records the resolved parent directory of `path`. A failure is harmless, because without the record a moved bind mount is
     /// merely blocked.
-    func recordParent(_ path: String) {
+    func recordResolvedParentDirectory(of path: String) {
         let parent: String = BindMountMoveDetector.resolvedParent(of: path)
         guard recordedParent != parent else { return }
         unlink(record)

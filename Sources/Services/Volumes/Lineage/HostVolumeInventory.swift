@@ -34,23 +34,23 @@ package enum HostVolumeInventory {
 
     /// Returns the inventory to send to another host. Re-examines each directory first, because the directory may have changed,
     /// and the other host may delete data based on the result.
-    package static func verifiedInventory(_ paths: MeshPaths) -> HostStatus {
+    package static func recheckedLocalInventory(_ paths: MeshPaths) -> HostStatus {
         var status: HostStatus = localInventory(paths)
         status.volumes.formUnion(
             ManagedVolume.all(in: paths).map(\.qualifiedName).filter {
-                ManagedVolume.laterWritesAdvice(forVersion: $0) != nil
+                ManagedVolume.newerDatabaseWritesAdvice(forVersion: $0) != nil
             })
         let records = VolumeLineageStore(paths: paths)
         for volume in (status.details.lineages ?? [:]).keys {
             status.details.lineages?[volume] = records.withLock(volume) {
                 guard var record = records.record(of: volume) else { return nil }
                 guard record.hold == nil else { return record }
-                var gate = VolumeStartCheck(
-                    sighting: (try? MarkerAttribute.observedState(
-                        of: ManagedVolume(volume, in: paths).directory))
+                var gate = VolumeDirectoryVerifier(
+                    sighting: (try? VolumeMarkerAttribute.inspectVolumeDirectory(
+                        at: ManagedVolume(volume, in: paths).directory))
                         ?? nil)
-                gate.isInUse = !VolumeWriters(of: [volume], in: paths).launches.isEmpty
-                record.hold = gate.examineDirectory(record, nonce: 0).hold
+                gate.isInUse = !VolumeWriterProcesses(of: [volume], in: paths).launches.isEmpty
+                record.hold = gate.verifyDirectory(against: record, nonce: 0).hold
                 return record
             }
         }
@@ -58,7 +58,9 @@ package enum HostVolumeInventory {
     }
 
     /// Fetches the lineages (version histories) of the volumes that exist on `host`, omitting volumes that are blocked from starting.
-    static func lineages(on host: String, _ paths: MeshPaths) throws -> [String: VolumeLineage] {
+    static func fetchUnblockedVolumeLineages(on host: String, _ paths: MeshPaths) throws -> [String:
+        VolumeLineage]
+    {
         let status: HostStatus = try fetchInventory(host, paths)
         return (status.details.lineages ?? [:]).filter {
             $0.value.hold == nil && status.volumes.contains($0.key)
@@ -79,7 +81,7 @@ package enum HostVolumeInventory {
     /// Returns the volume inventories of the hosts that respond in time, keyed by host name.
     ///
     /// - Parameter holders: the hosts to retry until the timeout; the others are queried once. If empty, all hosts are retried.
-    static func inventories(
+    static func fetchInventoriesWithCache(
         of statuses: [HostStatus], retrying holders: Set<String>, localHost own: String, _ paths: MeshPaths
     )
         -> [String: HostStatus]
@@ -119,13 +121,13 @@ package enum HostVolumeInventory {
 
     /// Records that a service is the first to start on an adopted or restored volume. The volume's other services then don't wait
     /// for other hosts' inventories either. If the volume's home host is lost, its inventory would never arrive.
-    static func recordStartOnRestoredVolume(of volume: String, _ paths: MeshPaths) {
+    static func markRestoredVolumeAsStarted(_ volume: String, _ paths: MeshPaths) {
         mkdir(paths.runtime + "/inventories", 0o700)
         // Ignore errors, because without this file the other services only start later.
         try? FileBytes.replace(restoredStartFlagPath(of: volume, paths), with: [], isDurable: false)
     }
 
-    static func didJustStartOnRestoredVolume(_ volume: String, _ paths: MeshPaths) -> Bool {
+    static func wasRestoredVolumeJustStarted(_ volume: String, _ paths: MeshPaths) -> Bool {
         isCacheFileFresh(restoredStartFlagPath(of: volume, paths))
     }
 

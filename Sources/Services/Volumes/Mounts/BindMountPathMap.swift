@@ -14,7 +14,9 @@ package struct BindMountPathMap {
     package private(set) var all: [String: String] = [:]
 
     package init(_ paths: MeshPaths) {
-        for (volume, listing) in FileListing.all(paths) { all[volume] = listing.directory }
+        for (volume, listing) in BindMountListing.loadAllSavedListings(paths: paths) {
+            all[volume] = listing.directory
+        }
         for volume in ManagedVolume.all(in: paths) where volume.isBindMountLink && !volume.name.contains("@")
         {
             all[volume.qualifiedName] = volume.linkTarget
@@ -40,7 +42,7 @@ package struct BindMountPathMap {
     ///
     /// - Parameter namespace: the namespace of the project in the current directory. The project may have been applied from a
     ///   different checkout.
-    package func volume(at text: String, namespace: String?) -> String? {
+    package func volumeName(forBindPath text: String, namespace: String?) -> String? {
         let current: String = FilePath.resolvingSymlinks(".")
         let path: String = MountRoles.absolutePath(text, in: current)
         let ofProject: String? = namespace.map { "\($0)/\(MountRoles.volumeName(ofBind: path, in: current))" }

@@ -15,7 +15,7 @@ package enum ImageDeclaredVolumes {
     /// move. A link is left at the old path, for a rollback to the workload's previous version.
     ///
     /// - Parameter isInUse: if true, the data isn't moved to another disk, because the running program would lose its files.
-    package static func convertToNamedVolume(
+    package static func convertAnonymousToNamedVolume(
         _ volume: ManagedVolume, at target: String, of owner: WorkloadName, program: String = "",
         isInUse: Bool, _ paths: MeshPaths
     ) throws(CommandError) {
@@ -34,7 +34,7 @@ package enum ImageDeclaredVolumes {
         guard moved.hasSucceeded else {
             throw CommandError(
                 "cannot convert \(target) of \(owner) to the volume \(volume.name): "
-                    + ImageToolErrors.lastErrorMessage(moved.errorOutput),
+                    + ImageToolErrorTranslator.lastErrorMessage(inToolOutput: moved.errorOutput),
                 fix: "check free disk space")
         }
         symlink(volume.directory, former)
@@ -44,7 +44,7 @@ package enum ImageDeclaredVolumes {
     /// Sets aside (keeps under another name) the volumes that a removed workload's image declared. As in Docker, the next
     /// workload of that name then starts with new volumes. Volumes that the config file protects, or that another workload uses,
     /// stay in place.
-    static func setAsideAfterRemoval(_ request: VolumeCheckRequest, _ paths: MeshPaths) throws {
+    static func setAsideVolumesOfRemovedWorkload(_ request: VolumeCheckRequest, _ paths: MeshPaths) throws {
         guard !request.isProtected else { return }
         let others: [String] = DeploymentOrderDiskReader.specs(in: paths).filter {
             $0.key != request.workload
@@ -55,7 +55,7 @@ package enum ImageDeclaredVolumes {
             guard !others.contains(volume.qualifiedName) else { continue }
             // Delete the directory if it is empty, so that nothing is set aside.
             rmdir(volume.directory)
-            try volume.setAside(paths)
+            try volume.setAsideAndRemoveRecords(paths)
         }
     }
 

@@ -27,11 +27,11 @@ extension PostgresLogPosition {
     }
 }
 
-struct PostgresLogBatch: Equatable {
+struct PostgresWALPageBatch: Equatable {
     static let pagesMaximum = 512
     static let bytesMaximum = pagesMaximum * (PostgresLog.pageBytes + 8) + 1_024
 
-    enum Outcome: UInt64 {
+    enum CatchUpStatus: UInt64 {
         /// The pages contain everything that was committed before `time`.
         case complete
         /// More pages may remain to be sent.
@@ -42,7 +42,7 @@ struct PostgresLogBatch: Equatable {
         case unusable
     }
 
-    var outcome: Outcome
+    var outcome: CatchUpStatus
     /// The log position at which this batch starts, as the copy's host requested it.
     var start = PostgresLogPosition()
     /// The time at which the batch was read, in milliseconds since 1970.
@@ -57,7 +57,7 @@ struct PostgresLogBatch: Equatable {
     }
 }
 
-extension PostgresLogBatch {
+extension PostgresWALPageBatch {
     init(canonical bytes: [UInt8]) throws(CBORError) {
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "batch of the log", atLeast: 4)
         outcome = try fields.enumCase(0)

@@ -24,16 +24,19 @@ struct PostgresControlData: Equatable {
     /// Returns nil unless the files show a running primary of version 12 or later that logs all its changes.
     init?(control: [UInt8], pidFile: [UInt8]) {
         guard control.count >= PostgresControlData.bytesRead else { return nil }
-        func field<Value: BitwiseCopyable>(_ offset: Int) -> Value {
+        func controlFileField<Value: BitwiseCopyable>(_ offset: Int) -> Value {
             control.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: offset, as: Value.self) }
         }
-        let (state, level): (UInt32, UInt32) = (field(16), field(172))
-        let (pageBytes, segmentBytes): (UInt32, UInt32) = (field(224), field(228))
+        let (state, level): (UInt32, UInt32) = (controlFileField(16), controlFileField(172))
+        let (pageBytes, segmentBytes): (UInt32, UInt32) = (controlFileField(224), controlFileField(228))
         // The first three lines of `postmaster.pid` are the process id, the data directory and the start time.
         let run = pidFile.split(separator: UInt8(ascii: "\n")).prefix(3)
-        (timeline, checkpoint, self.segmentBytes) = (field(48), field(32), Int(segmentBytes))
+        (timeline, checkpoint, self.segmentBytes) = (
+            controlFileField(48), controlFileField(32), Int(segmentBytes)
+        )
         // PostgreSQL stores 1234567.0 to check its float format. Here it verifies that the fields are at the expected offsets.
-        guard field(208) == 1_234_567.0 as Double, state == PostgresControlData.inProduction, level > 0,
+        guard controlFileField(208) == 1_234_567.0 as Double, state == PostgresControlData.inProduction,
+            level > 0,
             pageBytes == PostgresLog.pageBytes, segmentBytes.nonzeroBitCount == 1,
             (1 << 20...1 << 30).contains(segmentBytes), (0..<1 << 60).contains(checkpoint), run.count == 3
         else { return nil }
@@ -42,7 +45,7 @@ struct PostgresControlData: Equatable {
 
     private static let inProduction: UInt32 = 6
 
-    func name(ofSegment number: Int) -> String {
+    func walFileName(ofSegment number: Int) -> String {
         let perName = (1 << 32) / segmentBytes
         return [Int(timeline), number / perName, number % perName].map { part in
             let digits = String(part, radix: 16, uppercase: true)
@@ -59,7 +62,7 @@ struct PostgresLog {
     let segment: (Int) -> OpenSnapshotFile?
 
     /// Returns the log position stored in a page's header.
-    static func position(of page: some Collection<UInt8>) -> Int? {
+    static func logPosition(ofPage page: some Collection<UInt8>) -> Int? {
         let head = Array(page.prefix(16))
         return head.count < 16
             ? nil : head.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: 8, as: Int.self) }
@@ -81,7 +84,7 @@ struct PostgresLog {
     }
 
     private func isPageWritten(at position: Int) -> Bool {
-        PostgresLog.position(of: read(16, at: position)) == position
+        PostgresLog.logPosition(ofPage: read(16, at: position)) == position
     }
 
     /// The position of the last page, or nil if the page of the last checkpoint is missing.
@@ -105,7 +108,7 @@ struct PostgresLog {
         // Check that each segment's first page is still intact. A recycled segment file is overwritten from its start, and would
         // otherwise appear to end early.
         let firstPages = Set(positions.map { $0 - $0 % control.segmentBytes })
-        guard zip(pages, positions).allSatisfy({ PostgresLog.position(of: $0) == $1 }),
+        guard zip(pages, positions).allSatisfy({ PostgresLog.logPosition(ofPage: $0) == $1 }),
             firstPages.allSatisfy(isPageWritten),
             // A complete log must reach the last checkpoint. If it doesn't, the next segment is missing.
             !isComplete || positions[positions.count - 1] + PostgresLog.pageBytes > control.checkpoint

@@ -23,7 +23,7 @@ struct SnapshotPostgresCluster {
             let bytes = Array(name.utf8)
             return parent.flatMap { parent in entries.firstIndex { $0.parent == parent && $0.name == bytes } }
         }
-        func openEntry(_ entry: Int?) -> OpenSnapshotFile? {
+        func openFile(_ entry: Int?) -> OpenSnapshotFile? {
             entry.flatMap {
                 try? OpenSnapshotFile(
                     SnapshotStore.contentFilePath(ofNode: entries[$0].node, in: directory), O_RDONLY)
@@ -35,14 +35,14 @@ struct SnapshotPostgresCluster {
             let logDirectory = childEntryIndex("pg_wal", of: top),
             index.nodes[entries[logDirectory].node]?.type == S_IFDIR,
             let control = PostgresControlData(
-                control: openEntry(found[0])?.readPrefix(PostgresControlData.bytesRead) ?? [],
-                pidFile: openEntry(childEntryIndex("postmaster.pid", of: top))?.readPrefix(8_192) ?? [])
+                control: openFile(found[0])?.readPrefix(PostgresControlData.bytesRead) ?? [],
+                pidFile: openFile(childEntryIndex("postmaster.pid", of: top))?.readPrefix(8_192) ?? [])
         else { return nil }
         var segments: [Int: OpenSnapshotFile?] = [:]
         let log = PostgresLog(control: control) { number in
             if let known = segments[number] { return known }
             segments = segments.filter { $0.key >= number - 1 }
-            let file = openEntry(childEntryIndex(control.name(ofSegment: number), of: logDirectory))
+            let file = openFile(childEntryIndex(control.walFileName(ofSegment: number), of: logDirectory))
             segments[number] = .some(file)
             return file
         }
@@ -59,7 +59,7 @@ struct SnapshotPostgresCluster {
     var volume: String { String(decoding: index.volumeName(ofEntry: controlFile), as: UTF8.self) }
 
     /// Copies the cluster's volume into a separate snapshot at `target`, which shares no file with this snapshot.
-    func duplicate(into target: String) throws -> SnapshotPostgresCluster? {
+    func copyAsIndependentSnapshot(into target: String) throws -> SnapshotPostgresCluster? {
         let part: SnapshotIndex = index.subset(volumes: [Array(volume.utf8)])
         let files: [String] = part.nodes.filter(\.value.isFile).keys.map {
             SnapshotStore.contentFilePath(ofNode: $0, in: directory)
@@ -80,30 +80,30 @@ struct SnapshotPostgresCluster {
     }
 
     func openSegment(_ number: Int) -> OpenSnapshotFile? {
-        entry(ofSegment: number).flatMap {
+        indexEntry(ofWALSegment: number).flatMap {
             try? OpenSnapshotFile(SnapshotStore.contentFilePath(ofNode: $0.node, in: directory), O_RDONLY)
         }
     }
 
-    private func entry(ofSegment number: Int) -> SnapshotIndex.Entry? {
-        let name = Array(control.name(ofSegment: number).utf8)
+    private func indexEntry(ofWALSegment number: Int) -> SnapshotIndex.DirectoryEntry? {
+        let name = Array(control.walFileName(ofSegment: number).utf8)
         return index.entries.first { $0.parent == logDirectory && $0.name == name }
     }
 
     /// Returns the path of a write-ahead log segment, and adds the segment to the snapshot's index if necessary. A new segment
     /// gets the same owner as `pg_control`. The new segment's hashes are zeros; unpacking the snapshot doesn't read them.
-    mutating func addSegmentIfMissing(_ number: Int) -> String {
-        let name = Array(control.name(ofSegment: number).utf8)
-        if let entry = entry(ofSegment: number) {
+    mutating func ensureWALSegmentReturningPath(_ number: Int) -> String {
+        let name = Array(control.walFileName(ofSegment: number).utf8)
+        if let entry = indexEntry(ofWALSegment: number) {
             return SnapshotStore.contentFilePath(ofNode: entry.node, in: directory)
         }
         var id: UInt64 = 1
         while index.nodes[id] != nil { id += 1 }
-        var node = index.nodes[index.entries[controlFile].node] ?? SnapshotIndex.Node()
+        var node = index.nodes[index.entries[controlFile].node] ?? SnapshotIndex.SnapshotInode()
         node.size = control.segmentBytes
         node.content = [UInt8](repeating: 0, count: node.blocks * SnapshotIndex.hashBytes)
         index.nodes[id] = node
-        index.entries.append(SnapshotIndex.Entry(parent: logDirectory, name: name, node: id))
+        index.entries.append(SnapshotIndex.DirectoryEntry(parent: logDirectory, name: name, node: id))
         // Remove any file with this number that an interrupted transfer has left.
         unlink(SnapshotStore.contentFilePath(ofNode: id, in: directory))
         return SnapshotStore.contentFilePath(ofNode: id, in: directory)

@@ -65,7 +65,7 @@ package struct StoredPostgresLog {
 
     /// Returns the log's saved state if the log continues the snapshot, or nil otherwise. The log must come from the same run of
     /// the PostgreSQL server as the snapshot, and must include the snapshot's last log page.
-    private func state(continuing cluster: SnapshotPostgresCluster) -> State? {
+    private func storedStateIfLogContinues(_ cluster: SnapshotPostgresCluster) -> State? {
         state.flatMap {
             $0.end.identity == cluster.control.identity && ($0.start...$0.end.page).contains(cluster.end)
                 ? $0 : nil
@@ -79,17 +79,17 @@ package struct StoredPostgresLog {
     // MARK: Receiving
 
     /// Saves the metadata (`VolumeRecord`) of a newly received snapshot, and drops the log pages that the snapshot already includes.
-    func rebase(ontoSnapshot snapshot: VolumeRecord, in directory: String) throws {
+    func recordSnapshotAndTrimLog(_ snapshot: VolumeRecord, in directory: String) throws {
         var record = snapshot
-        record.lineages = CopyRules.mergedLineages(
-            after: snapshot.lineages, over: self.record?.lineages ?? [:])
+        record.lineages = VolumeCopyRetentionRules.latestLineages(
+            offered: snapshot.lineages, stored: self.record?.lineages ?? [:])
         guard let cluster = try SnapshotPostgresCluster(in: directory) else {
             remove()
             return try VolumeRecordStore(paths: paths).saveRecord(record)
         }
         var end = PostgresLogPosition(
             identity: cluster.control.identity, page: cluster.end, snapshotTime: snapshot.time)
-        if let former = state(continuing: cluster) {
+        if let former = storedStateIfLogContinues(cluster) {
             end.page = former.end.page
             if !record.hasSeveralParts { record.time = max(record.time, self.record?.time ?? 0) }
         } else {
@@ -105,14 +105,16 @@ package struct StoredPostgresLog {
     ///
     /// - Parameter lineages: the version histories of the home host's volumes. Empty if the batch has nothing new, or comes from
     ///   an earlier release.
-    func append(_ batch: PostgresLogBatch, lineages: [String: VolumeLineage] = [:]) throws {
+    func append(_ batch: PostgresWALPageBatch, lineages: [String: VolumeLineage] = [:]) throws {
         guard var state, var record else { return }
         if !lineages.isEmpty {
             // Reject the batch if the home host's data was rolled back, because that host's log then doesn't continue this host's copy.
             let continued: [String: VolumeLineage] = record.lineages.filter {
                 !record.hasSeveralParts || lineages[$0.key] != nil
             }
-            guard CopyRules.mayDelete(continued, givenRemote: lineages) else { return }
+            guard
+                VolumeCopyRetentionRules.mayDeleteLocalData(withLineages: continued, remoteLineages: lineages)
+            else { return }
             try DiskSpace.requireSpace(batch.pages.count * PostgresLog.pageBytes, at: store.directory)
             // Store the lineages (version histories) even if the batch is ignored below. The home host treats this host's next
             // response as an acknowledgment.
@@ -126,14 +128,14 @@ package struct StoredPostgresLog {
         for (number, page) in batch.pages.enumerated() {
             let last = state.end.page
             let next = [last + PostgresLog.pageBytes, (last / state.segmentBytes + 1) * state.segmentBytes]
-            guard let position = PostgresLog.position(of: page),
+            guard let position = PostgresLog.logPosition(ofPage: page),
                 number == 0 ? position == last : next.contains(position)
             else { throw HostMessage.unexpected }
             let (segment, offset) = position.quotientAndRemainder(dividingBy: state.segmentBytes)
             let file =
                 try written[segment] ?? OpenSnapshotFile(self.segmentFilePath(segment), O_RDWR | O_CREAT)
             state.end.page = position
-            guard number > 0 || StoredPostgresLog.pageHasMoreData(page, than: file, at: offset) else {
+            guard number > 0 || StoredPostgresLog.isPageFullerThanStored(page, in: file, at: offset) else {
                 continue
             }
             if written.isEmpty {
@@ -153,7 +155,8 @@ package struct StoredPostgresLog {
     }
 
     /// Returns whether `page` has more data than the page stored at `offset`. A log page grows by overwriting its trailing zeros.
-    private static func pageHasMoreData(_ page: [UInt8], than file: OpenSnapshotFile, at offset: Int) -> Bool
+    private static func isPageFullerThanStored(_ page: [UInt8], in file: OpenSnapshotFile, at offset: Int)
+        -> Bool
     {
         guard let held = try? file.read(page.count, at: offset), held.prefix(16) == page.prefix(16) else {
             return true
@@ -166,58 +169,60 @@ package struct StoredPostgresLog {
     /// Moves the log into a snapshot that is about to become a volume. Safe to repeat after a crash.
     func merge(intoSnapshotAt directory: String) throws {
         if FileStatus(stateFile) != nil, let cluster = try SnapshotPostgresCluster(in: directory),
-            let state = state(continuing: cluster)
+            let state = storedStateIfLogContinues(cluster)
         {
-            try writeLogPages(state, into: cluster)
+            try copyStoredWALPages(state, into: cluster)
         }
         remove()
     }
 
     /// Preserves the logged writes that are newer than the snapshot, if there are any. The writes are applied to a duplicate of
     /// the database's volume, which is then kept under another name.
-    func setAsideLaterWrites(snapshotDirectory directory: String, sourceHost source: String) throws {
+    func setAsideVolumeWithNewerWrites(snapshotDirectory directory: String, sourceHost source: String) throws
+    {
         defer { remove() }
         guard FileStatus(stateFile) != nil, let original = try SnapshotPostgresCluster(in: directory),
-            let state = state(continuing: original), hasWrites(state, beyond: original),
+            let state = storedStateIfLogContinues(original),
+            hasWritesNewerThanSnapshot(state, cluster: original),
             let volume = volumes.map({ ManagedVolume($0, in: paths) }).first(where: {
                 $0.name == original.volume
             })
         else { return }
         let draft: String = store.directory + "/later"
         _ = try UserNamespaceRunner.removeTrees([draft])
-        guard let cluster = try original.duplicate(into: draft) else { return }
-        try writeLogPages(state, into: cluster)
+        guard let cluster = try original.copyAsIndependentSnapshot(into: draft) else { return }
+        try copyStoredWALPages(state, into: cluster)
         let place: String = volume.unusedSetAsidePath(
             writtenBy: source, suffix: ManagedVolume.laterWritesSuffix, paths)
-        try volume.moveContent("\(try SnapshotUnpacking.unpack(draft))/\(volume.name)", to: place, paths)
+        try volume.moveContent("\(try SnapshotUnpacker.unpack(draft))/\(volume.name)", to: place, paths)
     }
 
-    private func hasWrites(_ state: State, beyond cluster: SnapshotPostgresCluster) -> Bool {
+    private func hasWritesNewerThanSnapshot(_ state: State, cluster: SnapshotPostgresCluster) -> Bool {
         guard state.end.page == cluster.end else { return true }
         let (number, offset): (Int, Int) = cluster.end.quotientAndRemainder(dividingBy: state.segmentBytes)
         guard
             let page = try? OpenSnapshotFile(segmentFilePath(number), O_RDONLY).read(
                 PostgresLog.pageBytes, at: offset),
-            PostgresLog.position(of: page) == cluster.end, let held = cluster.openSegment(number)
+            PostgresLog.logPosition(ofPage: page) == cluster.end, let held = cluster.openSegment(number)
         else { return false }
-        return StoredPostgresLog.pageHasMoreData(page, than: held, at: offset)
+        return StoredPostgresLog.isPageFullerThanStored(page, in: held, at: offset)
     }
 
-    private func writeLogPages(_ state: State, into original: SnapshotPostgresCluster) throws {
+    private func copyStoredWALPages(_ state: State, into original: SnapshotPostgresCluster) throws {
         var cluster: SnapshotPostgresCluster = original
         let size = state.segmentBytes
         for number in state.start / size...state.end.page / size {
             guard let source = try? OpenSnapshotFile(segmentFilePath(number), O_RDONLY) else { continue }
-            let path = cluster.addSegmentIfMissing(number)
+            let path = cluster.ensureWALSegmentReturningPath(number)
             let target = try OpenSnapshotFile(path, O_RDWR | O_CREAT)
             try target.resize(size)
             let first = max(state.start, number * size)
             let last = min(state.end.page, (number + 1) * size - 1)
             for position in stride(from: first, through: last, by: PostgresLog.pageBytes) {
                 guard let page = try? source.read(PostgresLog.pageBytes, at: position % size),
-                    PostgresLog.position(of: page) == position,
+                    PostgresLog.logPosition(ofPage: page) == position,
                     position < state.end.page
-                        || StoredPostgresLog.pageHasMoreData(page, than: target, at: position % size)
+                        || StoredPostgresLog.isPageFullerThanStored(page, in: target, at: position % size)
                 else { continue }
                 try target.write(page, at: position % size)
             }
@@ -228,7 +233,7 @@ package struct StoredPostgresLog {
 
     func remove() {
         if unlink(stateFile) == 0 { try? DiskSpace.syncFile(store.directory) }
-        store.remove()
+        store.deleteStoreDirectory()
     }
 
     // MARK: Streaming from the home host
@@ -239,7 +244,7 @@ package struct StoredPostgresLog {
     )
         throws
     {
-        var batch: PostgresLogBatch?
+        var batch: PostgresWALPageBatch?
         var lineages: [String: VolumeLineage] = [:]
         while true {
             do {
@@ -255,8 +260,8 @@ package struct StoredPostgresLog {
                 if let batch { try log.append(batch, lineages: lineages) }
                 try link.send(.bytes(log.position.encoded()))
             }
-            guard let bytes = try? link.receive(atMost: PostgresLogBatch.bytesMaximum) else { return }
-            batch = try PostgresLogBatch(canonical: bytes)
+            guard let bytes = try? link.receive(atMost: PostgresWALPageBatch.bytesMaximum) else { return }
+            batch = try PostgresWALPageBatch(canonical: bytes)
             guard hasLineages else { continue }
             lineages = try [String: VolumeLineage](
                 CBORFields(array: CBOR(canonical: try link.receive(atMost: 1 << 20))), 0)

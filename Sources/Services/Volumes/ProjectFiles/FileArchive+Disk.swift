@@ -14,20 +14,22 @@ extension FileArchive {
     /// Returns the reason why `directory` can't be archived, or nil if it can. Reads no file contents.
     package static func archivingProblem(in directory: String) -> String? {
         guard FileStatus(directory) != nil else { return nil }
-        do { _ = try listRecursively(directory) } catch { return error.what }
+        do { _ = try listRecursivelyWithinLimits(directory) } catch { return error.what }
         return nil
     }
 
     package init(directory: String) throws(CommandError) {
         self.init(
-            try FileArchive.listRecursively(directory).map { (path, status) throws(CommandError) in
+            try FileArchive.listRecursivelyWithinLimits(directory).map {
+                (path, status) throws(CommandError) in
                 try Entry(at: "\(directory)/\(path)", as: path, status)
             })
     }
 
     /// Lists the directory recursively. Throws as soon as a count or size limit is exceeded, so that huge directories fail fast.
-    private static func listRecursively(_ top: String) throws(CommandError) -> [(path: String, status: stat)]
-    {
+    private static func listRecursivelyWithinLimits(_ top: String) throws(CommandError) -> [(
+        path: String, status: stat
+    )] {
         func archivingError(_ reason: String) -> CommandError { CommandError(reason, fix: "see mesh plan") }
         guard access(top, R_OK | X_OK) == 0 else { throw archivingError("it can't be read") }
         var (found, open, bytes): ([(String, stat)], [String], Int) = ([], [""], 0)
@@ -64,7 +66,9 @@ extension FileArchive {
     /// nothing is written through a link.
     ///
     /// - Parameter keepsModes: whether to preserve the write permissions of the group and of others.
-    package static func extract(_ entries: [Entry], into top: String, keepsModes: Bool = false)
+    package static func extract(
+        _ entries: [Entry], into top: String, keepsSharedWritePermissions keepsModes: Bool = false
+    )
         throws(FileError)
     {
         let mask: mode_t = umask(0o022)

@@ -28,7 +28,7 @@ package struct FileArchive: Equatable {
     }
 
     /// Metadata about the `mesh apply` command whose files the archive contains.
-    package struct ApplyMetadata: Equatable {
+    package struct ApplyCommandMetadata: Equatable {
         /// The names of the applied workloads. A host receives the archive only if it has operator rights for all these workloads.
         package var workloads: [String] = []
         /// The project's directory relative to the archive's root, or empty for the root itself.
@@ -47,9 +47,9 @@ package struct FileArchive: Equatable {
 
     package var entries: [Entry]
     /// The metadata of the apply, or nil in the archive of a mounted directory.
-    package var source: ApplyMetadata?
+    package var source: ApplyCommandMetadata?
 
-    package init(_ entries: [Entry], source: ApplyMetadata? = nil) {
+    package init(_ entries: [Entry], source: ApplyCommandMetadata? = nil) {
         self.entries = entries.sorted { $0.path.utf8.lexicographicallyPrecedes($1.path.utf8) }
         self.source = source
     }
@@ -83,7 +83,7 @@ package struct FileArchive: Equatable {
         }
         guard fields[1] != .null else { return }
         let row = try CBORFields(array: fields[1], of: "applied files", atLeast: 5)
-        var facts = ApplyMetadata()
+        var facts = ApplyCommandMetadata()
         (facts.workloads, facts.directory, facts.arguments) = try (row.texts(0), row.text(1), row.texts(2))
         (facts.fixedPaths, facts.salt) = try (row.texts(3), row.bytes(4))
         try row.require(facts.directory.isEmpty || facts.directory.isPlainRelativePath, "directory")

@@ -21,11 +21,11 @@ package struct ProjectArchiveTransfer {
     private static let connectMilliseconds = 8_000
     private static let answerSeconds = 120
     private let paths: MeshPaths
-    private let store: ProjectArchiveStore
+    private let store: ProjectFileArchiveStore
 
     package init(_ paths: MeshPaths) {
         self.paths = paths
-        store = ProjectArchiveStore(paths)
+        store = ProjectFileArchiveStore(paths)
     }
 
     /// Returns the other reachable hosts whose release supports project files.
@@ -52,10 +52,12 @@ package struct ProjectArchiveTransfer {
     /// Returns the archive if this host has it and `peer` may read it.
     ///
     /// - Parameter workloads: the workloads that mount the archived directory. Used only if the archive holds a mounted directory.
-    private func archiveIfPermitted(
-        digest: String, for peer: AuthenticatedHost, mountedBy workloads: @autoclosure () -> [String]
+    private func archiveBytesIfPeerMayRead(
+        digest: String, peer: AuthenticatedHost, mountedBy workloads: @autoclosure () -> [String]
     ) -> [UInt8]? {
-        guard let bytes = store.bytes(of: digest), let archive = try? FileArchive(canonical: bytes) else {
+        guard let bytes = store.readVerifiedArchiveBytes(digest: digest),
+            let archive = try? FileArchive(canonical: bytes)
+        else {
             return nil
         }
         let mayRead: Bool =
@@ -76,7 +78,8 @@ package struct ProjectArchiveTransfer {
                 store.specs.filter { $0.projectDirectories.contains { $0.digest == digest } }.map(
                     \.workload.description)
             }
-            guard let bytes = archiveIfPermitted(digest: digest, for: link.peer, mountedBy: users()) else {
+            guard let bytes = archiveBytesIfPeerMayRead(digest: digest, peer: link.peer, mountedBy: users())
+            else {
                 return .done
             }
             return .bytes(bytes)
@@ -85,7 +88,7 @@ package struct ProjectArchiveTransfer {
                 throw CommandError(
                     "\(link.peer.host) has no operator key for these files", fix: "see mesh hosts")
             }
-            if let bytes = store.bytes(of: digest) {
+            if let bytes = store.readVerifiedArchiveBytes(digest: digest) {
                 try store.store(bytes, as: digest)
             } else {
                 try link.send(.more)
@@ -116,7 +119,7 @@ package struct ProjectArchiveTransfer {
 
     /// Fetches the archives from other hosts, and returns the digests that no host provided.
     package func fetchArchives(_ digests: Set<String>) throws -> Set<String> {
-        var missing: Set<String> = digests.filter { !store.hasArchive($0) }
+        var missing: Set<String> = digests.filter { !store.hasArchive(withDigest: $0) }
         let hosts: [String] = missing.isEmpty ? [] : try eligibleHosts().map(\.host)
         guard !hosts.isEmpty else { return missing }
         let socket = try HostAgentSocketProvider(calling: hosts, paths)
@@ -144,7 +147,9 @@ package struct ProjectArchiveTransfer {
     ///   - archives: the workloads that use each archive, by digest.
     ///   - isForManagers: whether to stop after the first successful host that may operate all the workloads.
     /// - Returns: an error message for each failed transfer, or no messages if `isForManagers` is set and one transfer succeeded.
-    package func pushArchives(_ archives: [String: [WorkloadName]], toOneManagerOnly isForManagers: Bool)
+    package func pushArchivesToAuthorizedHosts(
+        _ archives: [String: [WorkloadName]], toOneManagerOnly isForManagers: Bool
+    )
         -> [String]
     {
         do {
@@ -174,7 +179,8 @@ package struct ProjectArchiveTransfer {
     {
         for (digest, names) in archives {
             let workloads: [String] = names.map(\.description)
-            guard let bytes = archiveIfPermitted(digest: digest, for: link.peer, mountedBy: workloads) else {
+            guard let bytes = archiveBytesIfPeerMayRead(digest: digest, peer: link.peer, mountedBy: workloads)
+            else {
                 continue
             }
             try link.send(.offerFiles(digest: digest, workloads: workloads))

@@ -17,8 +17,8 @@ package enum ProjectFileChecks {
         let specs: [WorkloadSpec] = DeploymentOrderDiskReader.specs(in: paths).values.sorted {
             $0.workload < $1.workload
         }
-        var found: [CheckFinding] = lostCheckoutFindings(specs, view)
-        for (project, _) in latestSources(specs) {
+        var found: [CheckFinding] = unreachableSourceHostFindings(specs: specs, view: view)
+        for (project, _) in latestArchivesByNamespace(specs) {
             let holders: [String] = view.hosts.filter {
                 $0.isAlive && $0.hostStatus.details.filesOf.contains(project)
             }.map(\.hostStatus.host)
@@ -50,19 +50,21 @@ package enum ProjectFileChecks {
     }
 
     /// Returns the notes that `mesh ps` prints about projects that were applied on a host that is now unreachable.
-    package static func lostCheckoutNotes(_ paths: MeshPaths) -> String {
+    package static func unreachableCheckoutNotes(_ paths: MeshPaths) -> String {
         guard let view = try? DomainHosts.connectIfDomainStateReceived(paths)?.fetchDomainVolumeView(),
             !view.hosts.allSatisfy(\.isAlive) || !view.list.formerHosts.isEmpty
         else { return "" }
-        return lostCheckoutFindings(Array(DeploymentOrderDiskReader.specs(in: paths).values), view).map {
+        return unreachableSourceHostFindings(
+            specs: Array(DeploymentOrderDiskReader.specs(in: paths).values), view: view
+        ).map {
             Table.sanitized("note: \($0.text); \($0.fix)") + "\n"
         }.joined()
     }
 
-    private static func lostCheckoutFindings(_ specs: [WorkloadSpec], _ view: DomainVolumeView)
+    private static func unreachableSourceHostFindings(specs: [WorkloadSpec], view: VolumePlacementView)
         -> [CheckFinding]
     {
-        latestSources(specs).compactMap { project, source in
+        latestArchivesByNamespace(specs).compactMap { project, source in
             let hosts: [HostStatusAndLiveness] = view.hosts.filter(\.isAlive)
             guard !source.host.isEmpty, !hosts.contains(where: { $0.hostStatus.host == source.host }),
                 hosts.contains(where: { $0.hostStatus.details.filesOf.contains(project) })
@@ -73,7 +75,7 @@ package enum ProjectFileChecks {
         }
     }
 
-    private static func latestSources(_ specs: [WorkloadSpec]) -> [(
+    private static func latestArchivesByNamespace(_ specs: [WorkloadSpec]) -> [(
         key: String, value: AppliedConfigArchiveReference
     )] {
         AppliedConfigArchiveReference.latestArchivesByNamespace(in: specs).sorted { $0.key < $1.key }

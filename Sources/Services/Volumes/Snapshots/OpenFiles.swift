@@ -45,7 +45,9 @@ enum OpenFiles {
     }
 
     private static func hasExited(_ process: pid_t) -> Bool {
-        VolumeWriters.threads(of: process).allSatisfy { "ZX".contains(VolumeWriters.state(of: $0) ?? "X") }
+        VolumeWriterProcesses.threads(of: process).allSatisfy {
+            "ZX".contains(VolumeWriterProcesses.stateLetter(ofThread: $0) ?? "X")
+        }
     }
 
     private static func number(after label: String, radix: Int32, in text: [CChar]) -> UInt64? {

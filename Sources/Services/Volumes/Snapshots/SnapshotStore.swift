@@ -1,7 +1,7 @@
 // The directory that stores one snapshot: a `PagedIndex`, and a content file for each file, named by its node id.
 //
 // All files belong to mesh's user and carry none of the volume's names, links or modes, so that a host can store another host's
-// snapshot without trusting that snapshot. The store is located next to the volumes, and `SnapshotUnpacking` uses hard links to
+// snapshot without trusting that snapshot. The store is located next to the volumes, and `SnapshotUnpacker` uses hard links to
 // turn the store into volumes.
 
 import AgentLogic
@@ -15,7 +15,7 @@ import SystemIO
 import Workloads
 
 package final class SnapshotStore {
-    package enum Purpose: String {
+    package enum StoreKind: String {
         /// The most recent snapshot of volumes that this host itself is using.
         case own
         /// A copy of another host's volumes.
@@ -23,7 +23,7 @@ package final class SnapshotStore {
         /// A copy of another host's volumes that is being turned into local volumes. The copy is never updated again.
         case taken
         case backup
-        /// An index without file contents, for volumes that are being moved to another host (see `MoveSnapshotSource`). The index
+        /// An index without file contents, for volumes that are being moved to another host (see `VolumeMoveSnapshotter`). The index
         /// is stored in the runtime directory.
         case live
         /// The PostgreSQL write-ahead log received since a copy's snapshot; see `StoredPostgresLog`.
@@ -32,15 +32,15 @@ package final class SnapshotStore {
         case repository
     }
 
-    let purpose: Purpose
+    let purpose: StoreKind
     let directory: String
     /// The descriptor of the store's lock file, which is locked for the lifetime of this object.
     let lock: Int32
 
     /// Opens the store, and blocks until no other process uses it.
-    package init(_ purpose: Purpose, of volumes: [String], in paths: MeshPaths) throws {
+    package init(_ purpose: StoreKind, of volumes: [String], in paths: MeshPaths) throws {
         self.purpose = purpose
-        directory = SnapshotStore.directory(purpose, of: volumes, in: paths)
+        directory = SnapshotStore.directoryPath(for: purpose, volumes: volumes, in: paths)
         if purpose != .live {
             try PrivateDirectory.createWithParents(paths.snapshotsDirectory, inStateDirectoryOf: paths)
         }
@@ -50,7 +50,9 @@ package final class SnapshotStore {
 
     deinit { close(lock) }
 
-    package static func directory(_ purpose: Purpose, of volumes: [String], in paths: MeshPaths) -> String {
+    package static func directoryPath(for purpose: StoreKind, volumes: [String], in paths: MeshPaths)
+        -> String
+    {
         let above = purpose == .live ? paths.runtime : paths.snapshotsDirectory
         return "\(above)/\(purpose.rawValue)-\(VolumeRecord.shortHash(of: volumes))"
     }
@@ -63,8 +65,8 @@ package final class SnapshotStore {
     static func readIndex(at path: String) throws -> SnapshotIndex {
         let bytes = try FileContent.read(path, atMost: HostMessage.bytesMaximum)
         do {
-            guard IndexRoot.isEncodedRoot(bytes) else { return try SnapshotIndex(canonical: bytes) }
-            return try PagedIndex(IndexRoot(canonical: bytes), in: FilePath.directory(of: path))
+            guard SnapshotIndexRoot.isEncodedRoot(bytes) else { return try SnapshotIndex(canonical: bytes) }
+            return try PagedIndex(SnapshotIndexRoot(canonical: bytes), in: FilePath.directory(of: path))
                 .unpagedIndex()
         } catch let error where error is CBORError || error is PagedIndex.CorruptionError {
             throw CommandError("\(path) is damaged", fix: "remove its directory")
@@ -73,10 +75,10 @@ package final class SnapshotStore {
 
     /// Returns false if the snapshot has no file named `pg_control`, and so no PostgreSQL cluster. Reads only the index's root.
     static func mayContainPostgresCluster(_ directory: String) -> Bool {
-        guard let bytes = FileBytes.read(directory + "/index"), IndexRoot.isEncodedRoot(bytes) else {
+        guard let bytes = FileBytes.read(directory + "/index"), SnapshotIndexRoot.isEncodedRoot(bytes) else {
             return true
         }
-        return (try? IndexRoot(canonical: bytes))?.controlFiles != 0
+        return (try? SnapshotIndexRoot(canonical: bytes))?.controlFiles != 0
     }
 
     /// Deletes the content files for whose node id `isKept` returns false.
@@ -94,7 +96,7 @@ package final class SnapshotStore {
         }
     }
 
-    package func remove() {
+    package func deleteStoreDirectory() {
         if FileStatus(directory) != nil { _ = try? UserNamespaceRunner.removeTrees([directory]) }
     }
 }

@@ -55,20 +55,24 @@ package final class SnapshotWorker {
     /// Performs the task that `words` specify, and returns the exit code.
     package static func performTask(_ words: [String]) -> Int32 {
         do {
-            if words.count == 2, words[0] == "unpack" { try SnapshotUnpacking.createTree(words[1]) }
-            if words.count > 2, let mode = ScanServer.Mode(rawValue: words[0]) {
+            if words.count == 2, words[0] == "unpack" {
+                try SnapshotUnpacker.createVolumeTree(inSnapshot: words[1])
+            }
+            if words.count > 2, let mode = SnapshotScanServer.WorkerMode(rawValue: words[0]) {
                 let roots = stride(from: 3, to: words.count, by: 2).map {
-                    SnapshotRoot(name: words[$0 - 1], path: words[$0])
+                    SnapshotSourceVolume(name: words[$0 - 1], path: words[$0])
                 }
-                ScanServer(mode, into: words[1], of: roots).run()
+                SnapshotScanServer(mode, into: words[1], of: roots).run()
             }
             if words.count > 2, words[0] == "scan" {
-                ScanServer.serveLegacyAgent(words[1], Array(words[2...]))
+                SnapshotScanServer.serveAgentExpectingUnpagedIndex(words[1], Array(words[2...]))
             }
             if words.count == 3, words[0] == "edit" {
-                try EditWriter.runWorker(words[1], setAsideDirectory: words[2])
+                try VolumeEditWriter.runEditWorkerProcess(words[1], setAsideDirectory: words[2])
             }
-            if words.first == "log" { try LivePostgresCluster.runWorker(Array(words[1...])) }
+            if words.first == "log" {
+                try PostgresClusterLogReader.runLogReaderWorker(volumes: Array(words[1...]))
+            }
             return 0
         } catch {
             StandardError.write(CommandError(error).what + "\n")

@@ -255,8 +255,8 @@ extension DomainWorld {
             (work.placement, work.volumes) = (spec.placement, spec.volumes)
             after = after.filter { $0.workload != spec.workload } + [work]
         }
-        guard VolumeHomeConflict.conflicts(in: works).isEmpty,
-            let split = VolumeHomeConflict.conflicts(in: after).first
+        guard SplitHomeVolume.conflicts(in: works).isEmpty,
+            let split = SplitHomeVolume.conflicts(in: after).first
         else { return }
         fail(.oneHome, "an apply gives \(split.volume) the homes \(split.hosts)")
     }

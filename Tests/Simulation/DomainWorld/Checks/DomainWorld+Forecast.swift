@@ -31,7 +31,9 @@ extension DomainWorld {
         guard let viewer = living.first(where: { $0 !== lost && !$0.isEarlier }),
             let status = viewer.view.status(of: lost.name)
         else { return }
-        let forecast: LossForecast.Outcome? = LossForecast(losing: status, [group], viewer.view).lines
+        let forecast: HostLossForecast.ServiceOutcome? = HostLossForecast(
+            losing: status, [group], viewer.view
+        ).lines
             .first?.outcome
         let text: String = forecast.map { "\($0)" } ?? "no change"
         trace(viewer, "FORECAST for the loss of \(lost.name): \(text)")
@@ -46,7 +48,7 @@ extension DomainWorld {
     var isAtRest: Bool { processes.allSatisfy { $0.host.isLasting($0) } }
 
     private func holds(
-        _ forecast: LossForecast.Outcome?, for group: VolumeGroup, losing lost: DomainMachine,
+        _ forecast: HostLossForecast.ServiceOutcome?, for group: VolumeGroup, losing lost: DomainMachine,
         typingOn viewer: DomainMachine, since forecastAt: Int
     ) -> Bool {
         var writer: DomainMachine? { hosts.first { $0.isUp && $0.isInUse(group.volumes) } }

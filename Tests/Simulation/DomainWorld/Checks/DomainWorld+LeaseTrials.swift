@@ -20,7 +20,9 @@ extension DomainWorld {
         run(seconds: 8)
         guard let home = hosts.first(where: { $0.programs.count == scenario.names.count }),
             case let view = home.view,
-            case let leases = home.works.compactMap({ view.list.lease(of: $0.workload, view.hosts) }),
+            case let leases = home.works.compactMap({
+                view.list.takeoverLeaseState(of: $0.workload, hosts: view.hosts)
+            }),
             let voters = leases.first?.voters.hosts,
             leases.allSatisfy({ $0.isHeld && $0.voters.hosts == voters })
         else { return false }
@@ -62,8 +64,11 @@ extension DomainWorld {
             return fail(.forecastHolds, "no host of the majority takes over from \(home.name)")
         }
         // A home that had already missed a voter drops it. Two voters are then half of them, which lets the rest continue.
-        let view: DomainVolumeView = home.view
-        guard scenario.names.allSatisfy({ view.list.lease(of: $0, view.hosts)?.voters.hosts.count == 5 })
+        let view: VolumePlacementView = home.view
+        guard
+            scenario.names.allSatisfy({
+                view.list.takeoverLeaseState(of: $0, hosts: view.hosts)?.voters.hosts.count == 5
+            })
         else {
             return
         }

@@ -25,7 +25,7 @@ extension DomainWorld {
     /// The paused services that share their snapshots with a volume, but don't mount it.
     func pauses(on host: DomainMachine, besides volume: String) -> [WorkloadName: PlacementOrder] {
         guard
-            let group = host.groups.flatMap(host.view.failoverUnits).first(where: {
+            let group = host.groups.flatMap(host.view.subgroupsFailingOverSeparately).first(where: {
                 $0.volumes.contains(volume)
             })
         else { return [:] }

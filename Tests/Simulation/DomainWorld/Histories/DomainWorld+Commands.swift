@@ -101,7 +101,9 @@ extension DomainWorld {
             try hosts.changeHostSettings(name) { $0.duty = duty.rawValue }
             guard duty == .drained else { return }
             sleep(1)
-            if try HostStatusLookup.isAlive(name, hosts) { _ = try HomeHostDrain.drain(name, hosts) }
+            if try HostStatusLookup.isAlive(name, hosts) {
+                _ = try HomeHostDrainer.moveWorkloads(offHomeHost: name, hosts: hosts)
+            }
         }
     }
 
@@ -119,8 +121,8 @@ extension DomainWorld {
         -> SimulatedProcess
     {
         let waiting: [VolumeGroup] = insists ? host.groups.filter { $0.home == name } : []
-        let view: DomainVolumeView = host.view
-        let copies: [RankedVolumeCopies] = waiting.map { view.copies(of: $0.volumes, home: name) }
+        let view: VolumePlacementView = host.view
+        let copies: [VolumeDataRanking] = waiting.map { view.rankedCopies(of: $0.volumes, homeHost: name) }
         let ages: [String?] = copies.map { all in
             all.newestOnLiveHost(excluding: name).map(all.acceptAgeOptionValue)
         }
@@ -163,7 +165,7 @@ extension DomainWorld {
         type("volume move \(volume) \(target)", as: .move, on: host) { hosts in
             let group: VolumeGroup = try hosts.volumeGroup(withVolume: volume)
             guard group.copyCandidateHosts(in: try hosts.allHosts()).contains(target) else { return }
-            UserNotices.send(try GroupMove(group, to: target, hosts).perform().text)
+            UserNotices.send(try VolumeGroupMover(group, to: target, hosts).moveAndWaitForServices().text)
         }
     }
 
@@ -174,7 +176,7 @@ extension DomainWorld {
             guard try BlockedVolumeDiagnosis(among: group.volumes, home: group.home, hosts) != nil else {
                 return
             }
-            try VolumeRecovery.acceptBlockedVolumes(group, hosts)
+            try VolumeRecovery.unblockVolumesWithCurrentData(of: group, hosts)
             count(.acceptance)
         }
     }

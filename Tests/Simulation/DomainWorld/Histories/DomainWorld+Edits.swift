@@ -83,12 +83,14 @@ extension DomainWorld {
     func decideEdits(overwrites: Bool, on host: DomainMachine) -> SimulatedProcess {
         type("volume edits \(overwrites ? "--deliver" : "--discard")", as: .edit, on: host) {
             [unowned self] _ in
-            let bind: RelocatedBindMount = try EditTarget(DomainScenario.bindVolume, DomainWorld.paths)
-                .bindMount(
-                    in: DomainScenario.bindPath)
-            let edits = BindEdits(bind, DomainWorld.paths)
-            if overwrites { return try edits.deliverOverwritingConflicts() }
-            if try !edits.discardBlockedEdits().isEmpty { count(.editDiscarded) }
+            let bind: BindMountWithDataElsewhere = try BindMountEditTarget(
+                DomainScenario.bindVolume, DomainWorld.paths
+            )
+            .relocatedBindMount(
+                forDirectory: DomainScenario.bindPath)
+            let edits = BindMountEditSender(bind, DomainWorld.paths)
+            if overwrites { return try edits.deliverEditsOverwritingConflicts() }
+            if try !edits.resolveConflictsInFavorOfService().isEmpty { count(.editDiscarded) }
         }
     }
 }

@@ -75,7 +75,8 @@ extension DomainWorld {
         else { return }
         // The refusal names this command.
         for volume in volumes {
-            guard let newest = host.view.copies(of: [volume], home: "").all.first, newest.held != nil,
+            guard let newest = host.view.rankedCopies(of: [volume], homeHost: "").all.first,
+                newest.held != nil,
                 let holder = self.host(newest.host)
             else { continue }
             upgrade(holder)
@@ -86,7 +87,7 @@ extension DomainWorld {
 
     /// The first volume of each group that `mesh ps` shows as waiting.
     private func heldVolumes(seenFrom host: DomainMachine) -> [(VolumeGroup, String)] {
-        host.groups.flatMap(host.view.failoverUnits).compactMap { group in
+        host.groups.flatMap(host.view.subgroupsFailingOverSeparately).compactMap { group in
             let records: [String: VolumeIdentityRecord]? = host.view.status(of: group.home)?.details.lineages
             return group.volumes.first { records?[$0]?.hold != nil }.map { (group, $0) }
         }
@@ -94,12 +95,12 @@ extension DomainWorld {
 
     /// Types one of the commands of `BlockedVolumeDiagnosis.advice`.
     private func decide(about volume: String, of group: VolumeGroup, on host: DomainMachine) {
-        let hasCopy: Bool = host.view.copies(of: [volume], home: group.home).all.contains {
+        let hasCopy: Bool = host.view.rankedCopies(of: [volume], homeHost: group.home).all.contains {
             $0.held != nil
         }
         let restores: Bool = hasCopy && number(below: 2) == 0
         // The adoption would otherwise upgrade the holder, whose restart is a fault that interrupts the command.
-        if restores, let copy = host.view.restorableCopy(of: group.volumes, home: group.home),
+        if restores, let copy = host.view.bestCopyToRestore(of: group.volumes, homeHost: group.home),
             let holder = self.host(copy.host), holder.isEarlier
         {
             upgrade(holder)
@@ -117,7 +118,8 @@ extension DomainWorld {
                 where record.epoch > group.epoch {
                     checkWrites()
                     type("volume remove", on: holder) { _ in
-                        try StoredVolumeCopy(of: record.volumes, DomainWorld.paths).remove(record)
+                        try StoredVolumeCopy(of: record.volumes, DomainWorld.paths).removeCopyAndRecord(
+                            record)
                     }
                     ledger.instances = []
                     runProcesses()
@@ -160,9 +162,11 @@ extension DomainWorld {
             let copies: [String] = host.copyRecords(of: volumes).map {
                 "a copy of epoch \($0.epoch)"
             }
-            let view: DomainVolumeView = host.view
+            let view: VolumePlacementView = host.view
             let leases: [String] = host.works.filter { $0.homeHost == host.name }.compactMap { work in
-                view.list.lease(of: work.workload, view.hosts).map { "a lease that is \($0.verdict)" }
+                view.list.takeoverLeaseState(of: work.workload, hosts: view.hosts).map {
+                    "a lease that is \($0.verdict)"
+                }
             }
             return
                 "\(host.name) has \(instances.sorted() + volumes.filter { host.directory(of: $0) != nil } + copies + leases)"

@@ -47,7 +47,7 @@ extension DomainMachine {
     }
 
     /// The domain as a user sees it on this host.
-    var view: DomainVolumeView {
+    var view: VolumePlacementView {
         var hosts: [HostStatusAndLiveness] = []
         if case .hosts(let all)? = ask(.hosts) {
             hosts = all.map {
@@ -55,7 +55,7 @@ extension DomainMachine {
                     hostStatus: try! HostStatus(canonical: $0.hostStatus), isAlive: $0.isAlive)
             }
         }
-        return DomainVolumeView(placed, hosts: hosts, seen: disks.seen, now: world.wallSeconds)
+        return VolumePlacementView(placed, hosts: hosts, seen: disks.seen, now: world.wallSeconds)
     }
 
     // MARK: Records

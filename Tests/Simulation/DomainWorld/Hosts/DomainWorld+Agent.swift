@@ -12,7 +12,7 @@ import Workloads
 
 /// The jobs of a running agent.
 private final class AgentState {
-    var schedule = JobSchedule<AgentJob.Key>()
+    var schedule = JobSchedule<AgentSubprocessJob.Key>()
     var hasFinishedJob: Bool = false
 }
 
@@ -21,7 +21,7 @@ extension DomainWorld {
     func startAgent(on host: DomainMachine) -> SimulatedProcess {
         let agent: SimulatedProcess = start("agent", on: host, origin: .init(.other, at: time)) {
             [unowned self] process in
-            var jobs = VolumeJobs(DomainWorld.paths)
+            var jobs = VolumeJobExecutor(DomainWorld.paths)
             let (state, watch): (AgentState, RunnerStateWatcher) = (
                 AgentState(), RunnerStateWatcher(DomainWorld.paths)
             )
@@ -46,15 +46,17 @@ extension DomainWorld {
         return agent
     }
 
-    private func reconcile(_ jobs: inout VolumeJobs, _ state: AgentState, as agent: SimulatedProcess) throws {
+    private func reconcile(_ jobs: inout VolumeJobExecutor, _ state: AgentState, as agent: SimulatedProcess)
+        throws
+    {
         let domain: DomainHosts? = DomainHosts.connectIfDomainStateReceived(DomainWorld.paths)
-        let wanted: [AgentJob] = jobs.desiredJobs(
+        let wanted: [AgentSubprocessJob] = jobs.desiredJobs(
             for: try domain?.volumeGroups() ?? [], domain, try domain?.fetchDomainVolumeView())
         guard !agent.isKilled else { return }
         agent.outside { for job in wanted { start(job, state, of: agent) } }
     }
 
-    private func start(_ job: AgentJob, _ state: AgentState, of agent: SimulatedProcess) {
+    private func start(_ job: AgentSubprocessJob, _ state: AgentState, of agent: SimulatedProcess) {
         let host: DomainMachine = agent.host
         var kind: DomainLedger.Origin.Kind = .other
         if case .volume(let decided) = job.key {
@@ -63,8 +65,8 @@ extension DomainWorld {
         }
         let clock: MonotonicTime = defect == .neverRetries ? MonotonicTime(nanoseconds: 0) : scheduleTime
         guard kind != .takeover || defect != .neverTakesOver,
-            state.schedule.beginIfDue(
-                job.key, retry: job.retry, interval: job.interval, pause: job.pause, at: clock)
+            state.schedule.markRunningIfDue(
+                job.key, retryDelay: job.retry, interval: job.interval, servicePause: job.pause, at: clock)
         else { return }
         trace(host, "starts \(job.subject)")
         let process: SimulatedProcess = start(job.subject, on: host, origin: .init(kind, at: time)) { _ in
@@ -129,7 +131,9 @@ extension DomainWorld {
         let router: SimulatedProcess = start(
             "a call of \(caller.host.name)", on: callee, origin: caller.origin
         ) { _ in
-            DomainWorld.exitCode { try RequestRouter(3, DomainWorld.paths).serve(in: RequestSlots()) }
+            DomainWorld.exitCode {
+                try HostRequestRouter(3, DomainWorld.paths).serveRequests(limitedBy: AgentRequestLimiter())
+            }
         }
         router.files[3] = other
         callee.agent?.adopt(router)

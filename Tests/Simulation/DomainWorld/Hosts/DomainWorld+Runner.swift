@@ -99,7 +99,8 @@ extension DomainWorld {
             guard !process.isKilled else { return 1 }
             if occasion == .start { process.outside { cleanUp(before: request, on: host) } }
             host.examinations.running.append(process)
-            let code: Int32 = VolumeExaminer.perform(request, on: occasion, DomainWorld.paths)
+            let code: Int32 = VolumeDataVerifier.runVolumeCheck(
+                request, trigger: occasion, paths: DomainWorld.paths)
             host.examinations.running.removeAll { $0 === process }
             guard isGate, code == 0 || defect == .skipsGate else { return code }
             host.examinations.admittedUntil[name] = time + 3

@@ -11,7 +11,7 @@ extension SimulatedProcess {
             return add(try open(given.text(1), at: given.int(0), flags: given.int(2), mode: given.int(3)))
         case .opendir:
             return try stream(of: try open(given.text(0), at: AT_FDCWD, flags: O_DIRECTORY, mode: 0))
-        // `ProgramPause` tests whether the kernel lists the children of processes.
+        // `VolumeWriterPause` tests whether the kernel lists the children of processes.
         case .stat where given.text(0).hasPrefix("/proc/self/task/"): return 0
         case .stat, .lstat:
             given.pointer(1)?.pointee = status(of: try find(given.text(0), followsLink: call == .stat))

@@ -43,7 +43,7 @@ extension SimulatedProcess {
                 }
                 return SnapshotWorker.performTask(["unpack", last])
             }
-        // This is the script of `BindMountOriginDirectory`.
+        // This is the script of `BindMountSourceDirectory`.
         case "sh":
             let paths: [String] = words.suffix(3)
             return { [self] in

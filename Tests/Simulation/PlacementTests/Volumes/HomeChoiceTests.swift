@@ -33,9 +33,11 @@ struct HomeChoiceTests {
             directory: "/")
         spec.volumes = ["shop/data"]
         #expect(
-            try HomeHostSelector(DomainVolumeView(DeployedWorkloadList(), hosts: hosts, seen: [:], now: 101))
-                .chooseHost(
-                    for: HomeGroup([spec]))
+            try HomeHostSelector(
+                VolumePlacementView(DeployedWorkloadList(), hosts: hosts, seen: [:], now: 101)
+            )
+            .chooseHost(
+                for: SharedHomeHostGroup([spec]))
                 == "c")
     }
 }

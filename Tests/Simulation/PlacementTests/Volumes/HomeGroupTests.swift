@@ -32,7 +32,7 @@ struct HomeGroupTests {
 
     /// - Parameter stored: the specs whose volumes exist on their homes.
     private func view(_ ordered: [WorkloadSpec], stored: [WorkloadSpec] = [], own: String = "a")
-        -> DomainVolumeView
+        -> VolumePlacementView
     {
         var list = DeployedWorkloadList()
         (list.host, list.works) = (own, works(ordered))
@@ -41,7 +41,7 @@ struct HomeGroupTests {
             status.volumes = Set(stored.filter { $0.placement.home == name }.flatMap(\.volumes))
             return HostStatusAndLiveness(hostStatus: status, isAlive: true)
         }
-        return DomainVolumeView(list, hosts: hosts, seen: [:], now: 1)
+        return VolumePlacementView(list, hosts: hosts, seen: [:], now: 1)
     }
 
     private func apply(_ specs: [WorkloadSpec], over ordered: [WorkloadSpec], isStored: Bool = true) throws
@@ -76,15 +76,18 @@ struct HomeGroupTests {
                     let groups = VolumeGroup.groups(
                         of: specs.map { .init(spec: $0, isStopped: false, turn: 0) })
                     let isPossible = groups.allSatisfy { group in
-                        Self.names.contains { group.meetsConditions(HostStatus(host: $0, begun: 1)) }
+                        Self.names.contains {
+                            group.placementConditionsAreMet(by: HostStatus(host: $0, begun: 1))
+                        }
                     }
                     #expect(!ordered.isEmpty || !isPossible, "seed \(seed)")
                     continue
                 }
-                #expect(VolumeHomeConflict.conflicts(in: works(next)).isEmpty, "seed \(seed)")
+                #expect(SplitHomeVolume.conflicts(in: works(next)).isEmpty, "seed \(seed)")
                 #expect(
                     next.allSatisfy {
-                        HomeGroup([$0]).meetsConditions(HostStatus(host: $0.placement.home, begun: 1))
+                        SharedHomeHostGroup([$0]).meetsAllPlacementConstraints(
+                            HostStatus(host: $0.placement.home, begun: 1))
                     },
                     "seed \(seed)")
                 (ordered, accepted) = (next, accepted + 1)
@@ -98,11 +101,13 @@ struct HomeGroupTests {
         let halves = [try spec("one", ["data"], on: "a"), try spec("two", ["data"], on: "b")]
         let again = try apply([spec("one", ["data"]), spec("two", ["data"])], over: halves)
         #expect(again.map(\.placement.home) == ["a", "b"])
-        #expect(throws: HomeHostSelector.Refusal.self) { try apply([spec("three", ["data"])], over: halves) }
+        #expect(throws: HomeHostSelector.SelectionError.self) {
+            try apply([spec("three", ["data"])], over: halves)
+        }
         #expect(
-            !view(halves, own: "a").mayCreate("p/data", in: 0)
-                && view(halves, own: "a").mayCreate("p/data", in: 1))
-        #expect(view([halves[0]], own: "a").mayCreate("p/data", in: 0))
+            !view(halves, own: "a").mayCreateVolume("p/data", atEpoch: 0)
+                && view(halves, own: "a").mayCreateVolume("p/data", atEpoch: 1))
+        #expect(view([halves[0]], own: "a").mayCreateVolume("p/data", atEpoch: 0))
     }
 
     @Test("an earlier version returns to its own data, or is refused")
@@ -113,7 +118,7 @@ struct HomeGroupTests {
         ] {
             let choice = HomeHostSelector(view([later], stored: [try spec("db", ["data"], on: "b"), later]))
             #expect(try choice.assignHomesForRollback([(earlier, later)]).map(\.placement.home) == ["b"])
-            #expect(throws: HomeHostSelector.Refusal.self) {
+            #expect(throws: HomeHostSelector.SelectionError.self) {
                 try choice.assignHomesForRollback([(spec("db", ["data"], not: ["b"], on: "c"), later)])
             }
         }
@@ -133,11 +138,14 @@ struct HomeGroupTests {
             }
         }
         let names = [try WorkloadName(namespace: "p", name: "db")]
-        #expect(try hosts(alive: "st").quorumHosts(for: names).isMajorityAlive)
-        #expect(try !hosts(alive: "st", generation: 0).quorumHosts(for: names).isMajorityAlive)
+        #expect(try hosts(alive: "st").quorumHostsForFirstPlacement(of: names).isMajorityAlive)
+        #expect(
+            try !hosts(alive: "st", generation: 0).quorumHostsForFirstPlacement(of: names).isMajorityAlive)
         for (one, other) in [("st", "xyz"), ("sx", "tyz"), ("s", "txyz"), ("sxy", "tz")] {
             #expect(
-                try [one, other].count { try hosts(alive: $0).quorumHosts(for: names).isMajorityAlive } == 1)
+                try [one, other].count {
+                    try hosts(alive: $0).quorumHostsForFirstPlacement(of: names).isMajorityAlive
+                } == 1)
         }
     }
 

@@ -19,10 +19,10 @@ struct VolumeGateTests {
     private func gate(
         _ marker: VolumeIdentityMarker?, isEmpty: Bool = false, beside others: [HostStatus] = []
     )
-        -> VolumeStartCheck
+        -> VolumeDirectoryVerifier
     {
-        var gate = VolumeStartCheck(
-            sighting: VolumeStartCheck.DirectoryState(marker: marker, isEmpty: isEmpty))
+        var gate = VolumeDirectoryVerifier(
+            sighting: VolumeDirectoryVerifier.DirectoryState(marker: marker, isEmpty: isEmpty))
         gate.others = VolumeReplica.replicas(of: "shop/data", on: others, excludingDirectoryOn: "a")
         return gate
     }
@@ -41,25 +41,28 @@ struct VolumeGateTests {
         return status
     }
 
-    private func hold(_ gate: VolumeStartCheck, _ record: VolumeIdentityRecord?) -> VolumeIdentityRecord
+    private func hold(_ gate: VolumeDirectoryVerifier, _ record: VolumeIdentityRecord?)
+        -> VolumeIdentityRecord
         .StartBlocker?
     {
-        gate.examineDirectory(record, nonce: 99).hold
+        gate.verifyDirectory(against: record, nonce: 99).hold
     }
 
     @Test("the directory with its marker passes, and its record stays as it is")
     func passes() {
-        #expect(gate(lineage.marker, beside: [holder(lineage)]).examineDirectory(stored, nonce: 99) == stored)
+        #expect(
+            gate(lineage.marker, beside: [holder(lineage)]).verifyDirectory(against: stored, nonce: 99)
+                == stored)
     }
 
     @Test("a missing directory waits and names the holder, until it is there again")
     func missing() {
-        var missing: VolumeStartCheck = gate(nil, beside: [holder(lineage)])
+        var missing: VolumeDirectoryVerifier = gate(nil, beside: [holder(lineage)])
         missing.sighting = nil
-        let held: VolumeIdentityRecord = missing.examineDirectory(stored, nonce: 99)
+        let held: VolumeIdentityRecord = missing.verifyDirectory(against: stored, nonce: 99)
         #expect(
             held.hold == VolumeIdentityRecord.StartBlocker(.missing, host: "b") && held.markerToWrite == nil)
-        #expect(gate(lineage.marker).examineDirectory(held, nonce: 99) == stored)
+        #expect(gate(lineage.marker).verifyDirectory(against: held, nonce: 99) == stored)
     }
 
     @Test("a directory without a marker, or with another id, waits")
@@ -74,7 +77,7 @@ struct VolumeGateTests {
         marker.point.number -= 1
         #expect(hold(gate(marker), stored)?.reason == .older)
         marker.point.number += 2
-        let record: VolumeIdentityRecord = gate(marker).examineDirectory(stored, nonce: 99)
+        let record: VolumeIdentityRecord = gate(marker).verifyDirectory(against: stored, nonce: 99)
         #expect(record.hold == nil && record.lineage?.point == marker.point)
         marker = lineage.marker
         marker.point.nonce += 1
@@ -85,8 +88,8 @@ struct VolumeGateTests {
         "a new volume begins only where nothing shows an earlier one, and on the machine that its order names"
     )
     func withoutRecord() {
-        let fresh = VolumeStartCheck(sighting: nil)
-        #expect(hold(fresh, nil) == nil && fresh.examineDirectory(nil, nonce: 99).lineage?.id == 99)
+        let fresh = VolumeDirectoryVerifier(sighting: nil)
+        #expect(hold(fresh, nil) == nil && fresh.verifyDirectory(against: nil, nonce: 99).lineage?.id == 99)
         var (known, copied, other) = (fresh, fresh, fresh)
         known.wasHere = true
         copied.others = gate(nil, beside: [holder(lineage)]).others
@@ -98,7 +101,7 @@ struct VolumeGateTests {
     func lateMount() {
         var former: HostStatus = home(lineage)
         former.details.lineages?["shop/data"]?.hold = VolumeIdentityRecord.StartBlocker(.missing)
-        var fresh = VolumeStartCheck(sighting: nil)
+        var fresh = VolumeDirectoryVerifier(sighting: nil)
         fresh.others = gate(nil, beside: [former]).others
         #expect(hold(fresh, nil) == nil)
         former.details.volumeRecords = [VolumeRecord(volumes: ["shop/data"], epoch: 1)]
@@ -119,8 +122,10 @@ struct VolumeGateTests {
         let hosts = [waiting, holder(lineage), later].map {
             HostStatusAndLiveness(hostStatus: $0, isAlive: true)
         }
-        let view = DomainVolumeView(DeployedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
-        #expect(view.restorableCopy(of: ["shop/data"], home: "c")?.host == (reason == .emptied ? "d" : "b"))
+        let view = VolumePlacementView(DeployedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
+        #expect(
+            view.bestCopyToRestore(of: ["shop/data"], homeHost: "c")?.host == (reason == .emptied ? "d" : "b")
+        )
     }
 
     @Test(
@@ -131,13 +136,14 @@ struct VolumeGateTests {
         plain.details.volumeRecords = [.copy(nil)]
         plain.details.volumeRecords[0].time = isLater ? 90_000 : 30_000
         let hosts = [restored, plain].map { HostStatusAndLiveness(hostStatus: $0, isAlive: true) }
-        let view = DomainVolumeView(DeployedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
-        #expect(view.restorableCopy(of: ["shop/data"], home: "a")?.host == (isLater ? "d" : "b"))
+        let view = VolumePlacementView(DeployedWorkloadList(), hosts: hosts, seen: [:], now: 1_000)
+        #expect(view.bestCopyToRestore(of: ["shop/data"], homeHost: "a")?.host == (isLater ? "d" : "b"))
     }
 
     @Test("a volume of an earlier release is adopted in place, unless it is empty beside a filled copy")
     func earlierRelease() {
-        let record: VolumeIdentityRecord = gate(nil, beside: [holder(nil)]).examineDirectory(nil, nonce: 99)
+        let record: VolumeIdentityRecord = gate(nil, beside: [holder(nil)]).verifyDirectory(
+            against: nil, nonce: 99)
         #expect(record.hold == nil && record.markerToWrite?.id == 99)
         #expect(
             hold(gate(nil, isEmpty: true, beside: [holder(nil)]), nil)
@@ -146,18 +152,18 @@ struct VolumeGateTests {
 
     @Test("a directory whose record is lost gets the id of its marker back, if a copy has that")
     func lostRecord() {
-        let record: VolumeIdentityRecord = gate(lineage.marker, beside: [holder(lineage)]).examineDirectory(
-            nil, nonce: 99)
+        let record: VolumeIdentityRecord = gate(lineage.marker, beside: [holder(lineage)]).verifyDirectory(
+            against: nil, nonce: 99)
         #expect(record.hold == nil && record.lineage?.marker == lineage.marker)
     }
 
     @Test("an empty directory that had entries waits, unless its own program was seen to empty it")
     func emptied() {
-        var empty: VolumeStartCheck = gate(lineage.marker, isEmpty: true)
+        var empty: VolumeDirectoryVerifier = gate(lineage.marker, isEmpty: true)
         #expect(hold(empty, stored)?.reason == .emptied)
         empty.isInUse = true
-        let spool: VolumeIdentityRecord = gate(lineage.marker).examineDirectory(
-            empty.examineDirectory(stored, nonce: 99), nonce: 99)
+        let spool: VolumeIdentityRecord = gate(lineage.marker).verifyDirectory(
+            against: empty.verifyDirectory(against: stored, nonce: 99), nonce: 99)
         empty.isInUse = false
         #expect(spool.isSpool && spool.hadEntries && hold(empty, spool) == nil)
     }
@@ -196,7 +202,8 @@ struct VolumeGateTests {
 
     @Test("a program that proves to be behind runs on")
     func runsOn() {
-        var running: VolumeStartCheck = gate(lineage.marker, beside: [holder(lineage.offered(to: "b"))])
+        var running: VolumeDirectoryVerifier = gate(
+            lineage.marker, beside: [holder(lineage.offered(to: "b"))])
         #expect(hold(running, stored)?.reason == .behind)
         running.isInUse = true
         #expect(hold(running, stored) == nil)
@@ -205,11 +212,11 @@ struct VolumeGateTests {
     @Test(
         "an accepted directory replaces the instances up to the epoch that the person saw, and no later one")
     func accepted() {
-        var empty: VolumeStartCheck = gate(nil, isEmpty: true, beside: [holder(.begun(epoch: 4))])
+        var empty: VolumeDirectoryVerifier = gate(nil, isEmpty: true, beside: [holder(.begun(epoch: 4))])
         empty.epoch = 1
-        let accepted: VolumeIdentityRecord = empty.recordAcceptingDirectory(
+        let accepted: VolumeIdentityRecord = empty.makeRecordAcceptingDirectoryAsIs(
             stored, highestEpoch: 4, nonce: 50)
-        let record: VolumeIdentityRecord = empty.examineDirectory(accepted, nonce: 99)
+        let record: VolumeIdentityRecord = empty.verifyDirectory(against: accepted, nonce: 99)
         #expect(record.hold == nil && record.chosenOver == nil)
         #expect(record.markerToWrite?.id == 50 && record.markerToWrite?.point.epoch == 5)
         #expect(hold(gate(nil, beside: [holder(.begun(epoch: 5))]), accepted)?.reason == .foreign)
@@ -217,10 +224,10 @@ struct VolumeGateTests {
 
     @Test("an adopted copy goes on with its id above the former home's epoch")
     func adopted() {
-        var adopted: VolumeStartCheck = gate(lineage.marker, beside: [home(lineage.offered(to: "d"))])
+        var adopted: VolumeDirectoryVerifier = gate(lineage.marker, beside: [home(lineage.offered(to: "d"))])
         adopted.epoch = 2
-        let record = adopted.examineDirectory(
-            VolumeIdentityRecord(adopting: lineage, over: 1, nonce: 50), nonce: 99)
+        let record = adopted.verifyDirectory(
+            against: VolumeIdentityRecord(adopting: lineage, over: 1, nonce: 50), nonce: 99)
         #expect(record.hold == nil && record.lineage?.point.epoch == 2)
         #expect(record.lineage?.descends(from: lineage) == true)
     }

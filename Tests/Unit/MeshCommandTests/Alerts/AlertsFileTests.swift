@@ -15,13 +15,13 @@ struct AlertsFileTests {
         }
     }
 
-    private func request(_ entry: String) throws -> AlertRequest {
+    private func request(_ entry: String) throws -> AlertCurlRequest {
         let time = WallTime(seconds: 1_800_000_000)
         let incident = AlertIncident(
             origin: "a", number: 1, AlertCondition(.restarting, "shop/web", on: "b", "ended <@all>"),
             since: time)
         let receiver = try #require(try read("mesh: 1\nalerts: [\(entry)]").first)
-        return AlertRequest(AlertMessage(incident, isEnd: false, to: receiver, from: "a"), at: time)
+        return AlertCurlRequest(AlertMessage(incident, isEnd: false, to: receiver, from: "a"), at: time)
     }
 
     @Test("a receiver's kind is inferred from its key or URL, regardless of a BOM or line endings")

@@ -29,13 +29,13 @@ import Workloads
         "data":{"set":[["established",{"accept":null}],["new",{"drop":null}]]}}}]}}]}
         """
 
-    private static func packet(_ port: UInt16, _ kind: FlowProtocol = .tcp) -> IncomingPacket {
-        IncomingPacket(port: ServicePort(port, kind), device: "eth0")
+    private static func packet(_ port: UInt16, _ kind: FlowProtocol = .tcp) -> InboundConnectionPacket {
+        InboundConnectionPacket(port: ServicePort(port, kind), device: "eth0")
     }
 
     @Test("a port is closed only if it is closed for every client, whatever unknown rules do")
     func verdicts() throws {
-        func isClosed(_ packet: IncomingPacket) -> Bool {
+        func isClosed(_ packet: InboundConnectionPacket) -> Bool {
             !FirewallRules(iptables: Self.iptables, for: packet).droppingChains.isEmpty
         }
         #expect([22, 81, 5_432, 8_080, 9_100, 9_101].filter { isClosed(Self.packet($0)) } == [8_080, 9_101])

@@ -86,9 +86,9 @@ import Workloads
         let name = "state/records/default/web/3f9a.jsonl"
         let line = FlowsTests.record("open", id: FlowsTests.id, time: "t1") + "\n"
         _ = try mesh.write(line, to: name)
-        var watch = FlowWatch(paths: mesh.paths, workload: nil)
+        var watch = FlowRecordFollower(paths: mesh.paths, workload: nil)
         func lines() -> String {
-            watch.readNewRecords().map(FlowRecordJSON.init).map {
+            watch.readNewFlowRecords().map(FlowRecordJSON.init).map {
                 FlowTable.streamingLine($0, seenBy: $0.reporter)
             }.joined()
         }

@@ -8,8 +8,8 @@ import Testing
 @testable import MeshCommand
 
 @Suite struct EdgesTests {
-    private func table(_ records: [RecordFixture], live: [RecordFixture] = []) -> EdgeTable {
-        var table = EdgeTable()
+    private func table(_ records: [RecordFixture], live: [RecordFixture] = []) -> ConnectionEdgeTable {
+        var table = ConnectionEdgeTable()
         for record in records { Array(record.json.utf8).withUnsafeBytes { table.addRecordLine($0) } }
         for record in live {
             Array(record.json.utf8).withUnsafeBytes { table.addRecordLine($0, isLive: true) }
@@ -76,7 +76,7 @@ import Testing
             #expect(self.table([record]).sorted.first?.source == name)
         }
         record.source = "a"
-        var table = EdgeTable()
+        var table = ConnectionEdgeTable()
         for text in ["", "{}", "no", #"{"time":"}"#, #"{"time":"a","event":"#] {
             Array(text.utf8).withUnsafeBytes { table.addRecordLine($0) }
         }
@@ -88,14 +88,14 @@ import Testing
 
     @Test("edges have a limit; what is beyond it is counted")
     func limit() {
-        var table = EdgeTable()
-        for port in 0...EdgeTable.edgesMaximum {
+        var table = ConnectionEdgeTable()
+        for port in 0...ConnectionEdgeTable.edgesMaximum {
             var record = RecordFixture()
             record.port = port
             Array(record.json.utf8).withUnsafeBytes { table.addRecordLine($0) }
-            #expect(table.omitted == (port < EdgeTable.edgesMaximum ? 0 : 1))
+            #expect(table.omitted == (port < ConnectionEdgeTable.edgesMaximum ? 0 : 1))
         }
-        #expect(table.sorted.count == EdgeTable.edgesMaximum)
+        #expect(table.sorted.count == ConnectionEdgeTable.edgesMaximum)
     }
 
     @Test("DOT and SVG hold every edge, and no name can break out of them")

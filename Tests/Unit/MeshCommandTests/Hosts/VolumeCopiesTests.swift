@@ -27,8 +27,8 @@ struct VolumeCopiesTests {
 
     private func copies(
         _ hosts: [(HostStatus, Bool)], former: [HostStatus] = [], seen: [String: Int] = [:], home: String = ""
-    ) -> RankedVolumeCopies {
-        RankedVolumeCopies(
+    ) -> VolumeDataRanking {
+        VolumeDataRanking(
             of: ["shop/data"], users: [database],
             on: hosts.map { DomainHosts.Host(hostStatus: $0.0, isAlive: $0.1) } + [
                 DomainHosts.Host(hostStatus: HostStatus(host: "empty", begun: 1), isAlive: true)
@@ -48,7 +48,7 @@ struct VolumeCopiesTests {
         #expect(dead.all.map(\.host) == ["b", "a"] && dead.all[0].usedAt == 99_000)
         #expect(dead.newestOnLiveHost(excluding: "b")?.host == "a")
         let off = copies([(hostStatus("a", usedAt: 90_000), true)], former: [hostStatus("d", usedAt: 95_000)])
-        #expect(off.all.first == RankedVolumeCopies.Copy(host: "d", standing: .off, usedAt: 95_000))
+        #expect(off.all.first == VolumeDataRanking.DataLocation(host: "d", standing: .off, usedAt: 95_000))
     }
 
     @Test(
@@ -81,17 +81,18 @@ struct VolumeCopiesTests {
         "the suggested age is rounded up to stay valid for some minutes, and an older copy isn't accepted",
         arguments: [(0, "10m"), (300, "20m"), (5_399, "100m"), (5_400, "2h"), (172_800, "3d")])
     func ages(seconds: Int, typed: String) throws {
-        let copies = RankedVolumeCopies(
+        let copies = VolumeDataRanking(
             of: ["shop/data"], users: [],
             on: [DomainHosts.Host(hostStatus: hostStatus("a", usedAt: 1), isAlive: true)],
             former: [], seen: [:], home: "", now: 1 + seconds)
         let copy = copies.all[0]
         #expect(copies.acceptAgeOptionValue(for: copy) == typed)
-        #expect(try copies.isAccepted(copy, by: RankedVolumeCopies.parseAcceptAgeOption(typed)))
+        #expect(try copies.isDataLossAccepted(for: copy, by: VolumeDataRanking.parseAcceptAgeOption(typed)))
         #expect(
-            try copies.isAccepted(copy, by: RankedVolumeCopies.parseAcceptAgeOption("1s")) == (seconds <= 1))
+            try copies.isDataLossAccepted(for: copy, by: VolumeDataRanking.parseAcceptAgeOption("1s"))
+                == (seconds <= 1))
         #expect(throws: CommandError.self) {
-            try copies.isAccepted(copy, by: RankedVolumeCopies.parseAcceptAgeOption("soon"))
+            try copies.isDataLossAccepted(for: copy, by: VolumeDataRanking.parseAcceptAgeOption("soon"))
         }
     }
 
@@ -120,9 +121,9 @@ struct VolumeCopiesTests {
             (holder("d", from: "b", epoch: 1, at: 950), true),
         ])
         #expect(known.all.map(\.host) == ["b", "d", "c", "a"])
-        #expect(known.failoverData(lostHome: "b", hasConfiguredCopies: true)?.host == "d")
+        #expect(known.copyForUnconfirmedFailover(lostHome: "b", hasConfiguredCopies: true)?.host == "d")
         // A copy that a failed move has left is used only if the user says so.
-        #expect(known.failoverData(lostHome: "b", hasConfiguredCopies: false) == nil)
+        #expect(known.copyForUnconfirmedFailover(lostHome: "b", hasConfiguredCopies: false) == nil)
     }
 
     @Test("an older copy doesn't start unasked while a newer one lies on a silent host")
@@ -132,7 +133,7 @@ struct VolumeCopiesTests {
             (holder("c", from: "a", at: 90_000), true),
         ])
         #expect(
-            known.failoverData(lostHome: "a", hasConfiguredCopies: true) == nil
+            known.copyForUnconfirmedFailover(lostHome: "a", hasConfiguredCopies: true) == nil
                 && known.newestOnLiveHost(excluding: "a")?.host == "c")
     }
 
@@ -144,9 +145,9 @@ struct VolumeCopiesTests {
         var other = holder("b", from: "a", at: 99_000)
         if isFull { other.details.pressure = HostResourcePressure(.disk, isAcute: true) }
         let hosts = [home, other].map { DomainHosts.Host(hostStatus: $0, isAlive: true) }
-        let forecast = LossForecast(
+        let forecast = HostLossForecast(
             losing: home, [VolumeGroup(members: [.init(spec: spec, isStopped: false, turn: 0)])],
-            DomainVolumeView(DeployedWorkloadList(), hosts: hosts, seen: [:], now: now))
+            VolumePlacementView(DeployedWorkloadList(), hosts: hosts, seen: [:], now: now))
         let outcome = try #require(forecast.lines.first { $0.group != nil }?.outcome)
         #expect(
             outcome

@@ -48,7 +48,7 @@ import Workloads
     func troubles(said: String, expected: String) throws {
         let source = ImageSource(of: try ContainerImageName(parsing: "r.example/x:1"))
         let line = "time=\"2026-01-01T00:00:00Z\" level=fatal msg=\"\(said)\"\n"
-        let failure = "\(ImageToolErrors.translateError(line, source))"
+        let failure = "\(ImageToolErrorTranslator.commandError(fromToolOutput: line, source: source))"
         #expect(failure.contains(expected), "\(failure)")
         #expect(!failure.contains("level=fatal"), "\(failure)")
     }

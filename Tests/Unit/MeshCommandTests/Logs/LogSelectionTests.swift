@@ -9,8 +9,8 @@ import Workloads
 
 @Suite("Which lines of which logs are meant")
 struct LogSelectionTests {
-    private func names(_ words: String...) throws -> LogNameResolver {
-        try LogNameResolver(
+    private func names(_ words: String...) throws -> LogArgumentResolver {
+        try LogArgumentResolver(
             words, here: ["shop/web", "default/own", "mesh/hosts"],
             shared: ["shop/web", "shop/db", "blog/db", "blog/web"]
         ) {
@@ -70,7 +70,7 @@ struct LogSelectionTests {
         let stream = HostLogQueue("b")
         stream.origins = [0]
         stream.add(entries: entries("1a", "2a", "2b"))
-        let rest = stream.resumedSelection(LogSelection(patterns: ["*/*"], last: 3))
+        let rest = stream.prepareToResume(LogSelection(patterns: ["*/*"], last: 3))
         #expect(rest.last == nil && rest.since == "2026-03-01T12:00:02.000Z")
         stream.origins = [0]
         stream.add(entries: entries("2a", "2b", "2c", "3a"))
@@ -98,7 +98,7 @@ struct LogSelectionTests {
                 return bytes
             }
             if (try? LogSelection(try HostToHostQuery(changed(query)).details)) != nil { understood += 1 }
-            var table = EdgeTable()
+            var table = ConnectionEdgeTable()
             for _ in 0..<2 { table.merge(report: JSON(parsing: changed(edges)) ?? .null) }
             #expect(table.sorted.allSatisfy { $0.flows >= 0 })
             HostLogQueue("b").add(entries: changed(lines)[...])

@@ -37,9 +37,11 @@ import Workloads
             directories, last: last,
             since: try since.map { Array(try LogTime.timestampPrefix($0, now: WallTime(seconds: 0)).utf8) })
         var printer = LogLineFormatter(form)
-        while let (line, directory) = output.next() { printer.add(line, from: directory) }
+        while let (line, directory) = output.next() {
+            printer.addLogEntry(line, fromDirectoryIndex: directory)
+        }
         printer.flushUnfinishedLines()
-        let (text, remarks) = printer.takeOutput()
+        let (text, remarks) = printer.takeFormattedOutput()
         return (String(decoding: text, as: UTF8.self), remarks)
     }
 
@@ -78,7 +80,7 @@ import Workloads
         var reader = LogDirectoryReader(try #require(LogDirectory.all(in: mesh.paths).first))
         func texts() -> [String] {
             var texts: [String] = []
-            while reader.advance(), let line = reader.takeEntry() {
+            while reader.advanceToNextEntry(), let line = reader.takeCurrentEntry() {
                 texts.append(String(decoding: line.text, as: UTF8.self))
             }
             return texts

@@ -34,8 +34,9 @@ import Workloads
         (
             "site-exchange",
             { bytes in
-                for record in SiteRecordExchange.Message(bytes)?.records ?? [] {
-                    precondition(SiteCredentialRecord(record.cbor) == record && record.renewsAt < 1 << 42)
+                for record in SiteCredentialExchange.Message(bytes)?.records ?? [] {
+                    precondition(
+                        SharedSiteCredentialRecord(record.cbor) == record && record.renewsAt < 1 << 42)
                 }
             }
         ),
@@ -50,8 +51,8 @@ import Workloads
         ])
         try Mutations.check(
             "site", of: Self.properties, from: [Array(text.utf8), Array("http://a.lan/x".utf8)])
-        let message = SiteRecordExchange.Message(
-            ranks: ["account ": 7], records: [SiteCredentialRecord(.certificate, "a.example")])
+        let message = SiteCredentialExchange.Message(
+            ranks: ["account ": 7], records: [SharedSiteCredentialRecord(.certificate, "a.example")])
         try Mutations.check("site-exchange", of: Self.properties, from: [message.encoded()])
     }
 }

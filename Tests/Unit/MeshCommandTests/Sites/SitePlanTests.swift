@@ -17,8 +17,8 @@ import Workloads
         ).configuration
     }
 
-    private func route(_ workload: String, _ value: String) throws -> SitePlan.Route {
-        SitePlan.Route(
+    private func route(_ workload: String, _ value: String) throws -> SiteServingPlan.Route {
+        SiteServingPlan.Route(
             workload: try WorkloadName(argument: workload), scope: .domain,
             site: try #require(try compiled(value).placement.sites.first))
     }
@@ -84,7 +84,7 @@ import Workloads
         "the first workload keeps a name, longer paths come first, and a wildcard's certificate serves the names below it"
     )
     func plan() throws {
-        let plan = SitePlan([
+        let plan = SiteServingPlan([
             try route("a", "{name: '*.a.org', dns: ovh}"), try route("b", "x.a.org"),
             try route("c", "x.a.org/api"),
             try route("d", "{name: [x.a.org, y.org]}"), try route("e", "{name: y.org/e, authority: own}"),
@@ -102,7 +102,7 @@ import Workloads
     func closures() throws {
         var closed = try route("d", "a.org")
         closed.site = closed.site.denyingAllClients
-        let plan = SitePlan([
+        let plan = SiteServingPlan([
             closed, try route("a", "a.org"),
             try route("a", "{name: a.org/admin, https: 8443, from: 10.0.0.1}"),
             try route("b", "{name: a.org/b, https: 8443}"), try route("c", "{name: a.org/c, from: 10.0.0.1}"),
@@ -141,13 +141,15 @@ import Workloads
 
     @Test("sites lead to 256 ports, and not to one more")
     func limit() throws {
-        var routes = [SitePlan.Route](
+        var routes = [SiteServingPlan.Route](
             repeating: try route("a", "a.org"), count: Limits.configurationListMaximum + 1)
         for index in routes.indices {
             routes[index].site.port = UInt16(index + 1)
             routes[index].site.path = "/\(index)"
         }
-        #expect(SitePlan(routes.dropLast()).conflicts.isEmpty && SitePlan(routes).conflicts.count == 1)
+        #expect(
+            SiteServingPlan(routes.dropLast()).conflicts.isEmpty
+                && SiteServingPlan(routes).conflicts.count == 1)
     }
 
     @Test("a certificate's validity and names are read")
@@ -168,7 +170,8 @@ import Workloads
             ("dns", "no DNS address"),
         ])
     func refusal(_ type: String, _ words: String) throws {
-        let order = try #require(CertificateOrder("a.org", in: SitePlan([try route("a", "a.org")])))
+        let order = try #require(
+            ACMECertificateOrder("a.org", in: SiteServingPlan([try route("a", "a.org")])))
         let what = order.translateACMEError(
             "[INFO] …\n[a.org] acme: error: 429 :: urn:ietf:params:acme:error:\(type) :: the detail\n"
         ).what
@@ -179,17 +182,19 @@ import Workloads
         "lego's version, a provider that its build lacks, and the authority's time for the next try are read")
     func lego() throws {
         let versions = ["dev", "4.35.1", "v5.3.1", "5.0.0+dev"].map { "lego version \($0) linux/amd64\n" }
-        #expect(versions.map(CertificateOrder.isLegoVersion5OrLater) == [false, false, true, true])
+        #expect(versions.map(ACMECertificateOrder.isLegoVersion5OrLater) == [false, false, true, true])
         let order = try #require(
-            CertificateOrder("a.org", in: SitePlan([try route("a", "{name: a.org, dns: cloudflare}")])))
+            ACMECertificateOrder(
+                "a.org", in: SiteServingPlan([try route("a", "{name: a.org, dns: cloudflare}")])))
         #expect(
             order.translateACMEError("2026/12/29 10:00:00 unrecognized DNS provider: cloudflare\n").fix
                 .contains(
                     "MESH_LEGO"))
         let now = try #require(WallTime.seconds(rfc3339: "2026-12-29T10:00:00Z"))
         let said = "too many failed authorizations, retry after 2026-12-29 11:30:00 UTC: see the limits"
-        #expect(CertificateOrder.parseRetryAfter(in: said, at: now) == now + 5_400)
-        #expect(CertificateOrder.parseRetryAfter(in: "retry after a while", at: now) == nil)
+        #expect(ACMECertificateOrder.parseRetryAfterTime(inErrorMessage: said, now: now) == now + 5_400)
+        #expect(
+            ACMECertificateOrder.parseRetryAfterTime(inErrorMessage: "retry after a while", now: now) == nil)
     }
 
     @Test("plain names in hosts are alternatives, and all other entries hold together")

@@ -47,12 +47,12 @@ import Testing
         let mesh = FakeMesh()
         mesh.start("default/web", ["/metrics": .init(200, TopTests.metrics)])
         let instance = try #require(try Instance.allRunning(in: mesh.paths).first)
-        let first = TopSample(instance, metrics: TopTests.metrics, at: 1_000)
+        let first = InstanceMetricsSample(instance, metrics: TopTests.metrics, at: 1_000)
         let more = TopTests.metrics.replacingOccurrences(of: "745000", with: "845000")
-        let second = TopSample(instance, metrics: more, at: 3_000)
+        let second = InstanceMetricsSample(instance, metrics: more, at: 3_000)
         #expect(second.rates(since: first).sent == 50_000)
         let fewer = TopTests.metrics.replacingOccurrences(of: "37.25", with: "0.5")
-        let replaced = TopSample(instance, metrics: fewer, at: 3_000)
+        let replaced = InstanceMetricsSample(instance, metrics: fewer, at: 3_000)
         #expect(replaced.rates(since: first).sent == 200)
     }
 }

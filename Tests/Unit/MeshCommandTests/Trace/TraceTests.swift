@@ -103,7 +103,8 @@ import Testing
         func add(_ event: String, _ time: Int) {
             var record = RecordFixture(event: event)
             record.time = "2026-01-01T00:00:00.\(1_000_000 + time)Z"
-            trace.addRecord(JSON(parsing: Array(record.json.utf8)) ?? .null, workload: "a/b", instance: "1")
+            trace.addFlowRecord(
+                JSON(parsing: Array(record.json.utf8)) ?? .null, workload: "a/b", instance: "1")
         }
         add("open", 0)
         for number in 1..<FlowTrace.entriesMaximum { add("minute", number) }

@@ -15,12 +15,12 @@ struct IndexPage: Equatable {
         }
     }
 
-    struct Row: Equatable {
+    struct KeyValueRow: Equatable {
         let key: Key
         let value: [UInt8]
     }
 
-    var rows: [Row] = []
+    var rows: [KeyValueRow] = []
 
     /// Returns the position of the first row whose key is at least `key`.
     func firstRowIndex(atOrAfter key: Key) -> Int {
@@ -33,7 +33,7 @@ struct IndexPage: Equatable {
         return low
     }
 
-    func firstRow(atOrAfter key: Key) -> Row? {
+    func firstRow(atOrAfter key: Key) -> KeyValueRow? {
         let position = firstRowIndex(atOrAfter: key)
         return position < rows.count ? rows[position] : nil
     }
@@ -53,13 +53,13 @@ extension IndexPage {
             let fields = try CBORFields(array: item, of: "row")
             let key = try Key(node: fields.unsigned(0), part: fields.unsigned(1))
             try fields.require(rows.isEmpty || rows[rows.count - 1].key < key, "order of rows")
-            rows.append(Row(key: key, value: try fields.bytes(2)))
+            rows.append(KeyValueRow(key: key, value: try fields.bytes(2)))
         }
     }
 }
 
 /// The root of a snapshot's index. Its hash is the snapshot's digest.
-struct IndexRoot: Equatable {
+struct SnapshotIndexRoot: Equatable {
     /// The id of each volume's top-level node, by volume name.
     var volumes: [String: UInt64] = [:]
     var nodes: UInt64 = 0
@@ -70,20 +70,22 @@ struct IndexRoot: Equatable {
     var groups = IndexPage()
 
     /// Updates the root's totals for a node that was added or removed.
-    mutating func updateTotals(_ named: NamedNode, isAdded: Bool) {
+    mutating func updateTotals(_ named: FileNodeWithNames, isAdded: Bool) {
         let factor: UInt64 = isAdded ? 1 : .max
         nodes &+= factor
         bytes &+= factor &* UInt64(named.node.size)
-        if named.names.contains(where: { $0.name == IndexRoot.controlFile }) { controlFiles &+= factor }
+        if named.names.contains(where: { $0.name == SnapshotIndexRoot.controlFile }) {
+            controlFiles &+= factor
+        }
     }
 
     private static let controlFile = Array("pg_control".utf8)
 }
 
-extension IndexRoot {
+extension SnapshotIndexRoot {
     private static let format: UInt64 = 2
 
-    /// Returns whether `bytes` encode an `IndexRoot` instead of a whole `SnapshotIndex`, judging only by the array's first item.
+    /// Returns whether `bytes` encode an `SnapshotIndexRoot` instead of a whole `SnapshotIndex`, judging only by the array's first item.
     static func isEncodedRoot(_ bytes: [UInt8]) -> Bool { bytes.count > 1 && UInt64(bytes[1]) == format }
 
     func encoded() -> [UInt8] {
@@ -91,14 +93,14 @@ extension IndexRoot {
             CBOR.array([.text($0.key), .unsigned($0.value)])
         }
         return CBOR.array([
-            .unsigned(IndexRoot.format), .array(names), .unsigned(nodes), .unsigned(bytes),
+            .unsigned(SnapshotIndexRoot.format), .array(names), .unsigned(nodes), .unsigned(bytes),
             .unsigned(controlFiles), groups.cbor,
         ]).encoded()
     }
 
     init(canonical encoded: [UInt8]) throws(CBORError) {
         let (format, fields) = try CBORFields.decodeMessage(encoded, of: "root of an index")
-        try fields.require(format == IndexRoot.format)
+        try fields.require(format == SnapshotIndexRoot.format)
         for item in try fields.array(0) {
             let pair = try CBORFields(array: item, of: "volume")
             try pair.require(SnapshotIndex.isValidPathComponent(Array(pair.text(0).utf8)))
@@ -112,30 +114,32 @@ extension IndexRoot {
 }
 
 /// A file's node (its inode), with the directory entries that refer to it. The name of a volume's root is stored in the
-/// `IndexRoot` instead.
-struct NamedNode: Equatable {
-    struct Name: Hashable {
+/// `SnapshotIndexRoot` instead.
+struct FileNodeWithNames: Equatable {
+    struct ParentEntry: Hashable {
         /// The node id of the parent directory.
         let parent: UInt64
         let name: [UInt8]
     }
 
-    var node = SnapshotIndex.Node()
-    var names: Set<Name> = []
+    var node = SnapshotIndex.SnapshotInode()
+    var names: Set<ParentEntry> = []
 }
 
-extension NamedNode {
+extension FileNodeWithNames {
     private static let partBytes = 1_024 * SnapshotIndex.hashBytes
 
     /// Encodes the node as row values. The first value has the metadata and up to 1,024 block hashes. The other values have the
     /// remaining hashes.
-    func encodedParts(_ id: UInt64) -> [[UInt8]] {
+    func encodedRowValues(nodeID id: UInt64) -> [[UInt8]] {
         var first = node
         var rest: [[UInt8]] = []
-        if node.content.count > NamedNode.partBytes {
-            first.content = Array(node.content[..<NamedNode.partBytes])
-            rest = stride(from: NamedNode.partBytes, to: node.content.count, by: NamedNode.partBytes).map {
-                Array(node.content[$0...].prefix(NamedNode.partBytes))
+        if node.content.count > FileNodeWithNames.partBytes {
+            first.content = Array(node.content[..<FileNodeWithNames.partBytes])
+            rest = stride(
+                from: FileNodeWithNames.partBytes, to: node.content.count, by: FileNodeWithNames.partBytes
+            ).map {
+                Array(node.content[$0...].prefix(FileNodeWithNames.partBytes))
             }
         }
         let sorted = names.sorted {
@@ -149,10 +153,11 @@ extension NamedNode {
         let fields = try CBORFields(array: CBOR(canonical: parts.first ?? []), of: "node")
         var more: [UInt8] = []
         for part in parts.dropFirst() { more += part }
-        node = try SnapshotIndex.Node(CBORFields(array: fields.item(0), of: "file"), moreContent: more)
+        node = try SnapshotIndex.SnapshotInode(
+            CBORFields(array: fields.item(0), of: "file"), moreContent: more)
         for item in try fields.array(1) {
             let pair = try CBORFields(array: item, of: "name")
-            let name = try Name(parent: pair.unsigned(0), name: pair.bytes(1))
+            let name = try ParentEntry(parent: pair.unsigned(0), name: pair.bytes(1))
             try pair.require(SnapshotIndex.isValidPathComponent(name.name))
             names.insert(name)
         }

@@ -30,15 +30,15 @@ final class PagedIndex {
 
     let directory: String
     /// The index's root. While changes are pending, only its `volumes` is up to date. Flushing the changes updates the rest.
-    var root: IndexRoot
+    var root: SnapshotIndexRoot
     /// The changed nodes that haven't been written to pages yet. A nil value means that the node was deleted.
-    private(set) var pending: [UInt64: NamedNode?] = [:]
+    private(set) var pending: [UInt64: FileNodeWithNames?] = [:]
     private var cache: [[UInt8]: IndexPage] = [:]
     /// A cache of the rows of all groups (the level above the leaf pages). Together, these rows reference all pages. Nil until
     /// changes are first flushed.
-    private var table: [IndexPage.Row]?
+    private var table: [IndexPage.KeyValueRow]?
 
-    init(_ root: IndexRoot = IndexRoot(), in directory: String) {
+    init(_ root: SnapshotIndexRoot = SnapshotIndexRoot(), in directory: String) {
         self.root = root
         self.directory = directory
     }
@@ -71,7 +71,7 @@ final class PagedIndex {
     }
 
     /// Loads the leaf page or group (a page one level up) whose hash is the value of the row `reference`.
-    func loadPage(_ reference: IndexPage.Row) throws -> IndexPage {
+    func loadPage(_ reference: IndexPage.KeyValueRow) throws -> IndexPage {
         if let page = cache[reference.value] { return page }
         guard let page = try? IndexPage(canonical: readPage(withHash: reference.value)),
             page.rows.last?.key == reference.key
@@ -85,25 +85,28 @@ final class PagedIndex {
     }
 
     /// Returns the references to the groups and pages that this index has and `other` lacks.
-    func references(notIn other: PagedIndex) throws -> (groups: [IndexPage.Row], pages: [IndexPage.Row]) {
-        let groups = groups(notIn: other)
-        let shared = Set(try other.groups(notIn: self).flatMap { try other.loadPage($0).rows.map(\.value) })
+    func groupAndPageReferences(notIn other: PagedIndex) throws -> (
+        groups: [IndexPage.KeyValueRow], pages: [IndexPage.KeyValueRow]
+    ) {
+        let groups = groupReferences(notIn: other)
+        let shared = Set(
+            try other.groupReferences(notIn: self).flatMap { try other.loadPage($0).rows.map(\.value) })
         return (groups, try groups.flatMap { try loadPage($0).rows.filter { !shared.contains($0.value) } })
     }
 
-    func groups(notIn other: PagedIndex) -> [IndexPage.Row] {
+    func groupReferences(notIn other: PagedIndex) -> [IndexPage.KeyValueRow] {
         let shared = Set(other.root.groups.rows.map(\.value))
         return root.groups.rows.filter { !shared.contains($0.value) }
     }
 
     // MARK: Nodes
 
-    func node(_ id: UInt64) throws -> NamedNode? {
+    func node(_ id: UInt64) throws -> FileNodeWithNames? {
         if let changed = pending[id] { return changed }
-        return try decodeNode(encodedParts(ofNode: id))
+        return try decodeNode(readRowValues(ofNode: id))
     }
 
-    private func encodedParts(ofNode id: UInt64) throws -> [[UInt8]] {
+    private func readRowValues(ofNode id: UInt64) throws -> [[UInt8]] {
         var parts: [[UInt8]] = []
         while case let key = IndexPage.Key(node: id, part: UInt64(parts.count)),
             let group = root.groups.firstRow(atOrAfter: key),
@@ -115,19 +118,21 @@ final class PagedIndex {
         return parts
     }
 
-    private func decodeNode(_ parts: [[UInt8]]) throws -> NamedNode? {
+    private func decodeNode(_ parts: [[UInt8]]) throws -> FileNodeWithNames? {
         guard !parts.isEmpty else { return nil }
-        do { return try NamedNode(parts: parts) } catch { throw CorruptionError(path: directory + "/pages") }
+        do { return try FileNodeWithNames(parts: parts) } catch {
+            throw CorruptionError(path: directory + "/pages")
+        }
     }
 
     /// Calls `body` with each node stored in the pages, ignoring pending changes.
-    func forEachNode(_ body: (UInt64, NamedNode) throws -> Void) throws {
+    func forEachNode(_ body: (UInt64, FileNodeWithNames) throws -> Void) throws {
         for group in root.groups.rows {
             for reference in try loadPage(group).rows {
                 let rows = try loadPage(reference).rows
                 for (position, row) in rows.enumerated() where row.key.part == 0 {
                     let isWhole = position + 1 < rows.count && rows[position + 1].key.node != row.key.node
-                    if let named = try decodeNode(isWhole ? [row.value] : encodedParts(ofNode: row.key.node))
+                    if let named = try decodeNode(isWhole ? [row.value] : readRowValues(ofNode: row.key.node))
                     {
                         try body(row.key.node, named)
                     }
@@ -139,29 +144,30 @@ final class PagedIndex {
     /// Calls `body` with each node that differs between `older` and this index, in order of node id.
     func forEachChange(
         since older: PagedIndex,
-        _ body: (UInt64, _ old: SnapshotIndex.Node?, _ new: SnapshotIndex.Node?) throws -> Void
+        _ body: (UInt64, _ old: SnapshotIndex.SnapshotInode?, _ new: SnapshotIndex.SnapshotInode?) throws ->
+            Void
     ) throws {
         var ids: [UInt64] = []
         for (one, other) in [(self, older), (older, self)] {
-            for reference in try one.references(notIn: other).pages {
+            for reference in try one.groupAndPageReferences(notIn: other).pages {
                 for row in try one.loadPage(reference).rows { ids.append(row.key.node) }
             }
         }
         var last: UInt64?
         for id in ids.sorted() where id != last {
             last = id
-            let old = try older.encodedParts(ofNode: id)
-            let new = try encodedParts(ofNode: id)
+            let old = try older.readRowValues(ofNode: id)
+            let new = try readRowValues(ofNode: id)
             if old != new { try body(id, older.decodeNode(old)?.node, decodeNode(new)?.node) }
         }
     }
 
     // MARK: Modification
 
-    func setNode(_ id: UInt64, to named: NamedNode?) { pending[id] = .some(named) }
+    func setNode(_ id: UInt64, to named: FileNodeWithNames?) { pending[id] = .some(named) }
 
     /// Modifies the node `id` with `body`. Does nothing if the node doesn't exist.
-    func updateNode(_ id: UInt64, _ body: (inout NamedNode) throws -> Void) throws {
+    func updateNode(_ id: UInt64, _ body: (inout FileNodeWithNames) throws -> Void) throws {
         // Remove the node from `pending` during the change, to avoid copy-on-write of its arrays.
         guard var named = try node(id) else { return }
         pending[id] = nil
@@ -176,9 +182,9 @@ final class PagedIndex {
         guard !pending.isEmpty else { return [] }
         var changes: [Change] = []
         for id in pending.keys.sorted() {
-            let old = try encodedParts(ofNode: id)
+            let old = try readRowValues(ofNode: id)
             let named = pending[id] ?? nil
-            let new = named?.encodedParts(id) ?? []
+            let new = named?.encodedRowValues(nodeID: id) ?? []
             guard old != new else { continue }
             if let former = try decodeNode(old) { root.updateTotals(former, isAdded: false) }
             if let named { root.updateTotals(named, isAdded: true) }
@@ -189,9 +195,9 @@ final class PagedIndex {
                 }
             }
         }
-        let pages = try applyChanges(
-            to: table ?? root.groups.rows.flatMap { try loadPage($0).rows }, changes, level: 0)
-        let groups = try applyChanges(to: root.groups.rows, pages.changes, level: 1)
+        let pages = try applyChangesToPageLevel(
+            table ?? root.groups.rows.flatMap { try loadPage($0).rows }, changes: changes, level: 0)
+        let groups = try applyChangesToPageLevel(root.groups.rows, changes: pages.changes, level: 1)
         table = pages.references
         root.groups.rows = groups.references
         pending = [:]
@@ -201,30 +207,34 @@ final class PagedIndex {
     /// Applies sorted changes to one level of pages.
     ///
     /// - Returns: the new references to all pages, the changes to those references, and the hashes that are no longer referenced.
-    private func applyChanges(to references: [IndexPage.Row], _ changes: [Change], level: UInt64) throws
-        -> (references: [IndexPage.Row], changes: [Change], dropped: [[UInt8]])
+    private func applyChangesToPageLevel(
+        _ references: [IndexPage.KeyValueRow], changes: [Change], level: UInt64
+    ) throws
+        -> (references: [IndexPage.KeyValueRow], changes: [Change], dropped: [[UInt8]])
     {
-        var result: [IndexPage.Row] = []
+        var result: [IndexPage.KeyValueRow] = []
         var changed: [IndexPage.Key: [UInt8]?] = [:]
         var dropped: Set<[UInt8]> = []
         var unfinished = IndexPage()
         var unfinishedBytes = 0
-        func finishPage() throws {
+        func writeUnfinishedPage() throws {
             guard let key = unfinished.rows.last?.key else { return }
             let bytes = unfinished.encoded()
             let hash = PagedIndex.hash(bytes)
             if dropped.remove(hash) == nil { try writePage(bytes, withHash: hash) }
-            result.append(IndexPage.Row(key: key, value: hash))
+            result.append(IndexPage.KeyValueRow(key: key, value: hash))
             changed[key] = .some(hash)
             unfinished = IndexPage()
             unfinishedBytes = 0
         }
         func appendRow(_ key: IndexPage.Key, _ value: [UInt8]?) throws {
             guard let value else { return }
-            unfinished.rows.append(IndexPage.Row(key: key, value: value))
+            unfinished.rows.append(IndexPage.KeyValueRow(key: key, value: value))
             unfinishedBytes += value.count + 8
-            let ends = PagedIndex.boundaryHash(key, level) % PagedIndex.pageBytesAverage < value.count + 8
-            if ends || unfinishedBytes >= PagedIndex.pageBytesLimit { try finishPage() }
+            let ends =
+                PagedIndex.hashForChoosingPageBoundary(key, level: level) % PagedIndex.pageBytesAverage
+                < value.count + 8
+            if ends || unfinishedBytes >= PagedIndex.pageBytesLimit { try writeUnfinishedPage() }
         }
         var next = 0
         for (position, reference) in references.enumerated() {
@@ -250,12 +260,12 @@ final class PagedIndex {
             }
         }
         for change in changes[next...] { try appendRow(change.key, change.value) }
-        try finishPage()
+        try writeUnfinishedPage()
         return (result, changed.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }, Array(dropped))
     }
 
     /// Returns a deterministic pseudo-random hash of `key`, used to choose page boundaries. Uses the final steps of SplitMix64.
-    private static func boundaryHash(_ key: IndexPage.Key, _ level: UInt64) -> UInt64 {
+    private static func hashForChoosingPageBoundary(_ key: IndexPage.Key, level: UInt64) -> UInt64 {
         var number = key.node &+ (2 &* key.part &+ level &+ 1) &* 0x9e37_79b9_7f4a_7c15
         number = (number ^ (number >> 30)) &* 0xbf58_476d_1ce4_e5b9
         number = (number ^ (number >> 27)) &* 0x94d0_49bb_1331_11eb
@@ -269,7 +279,7 @@ extension PagedIndex {
     /// Converts an unpaged index, and writes its pages.
     convenience init(_ whole: SnapshotIndex, in directory: String) throws {
         self.init(in: directory)
-        var nodes = whole.nodes.mapValues { NamedNode(node: $0) }
+        var nodes = whole.nodes.mapValues { FileNodeWithNames(node: $0) }
         for entry in whole.entries {
             if let parent = entry.parent {
                 nodes[entry.node]?.names.insert(.init(parent: whole.entries[parent].node, name: entry.name))
@@ -295,7 +305,7 @@ extension PagedIndex {
             guard let type = index.nodes[id]?.type, type == S_IFDIR || type == S_IFREG else {
                 throw CorruptionError(path: directory + "/index")
             }
-            index.entries.append(SnapshotIndex.Entry(parent: nil, name: Array(name.utf8), node: id))
+            index.entries.append(SnapshotIndex.DirectoryEntry(parent: nil, name: Array(name.utf8), node: id))
         }
         var position = 0
         while position < index.entries.count {
@@ -311,7 +321,7 @@ extension PagedIndex {
             guard index.entries.count <= 16 * names else { throw CorruptionError(path: directory + "/index") }
             for child in found {
                 index.entries.append(
-                    SnapshotIndex.Entry(parent: position, name: child.name, node: child.node))
+                    SnapshotIndex.DirectoryEntry(parent: position, name: child.name, node: child.node))
             }
         }
         return index

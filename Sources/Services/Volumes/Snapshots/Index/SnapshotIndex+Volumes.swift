@@ -7,7 +7,8 @@ extension SnapshotIndex {
         where entry.parent.map({ positions[$0] != nil }) ?? names.contains(entry.name) {
             positions[position] = part.entries.count
             part.entries.append(
-                Entry(parent: entry.parent.flatMap { positions[$0] }, name: entry.name, node: entry.node))
+                DirectoryEntry(
+                    parent: entry.parent.flatMap { positions[$0] }, name: entry.name, node: entry.node))
             part.nodes[entry.node] = nodes[entry.node]
         }
         return part
@@ -15,7 +16,7 @@ extension SnapshotIndex {
 
     /// Returns the name of the volume that contains the entry at `position`.
     func volumeName(ofEntry position: Int) -> [UInt8] {
-        var entry: Entry = entries[position]
+        var entry: DirectoryEntry = entries[position]
         while let parent = entry.parent { entry = entries[parent] }
         return entry.name
     }

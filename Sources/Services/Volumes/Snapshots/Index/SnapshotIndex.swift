@@ -14,7 +14,7 @@ package struct SnapshotIndex: Equatable {
     static let zeroHash = [UInt8](repeating: 0, count: blockBytes).withUnsafeBytes { hash($0) }
 
     /// A directory entry, which gives a name to a node.
-    struct Entry: Equatable {
+    struct DirectoryEntry: Equatable {
         /// The position of the parent directory in `entries`, or nil for a volume's root.
         let parent: Int?
         let name: [UInt8]
@@ -22,14 +22,14 @@ package struct SnapshotIndex: Equatable {
     }
 
     /// A file, directory, symbolic link or pipe. Hard links are several entries that share a node.
-    struct Node: Equatable {
+    struct SnapshotInode: Equatable {
         struct Attribute: Equatable {
             let name: [UInt8]
             let value: [UInt8]
 
             /// Returns whether snapshots include the extended attribute `name`. Other attributes, such as SELinux labels, are
             /// specific to the host.
-            static func isCopied(_ name: [UInt8]) -> Bool {
+            static func isIncludedInSnapshots(_ name: [UInt8]) -> Bool {
                 !name.contains(0)
                     && ["user.", "system.posix_acl_", "security.capability"].contains {
                         name.starts(with: $0.utf8)
@@ -57,8 +57,8 @@ package struct SnapshotIndex: Equatable {
 
         /// Returns the blocks that differ from those of `older`. Omits all-zero blocks beyond the old end of the file, because
         /// they needn't be written.
-        func changedBlocks(since older: Node?) -> [Int] {
-            let old = older.flatMap { $0.isFile ? $0 : nil } ?? Node()
+        func changedBlocks(since older: SnapshotInode?) -> [Int] {
+            let old = older.flatMap { $0.isFile ? $0 : nil } ?? SnapshotInode()
             guard isFile, old.content != content else { return [] }
             return (0..<blocks).filter { block in
                 hash(of: block) != (block < old.blocks ? old.hash(of: block) : SnapshotIndex.zeroHash[...])
@@ -67,8 +67,8 @@ package struct SnapshotIndex: Equatable {
     }
 
     /// The directory entries, with each directory before its contents.
-    var entries: [Entry] = []
-    var nodes: [UInt64: Node] = [:]
+    var entries: [DirectoryEntry] = []
+    var nodes: [UInt64: SnapshotInode] = [:]
 
     /// The volumes' names, without their namespace.
     var volumes: [String] {
@@ -105,7 +105,7 @@ extension SnapshotIndex {
         let fields = try CBORFields(array: CBOR(canonical: bytes), of: "index")
         for item in try fields.array(1) {
             let file = try CBORFields(array: item, of: "file")
-            nodes[try file.unsigned(0)] = try Node(file)
+            nodes[try file.unsigned(0)] = try SnapshotInode(file)
         }
         for item in try fields.array(0) { try decodeAndAppendEntry(item) }
     }
@@ -118,16 +118,16 @@ extension SnapshotIndex {
             throw .unexpected(field: "name")
         }
         if fields[0] == .null, node.isFile || node.type == S_IFDIR {
-            return entries.append(Entry(parent: nil, name: name, node: id))
+            return entries.append(DirectoryEntry(parent: nil, name: name, node: id))
         }
         guard let parent = fields[0]?.asUnsigned, parent < entries.count,
             nodes[entries[Int(parent)].node]?.type == S_IFDIR
         else { throw .unexpected(field: "folder") }
-        entries.append(Entry(parent: Int(parent), name: name, node: id))
+        entries.append(DirectoryEntry(parent: Int(parent), name: name, node: id))
     }
 }
 
-extension SnapshotIndex.Node {
+extension SnapshotIndex.SnapshotInode {
     func cbor(nodeID id: UInt64) -> CBOR {
         .array([
             .unsigned(id), .unsigned(UInt64(mode)), .unsigned(UInt64(user)), .unsigned(UInt64(group)),
@@ -153,7 +153,7 @@ extension SnapshotIndex.Node {
         guard isSound else { throw .unexpected(field: "type of a file") }
         for item in try fields.array(7) {
             let pair = try CBORFields(array: item, of: "attribute", count: 2)
-            try pair.require(Attribute.isCopied(pair.bytes(0)))
+            try pair.require(Attribute.isIncludedInSnapshots(pair.bytes(0)))
             attributes.append(try Attribute(name: pair.bytes(0), value: pair.bytes(1)))
         }
     }

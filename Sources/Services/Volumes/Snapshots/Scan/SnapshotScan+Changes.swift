@@ -26,7 +26,7 @@ extension SnapshotScan {
 
     /// Visits the changed parts of the volumes. Returns false if a full scan is needed: there is no watch, or events were lost or
     /// are inconsistent with the volumes.
-    func visitChangedEntries() throws -> Bool {
+    func runIncrementalPass() throws -> Bool {
         tree.suspects.formUnion(tree.unsettled)
         for attempt in 0..<3 {
             guard let changes = tree.watch?.takeChangedNamesByDirectory() else { return false }
@@ -36,16 +36,16 @@ extension SnapshotScan {
             }
             if attempt == 0 { try visitRoots() }
             repeat {
-                while try visitDirtyNames() {}
-                try tree.removeUnreferencedNodes(checkDeadline)
-            } while try queuePossiblyChangedNodes()
+                while try visitQueuedDirectoryEntries() {}
+                try tree.removeUnlinkedNodes(checkDeadline)
+            } while try queueEntriesOfPossiblyChangedFiles()
             if dirty.keys.allSatisfy({ tree.directories[$0] == nil }) { return true }
         }
         return false
     }
 
     /// Visits the queued names of each directory that can be opened, and returns whether there was such a directory.
-    private func visitDirtyNames() throws -> Bool {
+    private func visitQueuedDirectoryEntries() throws -> Bool {
         var hasVisited = false
         for id in dirty.keys.sorted() {
             try checkDeadline()
@@ -64,7 +64,7 @@ extension SnapshotScan {
     }
 
     /// Queues one name of each possibly changed node for a visit, and returns whether any name was queued.
-    private func queuePossiblyChangedNodes() throws -> Bool {
+    private func queueEntriesOfPossiblyChangedFiles() throws -> Bool {
         var hasListed = false
         for id in tree.suspects.sorted() where !fresh.contains(id) {
             try checkDeadline()
@@ -78,7 +78,7 @@ extension SnapshotScan {
 
     /// Opens a directory or regular file through the paths recorded for it. Returns nil if none of them still leads to the node.
     private func openNode(_ id: UInt64, skippingDirectories passed: Set<UInt64> = []) throws -> OpenedFile? {
-        func openIfSameNode(_ name: [UInt8], in above: Int32, pathBytes: Int) -> OpenedFile? {
+        func openEntryIfNodeIDMatches(_ name: [UInt8], in above: Int32, pathBytes: Int) -> OpenedFile? {
             var status = stat()
             // Check the file type before opening, so that a device is never opened.
             guard fstatat(above, name.nulTerminated, &status, AT_SYMLINK_NOFOLLOW) == 0,
@@ -92,14 +92,14 @@ extension SnapshotScan {
         if let volume = tree.index.root.volumes.first(where: { $0.value == id })?.key,
             let path = places[volume]
         {
-            return openIfSameNode(Array(path.utf8), in: AT_FDCWD, pathBytes: 0)
+            return openEntryIfNodeIDMatches(Array(path.utf8), in: AT_FDCWD, pathBytes: 0)
         }
         for name in try tree.node(id)?.names ?? [] where !passed.contains(name.parent) {
             guard let above = try openNode(name.parent, skippingDirectories: passed.union([id])) else {
                 continue
             }
             let found = withExtendedLifetime(above) {
-                openIfSameNode(
+                openEntryIfNodeIDMatches(
                     name.name, in: above.descriptor, pathBytes: above.pathBytes + name.name.count + 1)
             }
             if let found { return found }

@@ -40,16 +40,17 @@ extension SnapshotScan {
         return names.sorted { $0.inode < $1.inode }.map { $0.name }
     }
 
-    static func extendedAttributes(of file: Int32) -> [SnapshotIndex.Node.Attribute] {
+    static func extendedAttributes(of file: Int32) -> [SnapshotIndex.SnapshotInode.Attribute] {
         guard mesh_list_attributes(file, nil, 0) > 0 else { return [] }
         var buffer = [UInt8](repeating: 0, count: 1 << 16)
         let count = max(0, mesh_list_attributes(file, &buffer, buffer.count))
         return buffer[..<count].split(separator: 0).map { Array($0) }.filter(
-            SnapshotIndex.Node.Attribute.isCopied
+            SnapshotIndex.SnapshotInode.Attribute.isIncludedInSnapshots
         )
         .compactMap { name in
             let size = mesh_get_attribute(file, name.nulTerminated, &buffer, buffer.count)
-            return size < 0 ? nil : SnapshotIndex.Node.Attribute(name: name, value: Array(buffer[..<size]))
+            return size < 0
+                ? nil : SnapshotIndex.SnapshotInode.Attribute(name: name, value: Array(buffer[..<size]))
         }
     }
 }

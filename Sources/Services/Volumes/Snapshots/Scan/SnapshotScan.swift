@@ -46,16 +46,16 @@ final class SnapshotScan {
         /// How old a file's ctime must be before an unchanged ctime proves that the file is unchanged. A more recent ctime may
         /// belong to a write that is still in progress.
         var settlingNanoseconds: UInt64 = 1_000_000_000
-        var pauseMilliseconds: (_ seconds: Int) -> Int = ProgramPause.usableMilliseconds
-        var makeClone: (Int32, Int32) -> Bool = ScannedContent.clone
+        var pauseMilliseconds: (_ seconds: Int) -> Int = VolumeWriterPause.usablePauseMilliseconds
+        var makeClone: (Int32, Int32) -> Bool = ScannedFileBlockStore.reflinkFile
     }
 
     private static let pathBytesMaximum = 3_500
     private static let pendingNodesMaximum = 20_000
 
-    let tree: ScannedTree
-    let content: ScannedContent
-    private let roots: [SnapshotRoot]
+    let tree: ScannedVolumeTree
+    let content: ScannedFileBlockStore
+    private let roots: [SnapshotSourceVolume]
     private let settings: Settings
     private(set) var devices: [dev_t] = []
     /// The reason why directory watches can't be used for a volume with many files, or nil if there is no such problem.
@@ -71,7 +71,7 @@ final class SnapshotScan {
     var dirty: [UInt64: Set<[UInt8]>] = [:]
 
     /// The estimate of the next pause's duration, from the last pass that ran without a pause.
-    private var forecast: PauseForecast
+    private var forecast: SnapshotPauseEstimator
     private var clonable: Set<UInt64> = []
 
     // The state of the current pass.
@@ -86,12 +86,12 @@ final class SnapshotScan {
     private(set) var visits = 0
     private var drainAt = 0
 
-    init(into directory: String, of roots: [SnapshotRoot], _ settings: Settings = Settings()) {
+    init(into directory: String, of roots: [SnapshotSourceVolume], _ settings: Settings = Settings()) {
         self.roots = roots
         self.settings = settings
-        tree = ScannedTree(in: directory)
-        content = ScannedContent(of: tree.index, makeClone: settings.makeClone)
-        forecast = PauseForecast(limit: settings.pauseMilliseconds(1))
+        tree = ScannedVolumeTree(in: directory)
+        content = ScannedFileBlockStore(of: tree.index, makeClone: settings.makeClone)
+        forecast = SnapshotPauseEstimator(limit: settings.pauseMilliseconds(1))
     }
 
     /// Whether the next pass relies on directory watches to find changes. Such a pass needs the set of open files (`PassOptions.open`).
@@ -100,34 +100,34 @@ final class SnapshotScan {
     }
 
     /// The error to report if pausing the programs is predicted to exceed the time limit by so much that it isn't worth trying.
-    var overrunError: CommandError? { forecast.overrunError(cloning: clonable) }
+    var overrunError: CommandError? { forecast.pauseTooLongError(cloning: clonable) }
 
     /// Runs one pass, and returns whether anything may have changed since the last pass.
-    func runPass(_ pass: PassOptions) throws -> Bool {
+    func runScanPass(_ pass: PassOptions) throws -> Bool {
         self.pass = pass
         (hasChanged, fresh, visits) = (false, [], 0)
         begun = UInt64(clamping: WallTime.current().milliseconds) * 1_000_000
-        try tree.beginModification()
-        try content.copyBlocksFromClones(checkDeadline)
+        try tree.invalidateChangeTimesFile()
+        try content.copyClonedFilesToStore(beforeEachRead: checkDeadline)
         if pass.deadline == nil {
-            forecast = PauseForecast(limit: settings.pauseMilliseconds(pass.pauseSeconds))
+            forecast = SnapshotPauseEstimator(limit: settings.pauseMilliseconds(pass.pauseSeconds))
         }
         do {
-            if try !prepareRootsAndWatches() || !visitChangedEntries() { try visitAllEntries() }
+            if try !prepareRootsAndWatches() || !runIncrementalPass() { try visitAllEntries() }
         } catch let found as DirectoryWatch.WatchError {
             obstacle = found.reason
             tree.watch = nil
             try visitAllEntries()
         }
-        if pass.deadline == nil { clonable = forecast.filesWorthCloning(on: content.cloningDevice) }
+        if pass.deadline == nil { clonable = forecast.slowFilesToClone(onDevice: content.cloningDevice) }
         return hasChanged
     }
 
     /// Hashes the blocks that have changed, and writes the index.
     func saveSnapshot() throws {
         pass.deadline = nil
-        try content.copyBlocksFromClones(checkDeadline)
-        try content.rehashChangedBlocks(checkDeadline)
+        try content.copyClonedFilesToStore(beforeEachRead: checkDeadline)
+        try content.rehashChangedBlocks(beforeEachRead: checkDeadline)
         try tree.save()
     }
 
@@ -171,9 +171,9 @@ final class SnapshotScan {
         _ = tree.watch?.takeChangedNamesByDirectory()
         try visitRoots()
         for (id, directory) in tree.directories where directory.pass != number {
-            try tree.forget(directory: id)
+            try tree.removeEntriesAndWatch(ofDirectory: id)
         }
-        try tree.removeUnreferencedNodes(checkDeadline)
+        try tree.removeUnlinkedNodes(checkDeadline)
         if tree.watch == nil { tree.suspects = [] }
         if tree.watch != nil, pass.open != nil {
             trustedUntil = MonotonicTime.millisecondsExcludingSuspend() + settings.trustMilliseconds
@@ -191,7 +191,7 @@ final class SnapshotScan {
         }
     }
 
-    private static func missingRootError(_ root: SnapshotRoot) -> CommandError {
+    private static func missingRootError(_ root: SnapshotSourceVolume) -> CommandError {
         CommandError(
             "the volume \(root.name) has no directory or file at \(root.path)",
             fix: "check that its disk is mounted")
@@ -209,7 +209,7 @@ final class SnapshotScan {
     // MARK: Visiting a directory entry
 
     private func recordEntry(_ name: [UInt8], in parent: UInt64?, nodeID id: UInt64?) throws {
-        if try tree.setEntry(name, in: parent, to: id) { hasChanged = true }
+        if try tree.setDirectoryEntry(named: name, in: parent, toNode: id) { hasChanged = true }
     }
 
     func visitEntry(_ path: [UInt8], as name: [UInt8], in above: Int32, parent: UInt64?, pathBytes: Int)
@@ -220,7 +220,7 @@ final class SnapshotScan {
             throw CommandError("a path in the volume is longer than \(pathBytes) bytes", fix: "shorten it")
         }
         if pass.deadline == nil, tree.index.pending.count >= SnapshotScan.pendingNodesMaximum {
-            try content.rehashChangedBlocks(checkDeadline)
+            try content.rehashChangedBlocks(beforeEachRead: checkDeadline)
             try tree.flushIndex()
         }
         visits += 1
@@ -237,7 +237,7 @@ final class SnapshotScan {
         }
         var file: Int32 = -1
         defer { if file >= 0 { close(file) } }
-        if type == S_IFDIR || type == S_IFREG && !isUpToDate(status) {
+        if type == S_IFDIR || type == S_IFREG && !isUnchangedSinceLastPass(status) {
             file = openat(above, text, SnapshotScan.readFlags)
             guard file >= 0, fstat(file, &status) == 0 else { return try handleReadFailure(name, in: parent) }
             guard status.st_mode & S_IFMT == type else {
@@ -246,8 +246,8 @@ final class SnapshotScan {
         }
         let id = nodeID(status)
         if parent == nil, type == S_IFDIR {
-            try updateRoot(id, status, file)
-        } else if !isUpToDate(status) {
+            try updateVolumeRootNode(id, status, file)
+        } else if !isUnchangedSinceLastPass(status) {
             var target = [UInt8](repeating: 0, count: type == S_IFLNK ? Int(PATH_MAX) : 0)
             if type == S_IFLNK {
                 let count = readlinkat(above, text, &target, target.count)
@@ -262,7 +262,7 @@ final class SnapshotScan {
 
     static let readFlags = O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC
 
-    private func isUpToDate(_ status: stat) -> Bool {
+    private func isUnchangedSinceLastPass(_ status: stat) -> Bool {
         tree.stamps[nodeID(status)] == SnapshotScan.nanoseconds(status.st_ctim)
             && !pass.mapped.contains(UInt64(status.st_ino))
     }
@@ -315,8 +315,8 @@ final class SnapshotScan {
 
     // MARK: Updating a node
 
-    private static func makeNode(_ status: stat, _ file: Int32) -> SnapshotIndex.Node {
-        SnapshotIndex.Node(
+    private static func makeNode(_ status: stat, _ file: Int32) -> SnapshotIndex.SnapshotInode {
+        SnapshotIndex.SnapshotInode(
             mode: status.st_mode, user: status.st_uid, group: status.st_gid,
             modified: signedNanoseconds(status.st_mtim),
             attributes: file < 0 ? [] : extendedAttributes(of: file))
@@ -330,14 +330,14 @@ final class SnapshotScan {
 
     /// Updates the node of a volume's root directory. Compares the modification time instead of the change time, which each write
     /// of the volume's marker attribute updates.
-    private func updateRoot(_ id: UInt64, _ status: stat, _ file: Int32) throws {
+    private func updateVolumeRootNode(_ id: UInt64, _ status: stat, _ file: Int32) throws {
         var node = SnapshotScan.makeNode(status, file)
-        node.attributes.removeAll { $0.name.elementsEqual(SnapshotRoot.marker.utf8) }
+        node.attributes.removeAll { $0.name.elementsEqual(SnapshotSourceVolume.marker.utf8) }
         guard try tree.stamps[id] != node.modified || tree.node(id)?.node != node else { return }
         hasChanged = true
         try tree.setNode(id, to: node)
         if isOldEnoughToTrust(status.st_mtim) || isOldEnoughToTrust(status.st_ctim) {
-            tree.setVerifiedChangeTime(id, to: node.modified)
+            tree.setVerifiedChangeTime(ofNode: id, to: node.modified)
         }
     }
 
@@ -352,7 +352,7 @@ final class SnapshotScan {
         if node.isFile {
             node.size = Int(status.st_size)
             if settings.keepsContent {
-                content.resizeBlockHashes(id, &node, from: try tree.node(id)?.node)
+                content.resizeBlockHashList(ofNode: id, &node, startingFrom: try tree.node(id)?.node)
             } else {
                 node.content = try content.blockHashes(of: file, as: node)
             }
@@ -363,12 +363,13 @@ final class SnapshotScan {
         let begin = MonotonicTime.millisecondsExcludingSuspend()
         if node.isFile, settings.keepsContent,
             pass.deadline == nil || !clonable.contains(id)
-                || !content.cloneForDeferredCopy(file, size: node.size, for: id)
+                || !content.reflinkToCopyAfterPause(file, size: node.size, nodeID: id)
         {
-            try content.copyChangedBlocks(file, size: node.size, to: id, checkDeadline)
+            try content.copyChangedBlocksToStore(
+                from: file, size: node.size, nodeID: id, beforeEachRead: checkDeadline)
         }
         if isOldEnoughToTrust(status.st_ctim), !isMapped {
-            tree.setVerifiedChangeTime(id, to: SnapshotScan.nanoseconds(status.st_ctim))
+            tree.setVerifiedChangeTime(ofNode: id, to: SnapshotScan.nanoseconds(status.st_ctim))
         } else {
             fresh.insert(id)
             guard pass.deadline == nil else { return }

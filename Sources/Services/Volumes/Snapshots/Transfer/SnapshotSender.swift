@@ -21,7 +21,7 @@ struct SnapshotSender {
     /// The size of all files.
     var bytes: Int { Int(clamping: index.root.bytes) }
 
-    init(_ snapshot: Snapshot) throws {
+    init(_ snapshot: VolumeSnapshot) throws {
         try self.init(snapshot.store, isDraft: snapshot.isDraft, readLive: snapshot.liveReader?.readBlocks)
     }
 
@@ -30,13 +30,13 @@ struct SnapshotSender {
         self.isDraft = isDraft
         self.readLive = readLive
         let root = try FileContent.read(store.directory + "/index", atMost: HostMessage.bytesMaximum)
-        index = PagedIndex(try IndexRoot(canonical: root), in: store.directory)
+        index = PagedIndex(try SnapshotIndexRoot(canonical: root), in: store.directory)
         digest = index.digest
     }
 
     /// Offers the snapshot, and returns once the other host has it on disk. The connection can't be reused after sending a draft
     /// (an inconsistent snapshot of volumes that are being written).
-    func send(_ offer: HostMessage, over link: some SnapshotLink) throws {
+    func sendSnapshot(offer: HostMessage, over link: some SnapshotTransferConnection) throws {
         try link.send(offer.encoded())
         switch try link.awaitResponse() {
         case .done: return
@@ -57,7 +57,7 @@ struct SnapshotSender {
                 for numbers in files {
                     try forEachBlock(blocks: numbers) { block in
                         try link.send(block)
-                        if let line = progress.recordTransferredBytes(
+                        if let line = progress.addBytesAndFormatProgressIfDue(
                             block.count, at: MonotonicTime.millisecondsExcludingSuspend())
                         {
                             UserNotices.send(line)

@@ -22,7 +22,7 @@ package struct TransferProgress {
     }
 
     /// Adds transferred bytes, and returns a progress line if one is due. The interval between lines grows to at most a minute.
-    mutating func recordTransferredBytes(_ bytes: Int, at now: Int) -> String? {
+    mutating func addBytesAndFormatProgressIfDue(_ bytes: Int, at now: Int) -> String? {
         sent = min(sent + bytes, expected ?? .max)
         guard now >= dueAt else { return nil }
         dueAt = now + min(60_000, max(2_000, (now - begin) / 5))
@@ -32,7 +32,7 @@ package struct TransferProgress {
 
     /// Runs `work`, and is called on the volume's home host. If `isWanted`, the user notices that `work` emits are sent over
     /// `link` to the requesting host.
-    package static func forwardNotices<Value>(
+    package static func withNoticesForwarded<Value>(
         to link: AuthenticatedHostConnection, if isWanted: Bool, during work: () throws -> Value
     )
         rethrows -> Value
@@ -46,7 +46,9 @@ package struct TransferProgress {
 
 extension AuthenticatedHostConnection {
     /// Sends `HostMessage.renew` to the volume's home host, and prints the progress that it reports.
-    package func requestCopyUpdate(_ volume: String, to host: String, isLast: Bool, workloads: [String] = [])
+    package func requestVolumeCopyUpdate(
+        _ volume: String, targetHost host: String, isFinalPass isLast: Bool, workloads: [String] = []
+    )
         throws
         -> HostMessage
     {

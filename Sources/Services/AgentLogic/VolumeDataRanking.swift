@@ -1,0 +1,222 @@
+// Ranks the places that hold a workload's data (volumes and their copies), newest first. Does no I/O.
+//
+// Data is ranked by epoch (a counter that increases with each new home host), then by when it was last in use. For a volume that
+// a program is using, that time is the last contact with the volume's host. A copy is never newer than its source volume. A host
+// of an earlier release doesn't report when a volume was in use, so that host's data ranks oldest.
+
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+package struct VolumeDataRanking {
+    package struct DataLocation: Equatable, Sendable {
+        package enum HostAvailability {
+            case here
+            /// The host isn't responding.
+            case silent
+            /// An operator has declared the host permanently off.
+            case off
+        }
+
+        package let host: String
+        package let standing: HostAvailability
+        /// When the data was last in use, in seconds since 1970; nil if that is unknown.
+        package let usedAt: Int?
+        /// The data's epoch. Nil for a volume that no deployment order has claimed, such as a restored volume. Such a volume is
+        /// ranked by its time alone.
+        var epoch: UInt64?
+        /// The copy's record; nil if this entry is the volumes themselves instead of a copy.
+        package var held: VolumeRecord?
+        /// Whether the volumes were created from a copy and haven't been used since. The move or takeover that created them may
+        /// have been interrupted.
+        var isAdopted = false
+        /// The lineage IDs (random IDs that identify a volume's data) of the volumes that `VolumeDirectoryVerifier` hasn't blocked.
+        var ids: Set<UInt64> = []
+        /// The volumes that this copy lacks, because they were added to the services after the copy was made. These volumes would
+        /// start empty.
+        package var lacking: [String] = []
+        /// If a failover created these volumes from a copy, the time at which that copy was made, in seconds since 1970.
+        var copiedAt: Int?
+    }
+
+    package let all: [DataLocation]
+    /// The incomplete copies, which lack at least one of the volumes, newest first. Only a user may choose such a copy.
+    private let partial: [DataLocation]
+    private let now: Int
+
+    /// - Parameters:
+    ///   - users: the workloads that use one of the volumes.
+    ///   - former: the last statuses of hosts that were declared off.
+    ///   - seen: when each host was last seen, in seconds since 1970.
+    package init(
+        of volumes: [String], users: Set<WorkloadName>, on hosts: [HostStatusAndLiveness],
+        former: [HostStatus],
+        seen: [String: Int], home: String, now: Int
+    ) {
+        func copy(_ hostStatus: HostStatus, _ standing: DataLocation.HostAvailability) -> DataLocation? {
+            let here = volumes.filter(hostStatus.volumes.contains)
+            guard !here.isEmpty else { return nil }
+            var times = here.compactMap { hostStatus.details.volumeTimes[$0].map { Int(clamping: $0) } }
+            let isUsed = hostStatus.assignments.contains { slot, claim in
+                users.contains(slot.workload) && claim.standing != .completed
+            }
+            if isUsed, let time = standing == .here ? now : seen[hostStatus.host] { times.append(time) }
+            let records: [VolumeIdentityRecord] = here.compactMap { hostStatus.details.lineages?[$0] }
+            // Include the epoch from the volume's lineage (its version history), which is set as soon as the service first
+            // starts. The `VolumeRecord` gets that epoch some seconds later, and only if the deployment order is still current.
+            let started: UInt64 =
+                records.filter { $0.hold == nil && $0.chosenOver == nil }.compactMap(\.lineage?.point.epoch)
+                .max() ?? 0
+            // Also consider `epochSupersededByRestore`. After a restore on a previous home host, that host's volume record has no
+            // epoch.
+            let restored: UInt64 = records.compactMap(\.epochSupersededByRestore).max() ?? 0
+            let epoch: UInt64? = here.compactMap { hostStatus.details.volumeRecord(of: $0)?.epoch }.max().map
+            {
+                max($0, started, restored)
+            }
+            var copy = DataLocation(
+                host: hostStatus.host, standing: standing, usedAt: times.max(), epoch: epoch)
+            copy.isAdopted = records.contains { $0.chosenOver != nil }
+            copy.ids = Set(records.filter { $0.hold == nil }.compactMap(\.lineage?.id))
+            // Adoption (turning a copy into volumes) removes the copy. If a copy with the same lineage ID remains, then either
+            // that copy is newer, or the adoption was interrupted between two volumes. In both cases, ignore the adopted volumes.
+            let isUnfinished: Bool = hostStatus.details.volumeCopies(containingAnyOf: volumes).contains {
+                held in
+                held.lineages.values.contains { copy.ids.contains($0.id) }
+            }
+            return copy.isAdopted && isUnfinished ? nil : copy
+        }
+        let hostStatuses: [(HostStatus, DataLocation.HostAvailability)] =
+            hosts.map { ($0.hostStatus, $0.isAlive ? .here : .silent) } + former.map { ($0, .off) }
+        let needed = volumes.filter { volume in
+            hostStatuses.contains { $0.0.details.volumeRecord(of: volume) != nil }
+        }
+        let live: [DataLocation] = hostStatuses.compactMap { hostStatus, standing in
+            guard var found = copy(hostStatus, standing) else { return nil }
+            if found.isAdopted,
+                let note = volumes.compactMap({ hostStatus.details.volumeRecord(of: $0)?.takeover }).first(
+                    where: {
+                        $0.source == home
+                    })
+            {
+                found.copiedAt = Int((note.time - min(note.time, note.copyAge)) / 1_000)
+                found.lacking = needed.filter { !hostStatus.volumes.contains($0) }
+            }
+            return found
+        }
+        let records: [VolumeRecord] = hostStatuses.flatMap {
+            $0.0.details.volumeCopies(containingAnyOf: volumes)
+        }
+        let stored: [DataLocation] = hostStatuses.filter { $0.1 != .off }.flatMap { hostStatus, standing in
+            hostStatus.details.volumeCopies(containingAnyOf: volumes).map { record in
+                var found = DataLocation(
+                    host: hostStatus.host, standing: standing, usedAt: Int(record.time / 1_000),
+                    epoch: VolumeDataRanking.highestEpochIncludingLineages(of: record, allCopies: records),
+                    held: record)
+                found.lacking = needed.filter { !record.volumes.contains($0) }
+                return found
+            }
+        }
+        let held: [DataLocation] = stored.filter(\.lacking.isEmpty)
+        partial = VolumeDataRanking.sortedNewestFirst(
+            volumes: [], copies: stored.filter { !$0.lacking.isEmpty }, home: home)
+        all = VolumeDataRanking.sortedNewestFirst(volumes: live, copies: held, home: home)
+        self.now = now
+    }
+
+    /// Returns the highest epoch of a copy and of its volumes' lineages (version histories). The lineages count because `mesh
+    /// volume accept` and a restore give the data a later epoch than its deployment order has.
+    private static func highestEpochIncludingLineages(of copy: VolumeRecord, allCopies all: [VolumeRecord])
+        -> UInt64
+    {
+        // A host of release 0.2.0 stores no lineages. For a copy without lineages, use the lineages of earlier copies from the
+        // same home host.
+        let known: [VolumeRecord] =
+            copy.lineages.isEmpty
+            ? all.filter { $0.source == copy.source && $0.epoch == copy.epoch && $0.time <= copy.time }
+            : [copy]
+        return max(copy.epoch, known.flatMap(\.lineages.values).map(\.point.epoch).max() ?? 0)
+    }
+
+    private static func sortedNewestFirst(
+        volumes live: [DataLocation], copies held: [DataLocation], home: String
+    ) -> [DataLocation] {
+        // If another host's volumes were last used before the home host's last copy was made, cap their epoch at the copy's
+        // epoch. Such stale volumes can have the later epoch: a service that was reapplied while its previous home host was
+        // unresponsive continues in an earlier one.
+        let fromHome: DataLocation? = held.filter { $0.held?.source == home }.max {
+            $0.usedAt ?? 0 < $1.usedAt ?? 0
+        }
+        func epoch(of copy: DataLocation) -> UInt64? {
+            guard let epoch = copy.epoch, copy.held == nil, copy.host != home, let used = copy.usedAt,
+                let fromHome, used < fromHome.usedAt ?? 0
+            else { return copy.epoch }
+            return min(epoch, fromHome.epoch ?? epoch)
+        }
+        let highest = (live + held).compactMap(epoch).max() ?? 0
+        func recencySortKey(_ copy: DataLocation) -> (UInt64, Int, UInt64, Int) {
+            // Adopted volumes were created from a copy and haven't been used since. Rank them just below the original volumes,
+            // because their data is no newer, however recently they were created.
+            if copy.isAdopted,
+                let origin = live.first(where: {
+                    !$0.isAdopted && $0.standing == .here && !$0.ids.isDisjoint(with: copy.ids)
+                        && $0.epoch ?? highest >= copy.epoch ?? 0
+                })
+            {
+                let time = min(copy.usedAt ?? 0, origin.usedAt ?? 0)
+                return (copy.epoch ?? origin.epoch ?? highest, time, .max - 1, 0)
+            }
+            let source = live.first { $0.host == copy.held?.source && $0.epoch == copy.epoch }
+            let time = min(copy.usedAt ?? 0, source.map { $0.usedAt ?? 0 } ?? .max)
+            return (
+                epoch(of: copy) ?? highest, time, copy.held?.time ?? .max,
+                copy.host == home ? 1 : 0
+            )
+        }
+        return (live + held).sorted {
+            recencySortKey($0) != recencySortKey($1)
+                ? recencySortKey($0) > recencySortKey($1) : $0.host < $1.host
+        }
+    }
+
+    /// Returns the newest data on a live host other than `host`.
+    package func newestOnLiveHost(excluding host: String) -> DataLocation? {
+        all.first { $0.standing == .here && $0.host != host }
+    }
+
+    /// Returns whether a host other than `host` has data that is ready for the next start with these volumes. A restore or a
+    /// failover prepares such data.
+    package func hasDataPreparedForStart(excludingHost host: String) -> Bool {
+        all.contains { $0.isAdopted && $0.host != host }
+    }
+
+    /// Returns the data that a user may accept in place of the data on `host`: the newest complete copy on another live host, or
+    /// else a copy that lacks a volume.
+    package func bestAcceptableCopy(excludingHost host: String) -> DataLocation? {
+        newestOnLiveHost(excluding: host) ?? partial.first { $0.standing == .here && $0.host != host }
+    }
+
+    /// Returns the data with which the workload may start after its home host was declared lost, without the user's confirmation.
+    /// Returns nil if an unresponsive host has newer data. Newer data on the lost host `home` is ignored if the config requests
+    /// copies (`isCopied`).
+    package func copyForUnconfirmedFailover(lostHome home: String, hasConfiguredCopies isCopied: Bool)
+        -> DataLocation?
+    {
+        guard let copy = newestOnLiveHost(excluding: home), copy.lacking.isEmpty else { return nil }
+        let isAskedFor: Bool = isCopied && (copy.held != nil || copy.isAdopted)
+        let isNewest = all.first { $0.host != home || !isAskedFor } == copy
+        return isNewest ? copy : nil
+    }
+
+    package func ageInSeconds(of copy: DataLocation) -> Int? {
+        (copy.copiedAt ?? copy.usedAt).map { max(0, now - $0) }
+    }
+
+    package func isDataLossAccepted(for copy: DataLocation, by consent: ManualFailoverPlan.AcceptedDataLoss?)
+        -> Bool
+    {
+        guard case .older(let seconds)? = consent else { return false }
+        return ageInSeconds(of: copy).map { $0 <= seconds ?? -1 } ?? (seconds == nil)
+    }
+}

@@ -1,0 +1,202 @@
+// The home host's side of volume replication: takes a snapshot of a service's volumes, and sends other hosts the blocks that they lack.
+
+import AgentLogic
+import Glibc
+import HostClient
+import HostSupport
+import Placement
+import Primitives
+import Workloads
+
+package final class VolumeCopySender {
+    /// Routine runs don't refresh an unchanged copy that is younger than this, to avoid contacting the copy's host.
+    private static let idleMilliseconds: UInt64 = 45_000
+
+    private let group: VolumeGroup
+    private let paths: MeshPaths
+    let snapshot: VolumeSnapshot
+    private let content: SnapshotSender
+    private var record: VolumeRecord
+    private var points: OutgoingLineageUpdater
+
+    /// This host's CPU architecture. Sent with each copy, because databases can't read files written on another architecture.
+    package static var cpuArchitecture: String {
+        var name = utsname()
+        uname(&name)
+        return withUnsafeBytes(of: name.machine) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
+    }
+
+    /// Whether the snapshot is a preliminary one (a draft) for moving the volumes; see `VolumeMoveSnapshotter`. A draft isn't a
+    /// valid copy, and the connection that carried a draft can't be reused.
+    package var isDraft: Bool { snapshot.isDraft }
+
+    /// Verifies that the local volumes are the group's valid data, and takes the snapshot.
+    package convenience init(
+        _ group: VolumeGroup, tries: Int, _ paths: MeshPaths, move: VolumeMoveSnapshotter? = nil
+    )
+        throws
+    {
+        try VolumeDataVerifier(group, paths).verifyDataBeforeSnapshot(of: group)
+        try self.init(unverified: group, tries: tries, paths, move: move)
+    }
+
+    /// Takes a snapshot on a former home host, without verifying that the local volumes are the group's valid data. The snapshot
+    /// is used only for comparison.
+    convenience init(ofFormer group: VolumeGroup, _ paths: MeshPaths) throws {
+        try self.init(unverified: group, tries: 1, paths, move: VolumeMoveSnapshotter())
+    }
+
+    private init(unverified group: VolumeGroup, tries: Int, _ paths: MeshPaths, move: VolumeMoveSnapshotter?)
+        throws
+    {
+        let volumes = group.volumes.filter { FileStatus(ManagedVolume($0, in: paths).directory) != nil }
+        guard !volumes.isEmpty else {
+            throw CommandError("no data found for \(group.title)", fix: "start the service first")
+        }
+        let taken =
+            if let move {
+                try move.takeNextSnapshot(of: volumes, allVolumesOfGroup: group.volumes, tries: tries, paths)
+            } else {
+                try VolumeSnapshot(
+                    of: volumes, in: SnapshotStore(.own, of: group.volumes, in: paths), tries: tries, paths)
+            }
+        guard let snapshot = taken else { throw VolumeSnapshot.tooBusy }
+        self.group = group
+        self.paths = paths
+        self.snapshot = snapshot
+        points = OutgoingLineageUpdater(of: group.dataVolumes.filter(volumes.contains), paths)
+        content = try SnapshotSender(snapshot)
+        let known = volumes.compactMap { VolumeRecordStore(paths: paths).record(of: $0)?.epoch }
+        record = VolumeRecord(volumes: volumes, epoch: max(group.epoch, known.max() ?? 0))
+        record.source = group.home
+        record.workloads = group.workloads
+        record.hasSeveralParts = group.hasSeveralParts
+        record.backups =
+            VolumeRecordStore(paths: paths).record(of: volumes[0])?.backups.forNextHome ?? .init()
+        record.time = UInt64(clamping: snapshot.time.milliseconds)
+        record.bytes = UInt64(content.bytes)
+    }
+
+    package func copiesUpdatedResponse(hosts: [String]) -> HostMessage {
+        .renewed(hosts: hosts, time: record.time, pauseMilliseconds: UInt64(snapshot.pauseMilliseconds))
+    }
+
+    package func offerAndSendSnapshot(over link: AuthenticatedHostConnection) throws {
+        guard link.peer.mayRunAll(group.workloads) else {
+            throw CommandError(
+                "the host wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
+        }
+        var record = record
+        record.sourceClock = VolumeRecordStore.currentMilliseconds
+        record.lineages = try points.recordContentOffered(to: link.peer.host)
+        let offer = HostMessage.offer(
+            record, digest: content.digest, processor: VolumeCopySender.cpuArchitecture)
+        try content.sendSnapshot(offer: offer, over: link)
+        points.recordContentReceived(by: link.peer.host)
+        guard !isDraft else { return }
+        AcknowledgedSnapshot(digest: content.digest, lineages: record.lineages).saveAsAcknowledged(
+            byHost: link.peer.host, in: snapshot.store)
+    }
+
+    /// Updates the volumes' copy on `host`. If the content is unchanged, only the copy's timestamp is refreshed. A refresh adds
+    /// no entry to the version history, and so writes nothing on this host.
+    ///
+    /// - Parameter isRoutine: whether to skip a copy that is unchanged and still recent.
+    private func updateCopy(on host: String, hostStatus holder: HostStatus?, isRoutine: Bool) throws {
+        var record = record
+        record.lineages = VolumeLineageStore(paths: paths).lineages(
+            of: group.dataVolumes.filter(record.volumes.contains))
+        let same: VolumeRecord? = holder?.details.volumeCopies(containingAnyOf: record.volumes).first {
+            snapshot.isUnchanged && holder?.details.lineages != nil
+                && VolumeCopyRetentionRules.isSameDataVersion(record, asStoredCopy: $0)
+        }
+        if isRoutine, let same, same.trouble.isEmpty, same.backups == record.backups,
+            (same.time..<same.time + VolumeCopySender.idleMilliseconds).contains(record.time)
+        {
+            return
+        }
+        let link = try AuthenticatedHostConnection(to: host, paths)
+        record.sourceClock = VolumeRecordStore.currentMilliseconds
+        if same != nil, try link.request(.unchanged(record, digest: content.digest)) == .done { return }
+        try offerAndSendSnapshot(over: link)
+    }
+
+    // MARK: Copies
+
+    /// Updates as many copies as the service is configured to have, and records in its volumes' records why any are missing.
+    package static func updateCopiesAndRecordOutcome(
+        _ group: VolumeGroup, in view: VolumePlacementView, tries: Int, isRoutine: Bool = false,
+        _ paths: MeshPaths
+    )
+        throws -> HostMessage
+    {
+        do {
+            let answer = try updateCopiesOnCandidateHosts(group, view, tries, isRoutine: isRoutine, paths)
+            recordCopyProblem("", group, paths)
+            return answer
+        } catch {
+            recordCopyProblem(CommandError(error).description, group, paths)
+            throw error
+        }
+    }
+
+    private static func updateCopiesOnCandidateHosts(
+        _ group: VolumeGroup, _ view: VolumePlacementView, _ tries: Int, isRoutine: Bool, _ paths: MeshPaths
+    ) throws -> HostMessage {
+        var sender: VolumeCopySender?
+        var served: [String] = []
+        var failures: [CommandError] = []
+        for host in group.copyCandidateHosts(in: view.hosts) where served.count + 1 < group.copies {
+            let current = try sender ?? VolumeCopySender(group, tries: tries, paths)
+            sender = current
+            do {
+                try CommandError.withHostPrefix(host) {
+                    try current.updateCopy(on: host, hostStatus: view.status(of: host), isRoutine: isRoutine)
+                }
+                served.append(host)
+            } catch { failures.append(error) }
+        }
+        guard let sender, served.count + 1 >= group.copies else {
+            let lack = "\(served.count + 1) of \(group.copies) copies are up to date: "
+            let reasons = failures.map(\.what).joined(separator: "; ")
+            let isPinned: Bool =
+                view.hosts.count > 1
+                && view.hosts.count { group.placementConditionsAreMet(by: $0.hostStatus) } < 2
+            throw CommandError(
+                lack + (reasons.isEmpty ? "no other reachable host is eligible for a copy" : reasons),
+                fix: failures.first?.fix ?? (isPinned ? VolumeGroup.placementAdvice : "see mesh hosts"))
+        }
+        dropSurplusCopies(group, except: served, view, paths)
+        return sender.copiesUpdatedResponse(hosts: served)
+    }
+
+    package static func dropSurplusCopies(
+        _ group: VolumeGroup, except served: [String], _ view: VolumePlacementView, _ paths: MeshPaths
+    ) {
+        let lineages: [String: VolumeLineage] = VolumeLineageStore(paths: paths).lineages(of: group.volumes)
+        // Don't ask hosts to drop their copies if the volumes' lineages (version histories) are missing. A host treats a drop
+        // request without lineages as a user's explicit removal.
+        guard !lineages.isEmpty || group.dataVolumes.isEmpty else { return }
+        for host in view.hostsWithOldCopies(of: group, excludingHosts: served) {
+            guard let link = try? AuthenticatedHostConnection(to: host, paths) else { continue }
+            for volume in group.volumes { _ = try? link.request(.drop(volume: volume, lineages: lineages)) }
+        }
+    }
+
+    static func recordCopyProblem(_ trouble: String, _ group: VolumeGroup, _ paths: MeshPaths) {
+        let records = VolumeRecordStore(paths: paths)
+        let text = String(trouble.prefix(500))
+        for volume in group.volumes where records.record(of: volume) != nil {
+            try? records.update(volume) { $0.trouble = text }
+        }
+    }
+
+    // MARK: Moves
+
+    /// Returns the path of the receipt file, which tells a former home host that another host received all its data.
+    package static func volumeMoveReceiptPath(_ group: VolumeGroup, _ paths: MeshPaths) -> String {
+        SnapshotStore.directoryPath(for: .own, volumes: group.volumes, in: paths) + "/moved"
+    }
+
+    package func volumeMoveReceiptContents(from host: String) -> [UInt8] { content.digest + Array(host.utf8) }
+}

@@ -1,0 +1,142 @@
+// A connection to the worker process that scans volumes into a snapshot store. On the volumes' home host, the worker may outlive
+// this session in order to keep its directory watches. The next session reaches that worker through a socket in the snapshot
+// store.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import Primitives
+import SystemIO
+
+final class VolumeScanSession {
+    /// The reason why directory watches can't be used for a volume with many files, or nil if there is no such problem.
+    private(set) var obstacle: CommandError?
+    /// The error to report if pausing the programs for a scan is predicted to take so much longer than allowed that it isn't
+    /// worth trying.
+    private(set) var overrun: CommandError?
+    /// The longest pause that the programs allow.
+    var pauseSeconds = 1
+    private var isWatching = false
+    private var isSaved = false
+    private var stream = FramedStream(descriptor: -1)
+    /// The worker's process id, if this session started the worker.
+    private var process: pid_t?
+    private var mode: SnapshotScanServer.WorkerMode
+    private let store: SnapshotStore
+
+    private var socketPath: String { SnapshotScanServer.socketPath(in: store.directory) }
+
+    init(into store: SnapshotStore, of roots: [SnapshotSourceVolume]) throws {
+        self.store = store
+        mode = store.purpose == .own ? .stay : store.purpose == .live ? .live : .once
+        if mode == .stay, let socket = Socket.makeConnected(to: socketPath, .datagrams, isBlocking: true) {
+            defer { close(socket) }
+            if (try? beginSession(roots, workerSocket: socket)) != nil { return }
+        }
+        unlink(socketPath)
+        // Tie the worker's lifetime to the agent, which is this process's parent, because each round of volume copies runs as a
+        // separate job.
+        let agent = mode == .stay ? mesh_pidfd_open(getppid()) : -1
+        defer { if agent >= 0 { close(agent) } }
+        let lasting = agent < 0 ? nil : makeSocketsForPersistentWorker()
+        if lasting == nil, mode == .stay { mode = .once }
+        guard let (own, other) = lasting ?? Socket.pair(.packets, isBlocking: true) else {
+            throw CommandError(
+                "cannot create a socket: \(errorText(errno))", fix: "raise the open file limit")
+        }
+        defer { close(own) }
+        do {
+            defer { close(other) }
+            let task = [mode.rawValue, store.directory] + roots.flatMap { [$0.name, $0.path] }
+            process = try SnapshotWorker.spawn(task, input: other, output: mode == .stay ? agent : nil)
+        }
+        try beginSession(roots, workerSocket: own)
+    }
+
+    deinit {
+        disconnectFromWorker()
+        guard !(mode == .stay && isSaved && isWatching) else { return }
+        unlink(socketPath)
+        if let process { ChildProcess.wait(for: process) }
+    }
+
+    private func makeSocketsForPersistentWorker() -> (Int32, Int32)? {
+        guard let bound = Socket.makeBound(to: socketPath, .datagrams, isBlocking: true) else { return nil }
+        if let own = Socket.makeConnected(to: socketPath, .datagrams, isBlocking: true) {
+            return (own, bound)
+        }
+        close(bound)
+        return nil
+    }
+
+    private func disconnectFromWorker() {
+        guard stream.descriptor >= 0 else { return }
+        shutdown(stream.descriptor, Int32(SHUT_RDWR))
+        close(stream.descriptor)
+    }
+
+    private func beginSession(_ roots: [SnapshotSourceVolume], workerSocket socket: Int32) throws {
+        let (own, other) = try FramedStream.pair()
+        disconnectFromWorker()
+        stream = own
+        // Ignore a failure to send. The stream to the worker then closes, and the next request detects the closed stream.
+        mesh_send(socket, [1] as [UInt8], 1, [other.descriptor, store.lock], 2)
+        close(other.descriptor)
+        _ = try sendRequest(.begin(roots))
+    }
+
+    /// Runs a scan pass in the worker.
+    ///
+    /// - Parameter deadline: when the paused programs must resume, on the clock of `MonotonicTime.millisecondsExcludingSuspend`.
+    ///   Nil if the programs aren't paused.
+    func runScanPass(_ writers: VolumeWriterProcesses, until deadline: Int? = nil) throws
+        -> SnapshotWorkerMessage.ScanPassOutcome
+    {
+        isSaved = false
+        // If no program is running, as in the last pass of a volume move, there is time to scan everything instead of trusting
+        // the directory watches.
+        let pass = SnapshotScan.PassOptions(
+            mapped: writers.writableMappedInodes(),
+            open: isWatching ? OpenFiles.inodesOpenForWriting(by: writers.programProcessIDs()) : nil,
+            deadline: deadline, isThorough: writers.launches.isEmpty, pauseSeconds: pauseSeconds)
+        guard case .state(let outcome, _, _, _) = try sendRequest(.pass(pass)) else {
+            throw VolumeScanSession.ended
+        }
+        return outcome
+    }
+
+    func saveSnapshot() throws {
+        _ = try sendRequest(.save)
+        isSaved = true
+    }
+
+    /// Reads the current contents of a file's blocks directly from the volume.
+    func readBlocks(_ blocks: [Int], of node: UInt64) throws -> [[UInt8]] {
+        guard
+            case .blocks(let contents) = try sendRequest(.read(node: node, blocks: blocks.map { UInt64($0) }))
+        else {
+            throw VolumeScanSession.ended
+        }
+        return contents
+    }
+
+    private static let ended = CommandError(
+        "cannot snapshot the volume: the process that reads it exited", fix: "see mesh check")
+
+    private func sendRequest(_ request: SnapshotWorkerMessage) throws -> SnapshotWorkerMessage {
+        try? stream.send(request.encoded())
+        guard
+            let answer = try? SnapshotWorkerMessage(
+                canonical: try stream.receive(atMost: SnapshotWorkerMessage.bytesMaximum))
+        else {
+            throw VolumeScanSession.ended
+        }
+        if case .failure(let error) = answer { throw error }
+        if case .state(_, let isWatching, let obstacle, let overrun) = answer {
+            self.isWatching = isWatching
+            self.obstacle = obstacle
+            self.overrun = overrun
+        }
+        return answer
+    }
+}

@@ -1,0 +1,87 @@
+// Writes the deployment orders that the `VolumeController` decides on. These orders fail a service over after its lease expires,
+// move it back to its newest data after a stale order, move it to the host that `HomeConflictResolver` chose, or set the volume
+// group keys that `SharedSnapshotGroupPlanner` computed.
+
+import AgentLogic
+import HostClient
+import HostSupport
+import Identity
+import Orders
+import Placement
+import Workloads
+
+package enum VolumePlacementOrderWriter {
+    /// Fails a service over to `host`. Returns a line for the log, or nil if the job no longer applies, as when another host
+    /// acted first.
+    package static func failOverService(_ job: VolumeJob, to host: String, _ paths: MeshPaths) throws
+        -> String?
+    {
+        guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
+            let group = try hosts.volumeGroups().first(where: job.matchesVolumesHomeAndEpoch),
+            let copy = try hosts.fetchDomainVolumeView().copyForAutomaticFailover(of: group),
+            copy.host == host
+        else { return nil }
+        if let held = copy.held {
+            try LostHostFailover.requestCopyPromotion(held, of: group, on: host, paths, tries: 1)
+        }
+        guard let group = try hosts.volumeGroups().first(where: job.matchesVolumesHomeAndEpoch) else {
+            return nil
+        }
+        try group.setHomeHost(host, hosts)
+        return "\(host) takes \(group.title) over from \(group.home)"
+    }
+
+    /// Signs deployment orders again with new volume group keys. Each order keeps its position in the timeline, so that a command
+    /// or failover that this host hasn't seen yet still takes precedence.
+    package static func updateVolumeGroupKeys(
+        _ job: VolumeJob, to keys: [WorkloadName: String], _ paths: MeshPaths
+    )
+        throws
+    {
+        guard let hosts = DomainHosts.connectIfDomainStateReceived(paths), let signer = hosts.key,
+            try hosts.volumeGroups().contains(where: job.matchesVolumesHomeAndEpoch)
+        else { return }
+        for (name, key) in keys.sorted(by: { $0.key < $1.key }) {
+            guard var order = try hosts.deploymentOrder(of: name), !order.isPause,
+                case .run(var spec, let isStopped, let turn) = order.subject, spec.placement.home == job.home
+            else { continue }
+            let former: PlacementOrder = try hosts.deploymentOrder(of: name, previous: true) ?? order
+            // Skip a version that is still in its trial period. In that case `former`, the deployment order for a rollback, has
+            // the timestamp right after that of `deploymentOrder`.
+            guard former.issuedAt <= order.issuedAt else { continue }
+            spec.placement.data.group = key
+            order.subject = .run(spec, isStopped: isStopped, turn: turn)
+            _ = try hosts.sendToRunner(.place(signer.signDeploymentOrderAgain(order)))
+            // Resubmit `former` as the previous deployment order, because a rollback needs it. Otherwise the runner would treat
+            // the order that was just replaced as the previous one.
+            _ = try hosts.sendToRunner(.placeFormer(signer.signDeploymentOrderAgain(former)))
+        }
+    }
+
+    package static func moveHomeToHostWithNewerData(_ job: VolumeJob, to home: String, _ paths: MeshPaths)
+        throws
+        -> String?
+    {
+        guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
+            let first = try hosts.volumeGroups().first(where: job.matchesVolumesHomeAndEpoch)
+        else { return nil }
+        // Unless the service has a failover lease, verify that the new home host may run the service. This job is based on a
+        // single host's status report, and any host can write such a report.
+        guard
+            try first.takesOver
+                || AuthenticatedHostConnection(to: home, paths).peer.mayRunAll(first.workloads)
+        else {
+            throw CommandError(
+                "\(home) claims newer data, but wasn't invited to run the service, "
+                    + "so the service was not moved",
+                fix: "inspect that host")
+        }
+        guard let group = try hosts.volumeGroups().first(where: job.matchesVolumesHomeAndEpoch) else {
+            return nil
+        }
+        try group.setHomeHost(home, hosts)
+        return home == group.home
+            ? "\(group.title) stays on \(home), and any other home host sets its data aside"
+            : "\(group.title) continues with its newest data, on \(home)"
+    }
+}
