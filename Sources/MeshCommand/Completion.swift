@@ -37,7 +37,7 @@ struct Completion: ParsableCommand {
 
     func run() throws {
         let script =
-            launch ? LaunchCompletion.script(for: shell.kind) : Mesh.completionScript(for: shell.kind)
+            launch ? LauncherShellCompletion.script(for: shell.kind) : Mesh.completionScript(for: shell.kind)
         let text =
             json
             ? "\(JSON.object(["shell": .text(shell.rawValue), "script": .text(script)]))\n" : script + "\n"

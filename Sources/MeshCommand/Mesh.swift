@@ -13,14 +13,14 @@ import Primitives
 import Workloads
 
 /// The entry point of the `mesh` command.
-package enum MeshProcess {
+package enum MeshEntryPoint {
     /// Runs the command that the arguments name, and exits the process.
     package static func run() -> Never {
         UserNotices.deliverNotices(to: StandardError.write, during: dispatchCommandLine)
     }
 
     private static func dispatchCommandLine() -> Never {
-        if let link = DockerLinkName(calledAs: CommandLine.arguments.first) {
+        if let link = DockerSymlinkName(calledAs: CommandLine.arguments.first) {
             exit(ExitCodes.exitCode { try link.run(Array(CommandLine.arguments.dropFirst())) })
         }
         if CommandLine.arguments.dropFirst().first == "compose" {
@@ -43,31 +43,38 @@ package enum MeshProcess {
         ImageTreeDeduplicator.runIfRequested(Array(CommandLine.arguments.dropFirst()))
         HostUpgradeExecutor.runIfUpgradeSubcommand(arguments: Array(CommandLine.arguments.dropFirst()))
         AgentSubcommandDispatcher.runIfRequested(Array(CommandLine.arguments.dropFirst()))
-        exit(ExitCodes.exitCode { try runCommand(Array(CommandLine.arguments.dropFirst())) })
+        exit(
+            ExitCodes.exitCode {
+                try runHelpOrSubcommand(arguments: Array(CommandLine.arguments.dropFirst()))
+            })
     }
 
-    private static func runCommand(_ words: [String]) throws {
-        if let list = CommandList.helpText(for: words) { return try StandardOutput.write(Array(list.utf8)) }
-        if try ReceivedCommand.runIfHiddenSubcommand(words) { return }
+    private static func runHelpOrSubcommand(arguments words: [String]) throws {
+        if let list = CommandHelpListings.helpText(for: words) {
+            return try StandardOutput.write(Array(list.utf8))
+        }
+        if try RemoteProjectCommandHandler.runIfHiddenSubcommand(words) { return }
         if words.count == 2, words[0] == HostsAdd.memberSubcommand {
             return try HostsAdd.reportMembership(of: words[1])
         }
-        try RemoteHostQueries.useRemoteProjects()
-        try runSubcommand(try LeadingComposeOptions.normalizedArguments(words))
+        try RemoteHostQueries.lookUpProjectsOnRemoteHostIfSet()
+        try parseAndRunSubcommand(arguments: try LeadingComposeOptionRewriter.normalizedArguments(words))
     }
 
     /// Runs one of mesh's own subcommands, on this host or on the one that `MESH_HOST` names.
-    static func runSubcommand(_ given: [String]) throws {
-        if let failure = UnknownCommand.errorWithSuggestion(for: given) { throw failure }
+    static func parseAndRunSubcommand(arguments given: [String]) throws {
+        if let failure = UnknownCommandSuggester.errorWithSuggestion(for: given) { throw failure }
         var (words, command): ([String], any ParsableCommand) = (given, try parse(given))
         // Skip name resolution for a command received over ssh, because the sending machine has already resolved the names.
-        if !RemoteCommand.isReceived { (words, command) = try NameQualifier.qualifyNames(words, of: command) }
+        if !RemoteCommand.isReceived {
+            (words, command) = try CommandArgumentQualifier.qualifyNames(words, of: command)
+        }
         if let project = command as? any ProjectCommand {
-            try RemoteHostQueries.useRemoteProjects(in: project.request.directories)
-            return try project.request.perform(words: words)
+            try RemoteHostQueries.lookUpProjectsOnRemoteHostIfSet(in: project.request.directories)
+            return try project.request.runLocallyOrRemotely(originalArguments: words)
         }
         if let request = (command as? any ServiceCommand)?.serviceRequest {
-            return try ServiceRequest(request).runOnTargetHost().emit()
+            return try ComposeServiceRequest(request).runLocallyOrOverSSH().emit()
         }
         if let host = try SSHHost.fromEnvironment() {
             try RemoteCommand(host: host, words: words).run(command)
@@ -107,5 +114,5 @@ struct Mesh: ParsableCommand {
             NodeCommand.self, Completion.self,
             Up.self, Down.self, Start.self, Pull.self, Build.self, Cp.self, ComposeCommand.self,
             PruneDocker.self,
-        ] + CommandList.olderSpellings)
+        ] + CommandHelpListings.olderSpellings)
 }

@@ -70,11 +70,11 @@ struct Status: Command {
                     + host.troubleLines)
         }
         let shown: [Instance] = instances.filter {
-            workload != nil || !$0.isReady || !fold.hides($0.workload)
+            workload != nil || !$0.isReady || !fold.hidesSystemWorkload($0.workload)
         }
         return CommandOutput(
             text: StatusReport.text(shown, host, isDetailed: workload != nil)
-                + fold.hiddenWorkloadsNote(count: instances.count - shown.count), exitCode: exitCode)
+                + fold.hiddenWorkloadsFooter(count: instances.count - shown.count), exitCode: exitCode)
     }
 
     /// Returns the status of instances as reported by other hosts, or nil if the command should show this host's status instead.
@@ -88,7 +88,7 @@ struct Status: Command {
             !$0.report["instances"].list.isEmpty
         }
         guard !reports.isEmpty else {
-            view.printWarning()
+            view.printPendingWarning()
             if view.includesOwn { return nil }
             throw CommandError("no such instance on \(hosts.host ?? "")", fix: "see mesh ps")
         }

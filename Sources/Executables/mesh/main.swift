@@ -1,3 +1,3 @@
 import MeshCommand
 
-MeshProcess.run()
+MeshEntryPoint.run()

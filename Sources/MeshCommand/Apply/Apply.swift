@@ -43,9 +43,9 @@ struct Apply: ProjectCommand {
     @OptionGroup var domain: DomainOption
     @OptionGroup var options: ReportOptions
 
-    var request: ProjectRequest {
-        var request = ProjectRequest(.apply, files: files, compose, options)
-        request.set([.detach: true, .diff: diff, .pull: pull, .build: build])
+    var request: ParsedProjectCommand {
+        var request = ParsedProjectCommand(.apply, files: files, compose, options)
+        request.addEnabledFlags([.detach: true, .diff: diff, .pull: pull, .build: build])
         (request.host, request.invitations, request.givenTrustDomain) = (host, guests, domain.given)
         docker.applyOptions(to: &request)
         return request

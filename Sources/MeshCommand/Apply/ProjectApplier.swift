@@ -15,12 +15,12 @@ import Primitives
 import Volumes
 import Workloads
 
-final class ProjectApplier: ProjectSource {
-    private let project: RequestedProject
+final class ProjectApplier: ProjectFileProvider {
+    private let project: ParsedProjectFiles
     /// The applied files with their mount roles assigned, as used for the most recent plan.
-    private var applied: AppliedFiles
+    private var applied: ApplyInputFiles
     /// The selected workloads of the last plan.
-    private var workloads: [AppliedWorkload] = []
+    private var workloads: [WorkloadToApply] = []
     private var archives: [ProjectSourceArchiver.PendingArchive] = []
     /// Messages for standard error: `readingNotes` from reading the project, and `operationNotes` from running the operations.
     private var readingNotes: [String] = []
@@ -33,38 +33,38 @@ final class ProjectApplier: ProjectSource {
     /// The dependencies to start for a one-off `mesh run`, or nil for `up`.
     private let needs: [StartDependency]?
 
-    private var request: ProjectRequest { project.request }
+    private var request: ParsedProjectCommand { project.request }
     private var paths: MeshPaths { request.paths }
     private var isPreview: Bool { request.has(.diff) }
 
-    init(_ project: RequestedProject, meeting needs: [StartDependency]? = nil) {
+    init(_ project: ParsedProjectFiles, meeting needs: [StartDependency]? = nil) {
         self.project = project
         self.needs = needs
         applied = project.files
     }
 
     /// The workloads that the command applies.
-    private func selectedWorkloads(in files: AppliedFiles) throws(CommandError) -> [AppliedWorkload] {
-        if let needs { return files.withDependencies(needs.map(\.workload)) }
+    private func selectedWorkloads(in files: ApplyInputFiles) throws(CommandError) -> [WorkloadToApply] {
+        if let needs { return files.workloadsWithDependencies(named: needs.map(\.workload)) }
         return try files.workloads(of: request.services, withNeeds: !request.has(.noDeps))
     }
 
     func makeOutput() throws -> CommandOutput {
         try validateFiles()
-        let started: [AppliedWorkload] = try selectedWorkloads(in: project.files)
+        let started: [WorkloadToApply] = try selectedWorkloads(in: project.files)
         if let compose = project.files.compose {
             try DockerConflictCheck(request).rejectLegacyProjectName(of: compose)
         }
-        if request.has(.fromDocker) { return try importFromDocker() }
+        if request.has(.fromDocker) { return try migrateProjectFromDocker() }
         if let compose = project.files.compose, !isPreview, !started.isEmpty {
-            try DockerImport.checkDockerConflict(compose, request)
+            try DockerImport.requireNoConflictWithDocker(compose, request)
             try DockerConflictCheck(request).rejectForeignVolumes(of: started, in: compose)
         }
         return try applyProject()
     }
 
     private func validateFiles() throws {
-        let files: AppliedFiles = project.files
+        let files: ApplyInputFiles = project.files
         try files.rejectSymlinkEscapes(paths)
         try files.compose?.validate()
         if case let problems = ReservedNamespaceChecks.namespaceViolations(in: files.workloads),
@@ -73,11 +73,12 @@ final class ProjectApplier: ProjectSource {
             throw ConfigurationFailure(file: file, problems: problems)
         }
         try files.compose?.checkProjectNameCollision(in: paths)
-        _ = try PlacementCompletion.completePlacement(files.workloads, on: request.host)
+        _ = try PlacementSettingsResolver.fillInPlacementSettings(
+            of: files.workloads, restrictedTo: request.host)
         try files.manifests?.validate()
     }
 
-    private func importFromDocker() throws -> CommandOutput {
+    private func migrateProjectFromDocker() throws -> CommandOutput {
         guard let compose = project.files.compose else {
             throw CommandError(
                 "none of the files is a compose file", fix: "specify a compose file", exitCode: 2)
@@ -90,15 +91,16 @@ final class ProjectApplier: ProjectSource {
         let names: [WorkloadName] = project.files.workloads.map(\.spec.workload)
         var answer: CommandOutput
         do { answer = try applyProject() } catch {
-            guard let outcome = move?.rollBack(names) else { throw error }
+            guard let outcome = move?.rollBackToDocker(stopping: names) else { throw error }
             let failure = CommandError(error)
             throw CommandError("\(failure.what); \(outcome)", fix: failure.fix, exitCode: failure.exitCode)
         }
         guard answer.exitCode == 0 else {
-            answer.warning += (move?.rollBack(names)).map { Table.sanitized("mesh: \($0)") + "\n" } ?? ""
+            answer.warning +=
+                (move?.rollBackToDocker(stopping: names)).map { Table.sanitized("mesh: \($0)") + "\n" } ?? ""
             return answer
         }
-        try move?.markComplete()
+        try move?.markImportComplete()
         let lines: String = ProjectApplier.sanitizedText(move?.lines ?? [])
         if request.isJSON { answer.warning += lines } else { answer.text = lines + answer.text }
         return answer
@@ -111,19 +113,19 @@ final class ProjectApplier: ProjectSource {
                 received: project.received)
         }
         try resolveImages()
-        var executor: PlanExecutor = request.executor(source: self)
+        var executor: PlanExecutor = request.makePlanExecutor(source: self)
         guard !isPreview else {
-            let plan: ChangePlan = try executor.makePlan(for: try intent())
+            let plan: ChangePlan = try executor.makePlan(for: try commandIntent())
             var outcomes: WorkloadOutcomes = plan.preview
             if let alerts = applied.alerts {
-                outcomes.add(alerts: OutcomeText(try alerts.changeSummary(paths)))
+                outcomes.addAlertsOutcome(OutcomeText(try alerts.alertReceiverDiffLine(paths: paths)))
             }
             return try makeOutput(for: outcomes, plan: plan)
         }
         if request.has(.renewAnonVolumes) {
-            try removeServicesReplaced(by: try executor.makePlan(for: try intent()))
+            try removeServicesToRenewVolumes(plan: try executor.makePlan(for: try commandIntent()))
         }
-        try executor.planAndExecute(try intent())
+        try executor.planAndExecute(try commandIntent())
         operationNotes += executor.remarks.filter { _ in !request.isJSON }
         // Delete images older than the previous version, which are no longer needed.
         if request.shouldPull || request.shouldBuild { try? ImageStore(paths: paths).removeUnusedImageData() }
@@ -131,26 +133,28 @@ final class ProjectApplier: ProjectSource {
     }
 
     private func resolveImages() throws {
-        let pulled: [AppliedWorkload] = isPreview ? [] : try selectedWorkloads(in: project.files)
+        let pulled: [WorkloadToApply] = isPreview ? [] : try selectedWorkloads(in: project.files)
         try project.files.resolveImages(
             in: paths, pulling: Set(pulled.map(\.spec.workload)), isFresh: request.shouldPull)
     }
 
     /// Removes the services that a plan would replace, so that they start with empty anonymous volumes.
-    private func removeServicesReplaced(by plan: ChangePlan) throws {
+    private func removeServicesToRenewVolumes(plan: ChangePlan) throws {
         for case .awaitState(let state) in plan.flattened {
             if case .applied(.restart, _) = state.reason { renewed.insert(state.name) }
         }
         guard let compose = applied.compose, !renewed.isEmpty else { return }
-        var data = ServiceDataToDiscard()
-        data.anonymousVolumes = ProjectOutline(compose).services.filter { renewed.contains($0.workload) }
-            .flatMap(\.anonymousVolumes)
-        var executor: PlanExecutor = request.executor()
+        var data = RemovedServiceData()
+        data.anonymousVolumes = ComposeProjectSummary(compose).services.filter {
+            renewed.contains($0.workload)
+        }
+        .flatMap(\.anonymousVolumes)
+        var executor: PlanExecutor = request.makePlanExecutor()
         try executor.planAndExecute(.discard(renewed.sorted(), data, request.lifecycle))
         UserNotices.send(executor.output(json: false).warning)
     }
 
-    private func options(for chosen: Set<WorkloadName>) throws -> ApplyOptions {
+    private func makeApplyOptions(for chosen: Set<WorkloadName>) throws -> ApplyOptions {
         var options = ApplyOptions()
         (options.selection, options.lifecycle, options.awaitedNeeds) = (
             chosen, request.lifecycle, needs ?? []
@@ -166,29 +170,31 @@ final class ProjectApplier: ProjectSource {
         if request.has(.alwaysRecreateDeps) { options.recreated.formUnion(chosen.subtracting(named)) }
         if request.has(.renewAnonVolumes), !renewed.isEmpty { options.recreated = renewed }
         if request.has(.compose), let compose = applied.compose {
-            for service in ProjectOutline(compose).services {
+            for service in ComposeProjectSummary(compose).services {
                 options.follows[service.workload, default: []] += service.follows
             }
         }
         options.invitations = invitation == nil ? request.invitations : 0
-        options.docker = try move?.pendingProject(of: applied)
+        options.docker = try move?.projectAwaitingImport(from: applied)
         return options
     }
 
     // MARK: ProjectSource conformance
 
-    func intent() throws -> Intent {
+    func commandIntent() throws -> PlannerRequest {
         applied = project.files
-        try applied.assignMountRoles(paths)
-        applied.noteIgnoredSettings(
-            isInDomain: request.invitations != 0 || DomainHosts.isEligibleForDomainScheduling(paths), paths)
-        readingNotes = try DependencyValidation(applied.workloads, in: paths).notes
+        try applied.classifyMounts(paths)
+        applied.recordIneffectiveSettings(
+            isInDomain: request.invitations != 0 || DomainHosts.isEligibleForDomainScheduling(paths),
+            paths: paths)
+        readingNotes = try StartDependencyValidator(applied.workloads, in: paths).notes
         let departed: [WorkloadName] =
-            applied.compose?.removedServices(
-                in: paths, ofAllFiles: request.has(.compose) && request.has(.removeOrphans)) ?? []
-        var all: [AppliedWorkload] = try SiteDeployment.resolveSites(
-            PlacementCompletion.completePlacement(applied.workloads, on: request.host),
-            removing: request.has(.removeOrphans) ? departed : [], request.directories)
+            applied.compose?.deployedServicesMissingFromFile(
+                in: paths, includingOtherFiles: request.has(.compose) && request.has(.removeOrphans)) ?? []
+        var all: [WorkloadToApply] = try SiteDeployment.resolveSiteDetails(
+            of: PlacementSettingsResolver.fillInPlacementSettings(
+                of: applied.workloads, restrictedTo: request.host),
+            removing: request.has(.removeOrphans) ? departed : [], directories: request.directories)
         let sources: [ProjectSourceArchiver] = ProjectSourceArchiver.archivers(
             for: all, compose: applied.compose, manifests: applied.manifests,
             projectName: request.selection.projectName,
@@ -198,44 +204,49 @@ final class ProjectApplier: ProjectSource {
         }
         let chosen = Set(try selectedWorkloads(in: applied).map(\.spec.workload))
         workloads = all.filter { chosen.contains($0.spec.workload) }
-        readingNotes += HiddenImageVolumeWarnings.warnings(for: workloads, paths)
+        readingNotes += ShadowedImageVolumeCheck.hiddenDataWarnings(for: workloads, paths)
 
-        var planned: Project = project.plannerInput(for: all)
+        var planned: ResolvedProject = project.plannerInput(for: all)
         planned.absorbed = applied.mounts.absorbed
         planned.departed = departed
-        if !departed.isEmpty { planned.ofOtherFiles = applied.compose?.servicesOfOtherFiles(in: paths) ?? [] }
+        if !departed.isEmpty {
+            planned.ofOtherFiles = applied.compose?.servicesFromOtherComposeFiles(in: paths) ?? []
+        }
         planned.neighbours = applied.compose?.networks.others.map(\.workload) ?? []
         planned.hasAlerts = applied.alerts != nil
-        return .apply(planned, try options(for: chosen))
+        return .apply(planned, try makeApplyOptions(for: chosen))
     }
 
-    func perform(_ operation: ProjectOperation, _ outcomes: inout WorkloadOutcomes) throws {
+    func performProjectOperation(_ operation: ProjectOperation, outcomes: inout WorkloadOutcomes) throws {
         switch operation {
         case .installFiles:
-            try project.installReceivedFiles()
+            try project.installAndRereadReceivedFiles()
             try validateFiles()
             try resolveImages()
         case .invite(let hosts):
             invitation = try Invitation(hosts: hosts, managers: true, directories: request.directories)
                 .issueToken()
         case .stopDocker(let plan):
-            try project.files.compose?.recordProjectIdentity(in: paths)
-            try move?.stopDocker(for: plan)
+            try project.files.compose?.saveToKnownProjects(in: paths)
+            try move?.stopDockerContainers(for: plan)
         case .copyFromDocker(let plan): try move?.copyVolumesAndRecord(plan)
-        case .writeFiles(let names): try project.writeFiles(of: names)
+        case .writeFiles(let names): try project.writeSecretsAndSupportFiles(for: names)
         case .keepSources:
             operationNotes =
                 archives.compactMap { $0.store(in: paths) }
-                + WorkloadImageResolution.prepareImageUpdateChecks(of: workloads, in: paths)
+                + WorkloadImageResolver.saveRegistryAccessForUpdates(of: workloads, in: paths)
         case .awaitSites: try SiteDeployment.waitUntilSitesServed(workloads, paths, &outcomes)
-        case .setAlerts: operationNotes += try applied.alerts?.apply(request.directories, &outcomes) ?? []
+        case .setAlerts:
+            operationNotes +=
+                try applied.alerts?.storeAndAwaitDistribution(
+                    directories: request.directories, outcomes: &outcomes) ?? []
         case .removeData, .runOnce: preconditionFailure("unexpected operation in an apply")
         }
     }
 
     func generatedFiles(of volume: String) throws -> [EmbeddedFile] { try project.generatedFiles(of: volume) }
 
-    func readablePath(for path: String) -> String { project.readablePath(of: path) }
+    func currentContentPath(for path: String) -> String { project.currentlyReadablePath(of: path) }
 
     // MARK: Command output
 
@@ -252,13 +263,16 @@ final class ProjectApplier: ProjectSource {
         lines += applied.skipped.map { "\($0): note: skipped, because it defines no workload" }
         lines +=
             (plan?.notes ?? [])
-            + [try OrderEncryptionChecks.unencryptedOrdersNote(for: names, paths)].compactMap { $0 }
+            + [try UnencryptedOrderChecks.noteAboutUnencryptedOrders(of: names, paths: paths)].compactMap {
+                $0
+            }
         lines += (plan?.linked ?? []).map {
             "note: \($0) \(isPreview ? "would share" : "now shares") a network with this project"
         }
         lines +=
             operationNotes + readingNotes
-            + (applied.compose?.orphanedServiceNotes(in: paths, includesProfiles: !request.has(.compose))
+            + (applied.compose?.notesOnServicesRemovedFromFile(
+                in: paths, includesProfiles: !request.has(.compose))
                 ?? [])
         lines +=
             HostResourceLimitSupport.unenforcedLimitNotes(for: workloads.map(\.configuration))
@@ -276,7 +290,7 @@ final class ProjectApplier: ProjectSource {
         {
             answer.warning += "note: \(advice)\n"
         }
-        if !request.isJSON { addHostLossSummary(to: &answer) }
+        if !request.isJSON { appendHostFailureRiskSummary(to: &answer) }
         if let invitation { answer.text += "\n" + invitation.text }
         return answer
     }
@@ -294,7 +308,7 @@ final class ProjectApplier: ProjectSource {
 
     /// Adds a summary of what losing a host would mean. If standard output isn't a terminal, only data at risk is reported, on
     /// standard error, because scripts parse the output.
-    private func addHostLossSummary(to answer: inout CommandOutput) {
+    private func appendHostFailureRiskSummary(to answer: inout CommandOutput) {
         let isShown: Bool = isatty(STDOUT_FILENO) == 1
         let names = Set(workloads.map(\.spec).filter { isShown || !$0.volumes.isEmpty }.map(\.workload))
         guard !names.isEmpty, let summary = try? HostLossReport(paths).summarizeWorstHostLoss(for: names)

@@ -25,24 +25,24 @@ struct Check: Command {
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         if let issuer = try? StoredTrustState(paths)?.issuer, issuer.isGuest {
-            return output(GuestChecks.findings(issuer, paths), forecast: [])
+            return output(GuestChecks.runAllChecks(issuer: issuer, paths), forecast: [])
         }
         var findings = NamespaceChecks.findings(NamespaceProbe.run())
         findings += HostChecks.findings()
-        findings += UserChecks.findings()
+        findings += SubordinateIDChecks.findings()
         if let limits = HostResourceLimitSupport.probe() { findings.append(limits.finding) }
         findings += DirectoryChecks.findings(paths)
         findings += ReachabilityChecks.findings(paths)
         findings += ClosedPortCheck.findClosedPorts(of: nil, paths)
-        findings += ClockChecks.findings(paths)
+        findings += ClockSkewChecks.findings(paths)
         findings += OperatorRoleDiagnostics.findings(paths)
-        findings += GuestTokenChecks.findings(paths)
-        findings += OrderEncryptionChecks.findings(paths)
-        findings += InstanceChecks.findings(paths) + InstanceChecks.addressClashes(paths)
+        findings += GuestTokenChecks.checkAllGuestTokens(paths)
+        findings += UnencryptedOrderChecks.findings(paths)
+        findings += RunningInstanceChecks.findings(paths) + RunningInstanceChecks.addressClashes(paths)
         findings += VolumeChecks.findings(paths)
         findings += ProjectFileChecks.findings(paths)
         findings += LegacyEmbeddedFileRepair.findingsForUnpinnedWorkloads(paths)
-        findings += IneffectiveProtectionSettings.findings(paths)
+        findings += DataProtectionChecks.findingsForMeshCheck(paths)
         findings += ReservedNamespaceChecks.findings(paths)
         findings += SiteStatusReport.findings(paths)
         findings += PolicyChecks.findings(paths)

@@ -23,7 +23,9 @@ enum NamespaceChecks {
             return .error(
                 subject, "cannot test whether this user can create namespaces", fix: "run mesh check again")
         }
-        if code == 0, let refused = probe.maps, refused != 0 { return idMappingFinding(refused) }
+        if code == 0, let refused = probe.maps, refused != 0 {
+            return idMappingFailureFinding(errorCode: refused)
+        }
         guard code != 0 else {
             let most = sysctl("user.max_user_namespaces").map { ", \($0) at most" } ?? ""
             return .ok(subject, "can be created\(most)")
@@ -62,7 +64,9 @@ enum NamespaceChecks {
     }
 
     /// The finding for namespaces that can be created, but whose users can't be mapped.
-    static func idMappingFinding(_ code: Int32, restriction: Int? = sysctl(appArmor)) -> CheckFinding {
+    static func idMappingFailureFinding(
+        errorCode code: Int32, appArmorRestriction restriction: Int? = sysctl(appArmor)
+    ) -> CheckFinding {
         if restriction == 1 { return appArmorFinding }
         return .error(
             "user namespaces", "can be created, but user IDs can't be mapped: \(errorText(code))",

@@ -19,11 +19,11 @@ struct NamespaceProbe: Equatable {
     static func run() -> NamespaceProbe {
         var found = mesh_namespace_probe()
         guard mesh_probe_namespaces(&found) == 0 else { return NamespaceProbe(namespaces: errno) }
-        func errnoIfAttempted(_ code: Int32) -> Int32? { code < 0 ? nil : code }
+        func resultUnlessSkipped(_ code: Int32) -> Int32? { code < 0 ? nil : code }
         return NamespaceProbe(
-            namespaces: errnoIfAttempted(found.namespaces), maps: errnoIfAttempted(found.maps),
-            veth: errnoIfAttempted(found.veth),
-            tap: errnoIfAttempted(found.tap),
-            proc: errnoIfAttempted(found.proc))
+            namespaces: resultUnlessSkipped(found.namespaces), maps: resultUnlessSkipped(found.maps),
+            veth: resultUnlessSkipped(found.veth),
+            tap: resultUnlessSkipped(found.tap),
+            proc: resultUnlessSkipped(found.proc))
     }
 }

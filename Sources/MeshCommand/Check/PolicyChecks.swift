@@ -16,15 +16,16 @@ enum PolicyChecks {
             let standing = held.validPolicies
             let own =
                 [PolicyChecks.currentPolicyFinding(standing.first)]
-                + (standing.count > 1 ? [divergentPoliciesFinding(standing)] : [])
+                + (standing.count > 1 ? [findingForDivergentPolicies(standing)] : [])
                 + checkSigningKey(paths)
-            let ignored: CheckFinding? = try RequestRuleSupport.unsupportedRulesMessage(
-                for: standing.flatMap(\.document.allRules), paths, instances: instances
+            let ignored: CheckFinding? = try RequestRuleCompatibility.messageNamingIncompatibleHosts(
+                for: standing.flatMap(\.document.allRules), paths: paths, instances: instances
             ).map {
-                .error("request rules", $0, fix: RequestRuleSupport.fix)
+                .error("request rules", $0, fix: RequestRuleCompatibility.fix)
             }
-            return try own + (ignored.map { [$0] } ?? []) + ForwardedPortRuleChecks.findings(instances, paths)
-                + instances.compactMap { checkSidecarPolicy($0, held) }
+            return try own + (ignored.map { [$0] } ?? [])
+                + ForwardedPortHTTPRuleChecks.findUnenforcedRules(instances, paths)
+                + instances.compactMap { problemWithSidecarPolicy(of: $0, hostPolicies: held) }
         } catch {
             return [.error("policy", error.what, fix: error.fix)]
         }
@@ -41,7 +42,7 @@ enum PolicyChecks {
 
     /// Reports that several independently signed policies are in force. Either the signing hosts were out of contact with each
     /// other, or an unauthorized person has a signing key.
-    private static func divergentPoliciesFinding(_ held: [SignedPolicy]) -> CheckFinding {
+    private static func findingForDivergentPolicies(_ held: [SignedPolicy]) -> CheckFinding {
         let signers = held.map { "\($0.head.epoch) with key \($0.certificate.signingKey.keyID.hex)" }
         return .note(
             "policies",
@@ -71,7 +72,9 @@ enum PolicyChecks {
 
     /// Returns a problem with the policy that an instance's sidecar enforces. Returns nil if there is none, or if the sidecar
     /// didn't respond.
-    private static func checkSidecarPolicy(_ instance: Instance, _ held: [SignedPolicy]) -> CheckFinding? {
+    private static func problemWithSidecarPolicy(of instance: Instance, hostPolicies held: [SignedPolicy])
+        -> CheckFinding?
+    {
         let subject = "\(instance.workload) (\(instance.label)) policy"
         let report = instance.report["policy"]
         guard case .success = instance.status else { return nil }

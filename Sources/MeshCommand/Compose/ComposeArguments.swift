@@ -6,7 +6,7 @@ struct ComposeArguments {
     /// The compose subcommand, or nil if none was given.
     private(set) var verb: ComposeSubcommand?
     /// The values of each option that was given. A flag has an empty array.
-    private(set) var options: [RequestOption: [String]] = [:]
+    private(set) var options: [ProjectRequestOption: [String]] = [:]
     private(set) var operands: [String] = []
     /// The environment variables that are equivalent to the given docker client options.
     private(set) var variables: [String: String] = [:]

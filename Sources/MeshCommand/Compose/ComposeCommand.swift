@@ -54,7 +54,7 @@ struct ComposeCommand: ParsableCommand {
 struct ComposeCommandTranslator {
     private let verb: ComposeSubcommand
     private let operands: [String]
-    private(set) var request: ProjectRequest
+    private(set) var request: ParsedProjectCommand
 
     init(_ verb: ComposeSubcommand, _ arguments: ComposeArguments) throws {
         (self.verb, operands) = (verb, arguments.operands)
@@ -63,17 +63,19 @@ struct ComposeCommandTranslator {
                 "compose \(verb.rawValue) does not accept \(operands.count) arguments",
                 fix: "usage: compose \(verb.rawValue) [OPTIONS] \(verb.usage.operands)")
         }
-        var request = ProjectRequest(
+        var request = ParsedProjectCommand(
             verb: ComposeCommandTranslator.requestVerb(of: verb), options: arguments.options)
-        request.selection = try request.extractSelection()
+        request.selection = try request.removeProjectSelectionOptions()
         try request.selection.projectName.map(ComposeCommandTranslator.validateProjectName(_:))
         request.services = operands
-        request.set([.compose: true, .noStart: verb == .create, .deps: verb == .run && !request.has(.noDeps)])
+        request.addEnabledFlags([
+            .compose: true, .noStart: verb == .create, .deps: verb == .run && !request.has(.noDeps),
+        ])
         switch verb {
         case .scale:
-            request.set([.scale: operands])
-            request.set([.detach: true])
-            request.services = operands.compactMap { ProjectRequest.parseScale(in: $0)?.service }
+            request.setOptionValues([.scale: operands])
+            request.addEnabledFlags([.detach: true])
+            request.services = operands.compactMap { ParsedProjectCommand.parseScale(in: $0)?.service }
         case .run, .exec, .port:
             request.services = [operands[0]]
             request.command = Array(operands.dropFirst())
@@ -92,14 +94,14 @@ struct ComposeCommandTranslator {
             if try SSHHost.fromEnvironment() != nil { KnownProjects.ofOtherMachine = { [] } }
             return
         }
-        let target = try DockerTarget(arguments.variables)
-        try target.selectMeshHost()
-        try RemoteHostQueries.useRemoteProjects()
+        let target = try DockerEngineSelection(arguments.variables)
+        try target.setMeshHostFromDockerEndpoint()
+        try RemoteHostQueries.lookUpProjectsOnRemoteHostIfSet()
         request.selection.refusesEjected = isLinked
         guard [.up, .create, .scale, .pull, .build, .run].contains(verb) else { return }
         try target.settings.validateImageSettings(
             architecture: try SSHHost.fromEnvironment() == nil ? ImageArchitecture.own : nil)
-        request.set([.proxy: target.settings.proxyVariables(for: target.endpoint)])
+        request.setOptionValues([.proxy: target.settings.proxyVariables(for: target.endpoint)])
     }
 
     private static func validateProjectName(_ name: String) throws {
@@ -124,29 +126,30 @@ struct ComposeCommandTranslator {
 
     /// Maps a compose subcommand to a request type. Subcommands without a type of their own map to `ps`, because they need only
     /// the names of the project's services.
-    private static func requestVerb(of verb: ComposeSubcommand) -> ProjectRequest.Verb {
-        [.up, .create, .scale].contains(verb) ? .apply : ProjectRequest.Verb(rawValue: verb.rawValue) ?? .ps
+    private static func requestVerb(of verb: ComposeSubcommand) -> ParsedProjectCommand.Verb {
+        [.up, .create, .scale].contains(verb)
+            ? .apply : ParsedProjectCommand.Verb(rawValue: verb.rawValue) ?? .ps
     }
 
     func run() throws {
         if request.has(.diff), [.run, .exec, .cp].contains(verb) {
-            _ = try ServiceRequest(request).outline.selectedServices(request.services)
+            _ = try ComposeServiceRequest(request).outline.selectedServices(request.services)
             return UserNotices.send(
                 Table.sanitized("dry run: \(verb.rawValue) \(operands.joined(separator: " "))") + "\n")
         }
         switch verb {
-        case .up, .create, .scale, .pull, .build, .run: try request.perform()
+        case .up, .create, .scale, .pull, .build, .run: try request.runLocallyOrRemotely()
         case .version: try versionOutput().emit()
         case .config: try ComposeConfig(request).makeOutput().emit()
-        case .exec: try MeshProcess.runSubcommand(try execArguments())
+        case .exec: try MeshEntryPoint.parseAndRunSubcommand(arguments: try execArguments())
         case .logs: try runLogsCommand()
         case .cp: try runCopyCommand()
         case .rm where !request.has(.force) && !request.has(.diff):
-            let selection = try ServiceRequest(request)
+            let selection = try ComposeServiceRequest(request)
             if try ComposeCommandTranslator.promptForRemoval(selection) {
-                try selection.runOnTargetHost().emit()
+                try selection.runLocallyOrOverSSH().emit()
             }
-        default: try ServiceRequest(request).runOnTargetHost().emit()
+        default: try ComposeServiceRequest(request).runLocallyOrOverSSH().emit()
         }
     }
 
@@ -160,7 +163,7 @@ struct ComposeCommandTranslator {
     }
 
     /// Asks the user to confirm the removal. As with docker compose, no answer means no.
-    private static func promptForRemoval(_ selection: ServiceRequest) throws -> Bool {
+    private static func promptForRemoval(_ selection: ComposeServiceRequest) throws -> Bool {
         let names: [String] = try selection.outline.selectedServices(selection.request.services).map(\.name)
         let which: String = selection.request.has(.stop) ? "containers" : "stopped containers"
         UserNotices.send(
@@ -175,58 +178,62 @@ struct ComposeCommandTranslator {
     // MARK: Subcommands delegated to mesh's own commands
 
     /// Returns the service's `NAMESPACE/NAME`, followed by the instance number if `--index` was given and isn't 0.
-    private func instanceArgument(for service: ProjectOutline.Service) -> String {
+    private func serviceNameWithInstanceIndex(for service: ComposeProjectSummary.Service) -> String {
         service.workload.description + (request.value(.index).flatMap { $0 == "0" ? nil : ".\($0)" } ?? "")
     }
 
     private func execArguments() throws -> [String] {
         // Accept any service name, because docker compose also allows `exec` in a service that is no longer in the file.
-        var outline: ProjectOutline = try ServiceRequest(request).outline
-        outline.selectAllExistingServices()
-        let service: ProjectOutline.Service = try outline.selectedServices(request.services)[0]
+        var outline: ComposeProjectSummary = try ComposeServiceRequest(request).outline
+        outline.activateAllServicesIgnoringProfiles()
+        let service: ComposeProjectSummary.Service = try outline.selectedServices(request.services)[0]
         let hasInput: Bool = !request.has(.noInput) && !request.has(.detach)
         let hasTerminal: Bool =
             hasInput && !request.has(.noTerminal) && isatty(STDIN_FILENO) == 1 && isatty(STDOUT_FILENO) == 1
-        if request.has(.noInput) { ProjectRequest.redirectStdinToNull() }
+        if request.has(.noInput) { ParsedProjectCommand.redirectStdinToNull() }
         let flags: [String] = [("-i", hasInput), ("-t", hasTerminal), ("-d", request.has(.detach))].filter(
             \.1
         ).map(\.0)
         let program: [String] = service.program.map { ["--program", $0] } ?? []
         return ["exec"] + flags + request.commandLineArguments(for: .env, .user, .workdir) + program + [
-            instanceArgument(for: service), "--",
+            serviceNameWithInstanceIndex(for: service), "--",
         ]
             + request.command
     }
 
     private func runLogsCommand() throws {
-        let outline: ProjectOutline = try ServiceRequest(request).outline
-        let services: [ProjectOutline.Service] = try outline.selectedServices(request.services)
+        let outline: ComposeProjectSummary = try ComposeServiceRequest(request).outline
+        let services: [ComposeProjectSummary.Service] = try outline.selectedServices(request.services)
         let names: [String] =
             outline.isChosenByName && request.services.isEmpty
-            ? [outline.namespace + "/*"] : Set(services.map(instanceArgument)).sorted()
+            ? [outline.namespace + "/*"] : Set(services.map(serviceNameWithInstanceIndex)).sorted()
         guard !names.isEmpty else { return }
         let program: [String] =
             services.count == 1 ? services[0].program.map { ["--program", $0] } ?? [] : []
         let form: [String] =
-            Logs.composeOptions(for: services) + [request.has(.noLogPrefix) ? "--no-prefix" : "--prefix"]
-        try MeshProcess.runSubcommand(["logs"] + form + request.logArguments + program + names)
+            Logs.composeStyleLogArguments(for: services) + [
+                request.has(.noLogPrefix) ? "--no-prefix" : "--prefix"
+            ]
+        try MeshEntryPoint.parseAndRunSubcommand(
+            arguments: ["logs"] + form + request.logArguments + program + names)
     }
 
     private func runCopyCommand() throws {
         var copy = try FileCopy(from: operands[0], to: operands[1])
-        let selection = try ServiceRequest(request)
-        let service: ProjectOutline.Service = try selection.outline.selectedServices(request.services)[0]
-        copy.applyDockerOptions(request, program: service.program)
+        let selection = try ComposeServiceRequest(request)
+        let service: ComposeProjectSummary.Service = try selection.outline.selectedServices(request.services)[
+            0]
+        copy.applyDockerCopyOptions(request, program: service.program)
         let isForAll: Bool = copy.destination.workload != nil && !request.has(.index)
         try copy.copyFiles(
             forInstances: isForAll
-                ? try selection.instanceNames(of: service) : [instanceArgument(for: service)])
+                ? try selection.instanceNames(of: service) : [serviceNameWithInstanceIndex(for: service)])
     }
 }
 
-extension ProjectRequest {
+extension ParsedProjectCommand {
     /// Returns the given options as command-line arguments for mesh's top-level commands.
-    func commandLineArguments(for options: RequestOption...) -> [String] {
+    func commandLineArguments(for options: ProjectRequestOption...) -> [String] {
         options.filter(has).flatMap { option in
             values(option).isEmpty
                 ? ["--\(option.rawValue)"] : values(option).flatMap { ["--\(option.rawValue)", $0] }
@@ -241,7 +248,7 @@ extension ProjectRequest {
 
 extension FileCopy {
     /// Applies the options and defaults of docker's `cp`.
-    mutating func applyDockerOptions(_ request: ProjectRequest, program: String?) {
+    mutating func applyDockerCopyOptions(_ request: ParsedProjectCommand, program: String?) {
         (followsLink, keepsOwners, hasBareNames) = (request.has(.followLink), !request.has(.archive), true)
         execOptions = program.map { ["--program", $0] } ?? []
     }

@@ -7,26 +7,27 @@ import Primitives
 import Workloads
 
 struct ComposeConfig {
-    private let request: ProjectRequest
+    private let request: ParsedProjectCommand
     @Boxed private var compose: LoadedComposeProject
 
-    init(_ request: ProjectRequest) throws {
+    init(_ request: ParsedProjectCommand) throws {
         self.request = request
         compose = try request.readCompose()
     }
 
     func makeOutput() throws -> CommandOutput {
-        _ = try ProjectOutline(compose).selectedServices(request.services)
+        _ = try ComposeProjectSummary(compose).selectedServices(request.services)
         let model: NormalizedComposeValue
-        do throws(FileNote) { model = try compose.plan.normalizedConfig(ofServices: request.services) } catch
-        {
+        do throws(FileLineDiagnostic) {
+            model = try compose.plan.normalizedConfig(ofServices: request.services)
+        } catch {
             throw CommandError(
                 "\(error.file ?? compose.source):\(error.line): \(error.error.what)", fix: error.error.fix)
         }
         let warning: String = compose.plan.project.missing.map {
             Table.sanitized("\($0.file ?? ""):\($0.line): note: \($0.error)") + "\n"
         }.joined()
-        if let names = requestedNames(in: model) {
+        if let names = namesRequestedByOptions(in: model) {
             return CommandOutput(text: names.map { $0 + "\n" }.joined(), warning: warning)
         }
         // Treat a key that mesh can't run as an error, because scripts use `config` to validate a file.
@@ -44,7 +45,7 @@ struct ComposeConfig {
     }
 
     /// Returns the names that an option such as `--services` requests, or nil if the whole project should be printed.
-    private func requestedNames(in model: NormalizedComposeValue) -> [String]? {
+    private func namesRequestedByOptions(in model: NormalizedComposeValue) -> [String]? {
         if request.has(.profiles) { return compose.plan.profiles }
         if request.has(.services) { return ComposeConfig.inStartOrder(model["services"]?.members ?? []) }
         if request.has(.images) {
@@ -52,7 +53,9 @@ struct ComposeConfig {
                 $0.value["image"]?.text ?? "\(compose.plan.project.dockerName)-\($0.key)"
             }
         }
-        guard let section = [RequestOption.volumes, .networks].first(where: request.has) else { return nil }
+        guard let section = [ProjectRequestOption.volumes, .networks].first(where: request.has) else {
+            return nil
+        }
         return model[section.rawValue]?.members.map(\.key) ?? []
     }
 
@@ -61,12 +64,12 @@ struct ComposeConfig {
             services.map { ($0.key, $0.value["depends_on"]?.members.map(\.key) ?? []) }
         ) { $1 }
         var (order, seen): ([String], Set<String>) = ([], [])
-        func visit(_ name: String) {
+        func appendAfterDependencies(_ name: String) {
             guard let needed = needs[name], seen.insert(name).inserted else { return }
-            for other in needed { visit(other) }
+            for other in needed { appendAfterDependencies(other) }
             order.append(name)
         }
-        for service in services { visit(service.key) }
+        for service in services { appendAfterDependencies(service.key) }
         return order
     }
 }

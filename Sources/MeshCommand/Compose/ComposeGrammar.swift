@@ -3,11 +3,11 @@
 import Deployments
 
 struct ComposeOption {
-    enum Effect {
-        case flag(RequestOption)
-        case value(RequestOption)
+    enum OptionHandling {
+        case flag(ProjectRequestOption)
+        case value(ProjectRequestOption)
         /// The option is on by default, and `--NAME=false` sets this flag.
-        case negation(RequestOption)
+        case negation(ProjectRequestOption)
         /// A docker client option that is equivalent to setting this environment variable.
         case variable(String)
         case ignored(takesValue: Bool)
@@ -16,7 +16,7 @@ struct ComposeOption {
 
     /// The option's long names, and at most one single-letter name.
     let names: [String]
-    let effect: Effect
+    let effect: OptionHandling
     /// The help text, if it differs from the option's default one.
     var help: String?
 
@@ -33,7 +33,9 @@ struct ComposeOption {
 
     /// - Parameter names: the option's names, separated by spaces. If there is no long name among them, the raw value of `option`
     ///   is added as the long name.
-    fileprivate init(_ names: String, _ option: RequestOption?, _ effect: Effect, help: String? = nil) {
+    fileprivate init(
+        _ names: String, _ option: ProjectRequestOption?, _ effect: OptionHandling, help: String? = nil
+    ) {
         let given: [String] = names.split(separator: " ").map(String.init)
         self.names = given.contains { $0.count > 1 } ? given : given + [option?.rawValue].compactMap { $0 }
         self.effect = effect
@@ -42,19 +44,21 @@ struct ComposeOption {
 }
 
 extension [ComposeOption] {
-    static func flag(_ option: RequestOption, _ names: String = "", help: String? = nil)
+    static func flagOption(_ option: ProjectRequestOption, names: String = "", help: String? = nil)
         -> [ComposeOption]
     {
         [ComposeOption(names, option, .flag(option), help: help)]
     }
 
-    static func value(_ option: RequestOption, _ names: String = "", help: String? = nil)
+    static func valueOption(_ option: ProjectRequestOption, names: String = "", help: String? = nil)
         -> [ComposeOption]
     {
         [ComposeOption(names, option, .value(option), help: help)]
     }
 
-    fileprivate static func negation(_ option: RequestOption, _ names: String, help: String? = nil)
+    fileprivate static func onByDefaultOption(
+        negatedAs option: ProjectRequestOption, names: String, help: String? = nil
+    )
         -> [ComposeOption]
     {
         [ComposeOption(names, nil, .negation(option), help: help)]
@@ -67,11 +71,11 @@ extension [ComposeOption] {
     /// Returns options that are accepted but have no effect.
     ///
     /// - Parameter options: the option names. A name that ends with `=` takes a value.
-    static func ignored(_ options: String...) -> [ComposeOption] {
+    static func ignoredOptions(_ options: String...) -> [ComposeOption] {
         options.map { ComposeOption($0.filter { $0 != "=" }, nil, .ignored(takesValue: $0.hasSuffix("="))) }
     }
 
-    static func refused(_ options: String..., fix: String) -> [ComposeOption] {
+    static func unsupportedOptions(_ options: String..., fix: String) -> [ComposeOption] {
         options.map { ComposeOption($0, nil, .refused(fix: fix)) }
     }
 }
@@ -103,23 +107,25 @@ enum ComposeSubcommand: String, CaseIterable {
             .environmentVariable(
                 "DOCKER_CONTEXT", "c context", help: "Act on the machine of this docker context."),
             .environmentVariable("DOCKER_CONFIG", "config", help: "Directory of docker's client settings."),
-            .ignored("D debug", "l log-level=", "tls", "tlsverify", "tlscacert=", "tlscert=", "tlskey="),
+            .ignoredOptions(
+                "D debug", "l log-level=", "tls", "tlsverify", "tlscacert=", "tlscert=", "tlskey="),
         ] as [[ComposeOption]]).flatMap { $0 }
     }
 
     /// The global compose options, which precede the subcommand.
     static var leadingOptions: [ComposeOption] {
         ([
-            .value(.file, "f"), .value(.projectName, "p"), .value(.profile), .value(.envFile),
-            .value(.projectDirectory),
-            .flag(.diff, "dry-run"),
-            .ignored(
+            .valueOption(.file, names: "f"), .valueOption(.projectName, names: "p"), .valueOption(.profile),
+            .valueOption(.envFile),
+            .valueOption(.projectDirectory),
+            .flagOption(.diff, names: "dry-run"),
+            .ignoredOptions(
                 "ansi=", "no-ansi", "progress=", "parallel=", "verbose", "compatibility", "all-resources"),
-            .refused("insecure-registry", fix: "list the registry in registries.conf"),
+            .unsupportedOptions("insecure-registry", fix: "list the registry in registries.conf"),
         ] as [[ComposeOption]]).flatMap { $0 }
     }
 
-    var options: [ComposeOption] { (optionGroups + [.flag(.diff, "dry-run")]).flatMap { $0 } }
+    var options: [ComposeOption] { (optionGroups + [.flagOption(.diff, names: "dry-run")]).flatMap { $0 } }
 
     /// The syntax of the subcommand's operands and a one-line summary, for the help text.
     var usage: (operands: String, summary: String) {
@@ -158,102 +164,123 @@ enum ComposeSubcommand: String, CaseIterable {
         case .up: ComposeSubcommand.creationOptions + ComposeSubcommand.startOptions
         case .create: ComposeSubcommand.creationOptions
         case .down:
-            [.flag(.volumes, "v volumes volume"), .value(.timeout, "t"), .flag(.removeOrphans), .value(.rmi)]
-        case .start: [.flag(.wait), .value(.waitTimeout)]
-        case .stop: [.value(.timeout, "t")]
-        case .restart: [.value(.timeout, "t"), .flag(.noDeps)]
+            [
+                .flagOption(.volumes, names: "v volumes volume"), .valueOption(.timeout, names: "t"),
+                .flagOption(.removeOrphans), .valueOption(.rmi),
+            ]
+        case .start: [.flagOption(.wait), .valueOption(.waitTimeout)]
+        case .stop: [.valueOption(.timeout, names: "t")]
+        case .restart: [.valueOption(.timeout, names: "t"), .flagOption(.noDeps)]
         case .rm:
             [
-                .flag(.force, "f"), .flag(.stop, "s"),
-                .flag(.volumes, "v", help: "Also remove anonymous volumes."), .ignored("a all"),
+                .flagOption(.force, names: "f"), .flagOption(.stop, names: "s"),
+                .flagOption(.volumes, names: "v", help: "Also remove anonymous volumes."),
+                .ignoredOptions("a all"),
             ]
         case .kill:
             [
-                .value(.signal, "s"),
-                .flag(.removeOrphans, help: "Include services not defined in the compose file."),
+                .valueOption(.signal, names: "s"),
+                .flagOption(.removeOrphans, help: "Include services not defined in the compose file."),
             ]
-        case .scale: [.flag(.noDeps)]
-        case .wait: [.flag(.downProject)]
+        case .scale: [.flagOption(.noDeps)]
+        case .wait: [.flagOption(.downProject)]
         case .run: ComposeSubcommand.programOptions + ComposeSubcommand.runOptions
         case .exec:
             ComposeSubcommand.programOptions + [
-                .flag(.detach, "d", help: "Run the command in the background."), .value(.index),
-                .refused("privileged", fix: "add the capability with cap_add in the file"),
+                .flagOption(.detach, names: "d", help: "Run the command in the background."),
+                .valueOption(.index),
+                .unsupportedOptions("privileged", fix: "add the capability with cap_add in the file"),
             ]
         case .cp:
             [
-                .value(.index),
-                .flag(.archive, "a", help: "Make the service's user the owner of copied files."),
-                .flag(.followLink, "L"), .ignored("all"),
+                .valueOption(.index),
+                .flagOption(.archive, names: "a", help: "Make the service's user the owner of copied files."),
+                .flagOption(.followLink, names: "L"), .ignoredOptions("all"),
             ]
         case .ps:
             [
-                .flag(.all, "a"), .flag(.quiet, "q"), .flag(.services), .value(.status), .value(.filter),
-                .value(.format),
-                .negation(.noOrphans, "orphans"), .flag(.noTrunc),
+                .flagOption(.all, names: "a"), .flagOption(.quiet, names: "q"), .flagOption(.services),
+                .valueOption(.status), .valueOption(.filter),
+                .valueOption(.format),
+                .onByDefaultOption(negatedAs: .noOrphans, names: "orphans"), .flagOption(.noTrunc),
             ]
         case .logs:
             [
-                .flag(.follow, "f"), .value(.tail, "n"), .flag(.timestamps, "t"), .value(.since),
-                .value(.until), .value(.index),
-                .flag(.noLogPrefix), .ignored("no-color"),
+                .flagOption(.follow, names: "f"), .valueOption(.tail, names: "n"),
+                .flagOption(.timestamps, names: "t"), .valueOption(.since),
+                .valueOption(.until), .valueOption(.index),
+                .flagOption(.noLogPrefix), .ignoredOptions("no-color"),
             ]
         case .config: ComposeSubcommand.configOptions
         case .pull:
             [
-                .value(.policy), .flag(.includeDeps), .flag(.ignoreBuildable), .flag(.ignorePullFailures),
-                .ignored("q quiet", "parallel", "no-parallel"),
+                .valueOption(.policy), .flagOption(.includeDeps), .flagOption(.ignoreBuildable),
+                .flagOption(.ignorePullFailures),
+                .ignoredOptions("q quiet", "parallel", "no-parallel"),
             ]
         case .build: ComposeSubcommand.buildOptions
-        case .port: [.value(.index), .value(.protocol)]
-        case .ls: [.flag(.all, "a"), .flag(.quiet, "q"), .value(.filter), .value(.format)]
-        case .images, .volumes: [.flag(.quiet, "q"), .value(.format)]
+        case .port: [.valueOption(.index), .valueOption(.protocol)]
+        case .ls:
+            [
+                .flagOption(.all, names: "a"), .flagOption(.quiet, names: "q"), .valueOption(.filter),
+                .valueOption(.format),
+            ]
+        case .images, .volumes: [.flagOption(.quiet, names: "q"), .valueOption(.format)]
         case .top: []
-        case .version: [.value(.format, "f"), .flag(.short)]
+        case .version: [.valueOption(.format, names: "f"), .flagOption(.short)]
         }
     }
 
     private static let creationOptions: [[ComposeOption]] = [
-        .flag(.build), .flag(.noBuild), .value(.policy, "pull"), .flag(.forceRecreate), .flag(.noRecreate),
-        .flag(.removeOrphans), .value(.scale), .ignored("quiet-pull", "y yes"),
+        .flagOption(.build), .flagOption(.noBuild), .valueOption(.policy, names: "pull"),
+        .flagOption(.forceRecreate), .flagOption(.noRecreate),
+        .flagOption(.removeOrphans), .valueOption(.scale), .ignoredOptions("quiet-pull", "y yes"),
     ]
 
     private static let startOptions: [[ComposeOption]] = [
-        .flag(.detach, "d"), .flag(.wait), .value(.waitTimeout), .flag(.noDeps), .flag(.alwaysRecreateDeps),
-        .flag(.noStart),
-        .value(.timeout, "t"), .flag(.renewAnonVolumes, "V"), .value(.exitCodeFrom), .flag(.abortOnExit),
-        .flag(.abortOnFailure),
-        .value(.attach), .value(.noAttach), .flag(.attachDependencies), .flag(.noLogPrefix),
-        .flag(.timestamps),
-        .ignored("no-color", "quiet-build", "menu"),
-        .refused("w watch", fix: "run up -d --build after a change"),
+        .flagOption(.detach, names: "d"), .flagOption(.wait), .valueOption(.waitTimeout),
+        .flagOption(.noDeps), .flagOption(.alwaysRecreateDeps),
+        .flagOption(.noStart),
+        .valueOption(.timeout, names: "t"), .flagOption(.renewAnonVolumes, names: "V"),
+        .valueOption(.exitCodeFrom), .flagOption(.abortOnExit),
+        .flagOption(.abortOnFailure),
+        .valueOption(.attach), .valueOption(.noAttach), .flagOption(.attachDependencies),
+        .flagOption(.noLogPrefix),
+        .flagOption(.timestamps),
+        .ignoredOptions("no-color", "quiet-build", "menu"),
+        .unsupportedOptions("w watch", fix: "run up -d --build after a change"),
     ]
 
     private static let programOptions: [[ComposeOption]] = [
-        .flag(.noTerminal, "T no-tty no-TTY"), .negation(.noInput, "i interactive"),
-        .negation(.noTerminal, "t tty", help: "Allocate a pseudo-TTY; =false disables it."),
-        .value(.env, "e"), .value(.user, "u"), .value(.workdir, "w"),
+        .flagOption(.noTerminal, names: "T no-tty no-TTY"),
+        .onByDefaultOption(negatedAs: .noInput, names: "i interactive"),
+        .onByDefaultOption(
+            negatedAs: .noTerminal, names: "t tty", help: "Allocate a pseudo-TTY; =false disables it."),
+        .valueOption(.env, names: "e"), .valueOption(.user, names: "u"), .valueOption(.workdir, names: "w"),
     ]
 
     private static let runOptions: [[ComposeOption]] = [
-        .value(.envFromFile), .value(.volume, "v"), .value(.entrypoint), .flag(.noDeps), .flag(.build),
-        .value(.policy, "pull"),
-        .value(.capDrop), .flag(.removeOrphans),
-        .ignored("rm", "name=", "l label=", "q quiet", "quiet-pull", "quiet-build"),
-        .refused("d detach", fix: "end the command with &, or add a service and use up -d"),
-        .refused(
+        .valueOption(.envFromFile), .valueOption(.volume, names: "v"), .valueOption(.entrypoint),
+        .flagOption(.noDeps), .flagOption(.build),
+        .valueOption(.policy, names: "pull"),
+        .valueOption(.capDrop), .flagOption(.removeOrphans),
+        .ignoredOptions("rm", "name=", "l label=", "q quiet", "quiet-pull", "quiet-build"),
+        .unsupportedOptions("d detach", fix: "end the command with &, or add a service and use up -d"),
+        .unsupportedOptions(
             "p publish", "P service-ports", "use-aliases",
             fix: "a one-off run cannot accept connections; add a service, and use up"),
-        .refused("cap-add", fix: "add the capability with cap_add in the file"),
+        .unsupportedOptions("cap-add", fix: "add the capability with cap_add in the file"),
     ]
 
     private static let configOptions: [[ComposeOption]] = [
-        .flag(.quiet, "q", help: "Only validate the project."), .value(.output, "o"),
-        .value(.format, help: "yaml or json."),
-        .flag(.services), .flag(.volumes, help: "Print the names of the volumes."), .flag(.networks),
-        .flag(.profiles), .flag(.images),
-        .refused("hash", fix: "use mesh apply --diff to see what has changed"),
-        .refused(
+        .flagOption(.quiet, names: "q", help: "Only validate the project."),
+        .valueOption(.output, names: "o"),
+        .valueOption(.format, help: "yaml or json."),
+        .flagOption(.services), .flagOption(.volumes, help: "Print the names of the volumes."),
+        .flagOption(.networks),
+        .flagOption(.profiles), .flagOption(.images),
+        .unsupportedOptions("hash", fix: "use mesh apply --diff to see what has changed"),
+        .unsupportedOptions(
             "variables", "environment", "models", "no-consistency", "no-env-resolution", "no-interpolate",
             "no-normalize",
             "no-path-resolution", "resolve-image-digests", "lock-image-digests",
@@ -261,9 +288,10 @@ enum ComposeSubcommand: String, CaseIterable {
     ]
 
     private static let buildOptions: [[ComposeOption]] = [
-        .flag(.pull), .flag(.noCache), .value(.buildArg), .value(.ssh), .flag(.withDependencies),
-        .ignored("q quiet", "parallel", "compress", "force-rm", "no-rm", "m memory=", "progress="),
-        .refused(
+        .flagOption(.pull), .flagOption(.noCache), .valueOption(.buildArg), .valueOption(.ssh),
+        .flagOption(.withDependencies),
+        .ignoredOptions("q quiet", "parallel", "compress", "force-rm", "no-rm", "m memory=", "progress="),
+        .unsupportedOptions(
             "push", "builder", "print", "check", "sbom", "provenance",
             fix: "build with docker or buildah, and name the image with image:"),
     ]

@@ -7,7 +7,7 @@ enum ComposeHelp {
     static func text(of verb: ComposeSubcommand?) -> String {
         guard let verb else {
             let verbs: [String] = ComposeSubcommand.allCases.map {
-                CommandList.helpRow($0.rawValue, $0.usage.summary)
+                CommandHelpListings.helpRow($0.rawValue, $0.usage.summary)
             }
             return "Usage: mesh compose [OPTIONS] COMMAND\n\n\(ComposeCommand.configuration.abstract)\n"
                 + optionSections(ComposeSubcommand.leadingOptions + ComposeSubcommand.clientOptions)
@@ -26,8 +26,10 @@ enum ComposeHelp {
             switch option.effect {
             case .flag(let meant), .value(let meant), .negation(let meant):
                 let value: String = option.takesValue ? " <\(meant.help.valueName ?? "value")>" : ""
-                rows += CommandList.helpRow(option.spelling + value, option.help ?? meant.help.abstract)
-            case .variable: rows += CommandList.helpRow(option.spelling + " <value>", option.help ?? "")
+                rows += CommandHelpListings.helpRow(
+                    option.spelling + value, option.help ?? meant.help.abstract)
+            case .variable:
+                rows += CommandHelpListings.helpRow(option.spelling + " <value>", option.help ?? "")
             case .ignored: ignored.append(option.spelling)
             case .refused: refused.append(option.spelling)
             }
@@ -36,6 +38,6 @@ enum ComposeHelp {
     }
 
     private static func titledList(_ title: String, _ items: [String]) -> String {
-        items.isEmpty ? "" : "\n" + CommandList.helpRow(title + ":", items.joined(separator: ", "))
+        items.isEmpty ? "" : "\n" + CommandHelpListings.helpRow(title + ":", items.joined(separator: ", "))
     }
 }

@@ -14,17 +14,17 @@ import Volumes
 import Workloads
 
 struct ComposeListingCommand {
-    private let request: ProjectRequest
-    private let project: RunningProject
-    private var outline: ProjectOutline { project.outline }
+    private let request: ParsedProjectCommand
+    private let project: DeployedComposeProject
+    private var outline: ComposeProjectSummary { project.outline }
 
-    init(_ request: ProjectRequest, _ project: RunningProject) {
+    init(_ request: ParsedProjectCommand, _ project: DeployedComposeProject) {
         self.request = request
         self.project = project
     }
 
     func makeOutput() throws -> CommandOutput {
-        let services: [ProjectOutline.Service] =
+        let services: [ComposeProjectSummary.Service] =
             request.services.isEmpty
             ? outline.services.filter { !$0.isOrphan && $0.isActive || !request.has(.noOrphans) }
             : try outline.selectedServices(request.services)
@@ -40,7 +40,7 @@ struct ComposeListingCommand {
         return CommandOutput(text: text)
     }
 
-    private func containers(of services: [ProjectOutline.Service]) throws -> [ServiceContainer] {
+    private func containers(of services: [ComposeProjectSummary.Service]) throws -> [ServiceContainer] {
         try project.containers(of: services).sorted { name(of: $0) < name(of: $1) }
     }
 
@@ -62,13 +62,13 @@ struct ComposeListingCommand {
     // MARK: ps
 
     private func psOutput(_ all: [ServiceContainer]) throws -> String {
-        let format = try ListOutputFormat(request.value(.format), fields: ContainerRecord.fields)
+        let format = try ListOutputFormat(request.value(.format), fields: ComposePsRow.fields)
         let states: [String] = request.values(.status) + [try filterValue("status")].compactMap { $0 }
         let shown: [ServiceContainer] = all.filter {
             states.isEmpty ? request.has(.all) || $0.isAlive : states.contains($0.state.rawValue)
         }
         var records: [JSON] = shown.map {
-            ContainerRecord(container: $0, outline: outline, isTruncated: isTruncated).json
+            ComposePsRow(container: $0, outline: outline, isTruncated: isTruncated).json
         }
         if request.has(.all), states.isEmpty || states.contains("running") {
             records += try oneOffRunRecords()
@@ -81,9 +81,9 @@ struct ComposeListingCommand {
                 separator: "\n")
                 + "\n"
         }
-        return format.text(
-            of: records,
-            columns: [
+        return format.formatRecords(
+            records,
+            defaultColumns: [
                 "NAME": "Name", "IMAGE": "Image", "COMMAND": "Command", "SERVICE": "Service",
                 "CREATED": "RunningFor", "STATUS": "Status", "PORTS": "Ports",
             ])
@@ -95,7 +95,7 @@ struct ComposeListingCommand {
         let chosen: [WorkloadName] =
             try request.services.isEmpty ? [] : outline.selectedServices(request.services).workloads
         return try project.oneOffRuns().filter { chosen.isEmpty || chosen.contains($0.workload) }.map {
-            ContainerRecord.json(of: $0, in: outline, isTruncated: isTruncated)
+            ComposePsRow.json(of: $0, in: outline, isTruncated: isTruncated)
         }
     }
 
@@ -148,15 +148,15 @@ struct ComposeListingCommand {
                 Set(records.compactMap { $0["ID"].text?.split(separator: ":").last.map(String.init) })
                     .sorted())
         }
-        return format.text(
-            of: records,
-            columns: [
+        return format.formatRecords(
+            records,
+            defaultColumns: [
                 "CONTAINER": "ContainerName", "REPOSITORY": "Repository", "TAG": "Tag", "IMAGE ID": "ID",
                 "SIZE": "Size",
-            ], isArray: true)
+            ], asJSONArray: true)
     }
 
-    private func volumesOutput(of services: [ProjectOutline.Service]) throws -> String {
+    private func volumesOutput(of services: [ComposeProjectSummary.Service]) throws -> String {
         let format = try ListOutputFormat(request.value(.format), fields: ["Driver", "Name", "Scope"])
         let others: [String] =
             try project.runner.flatMap { try DomainHosts($0) }?.allHosts().flatMap(\.hostStatus.volumes) ?? []
@@ -165,12 +165,13 @@ struct ComposeListingCommand {
             outline.source == nil
                 ? project.specs[$0.workload]?.configurationWithoutPeers?.writableVolumes ?? [] : $0.volumes
         }
-        let names: [String] = existing.intersection(used).map(outline.dockerName(ofVolume:)).sorted()
+        let names: [String] = existing.intersection(used).map(outline.dockerVolumeName(forQualifiedName:))
+            .sorted()
         if request.has(.quiet) { return joinedLines(names) }
         let records: [JSON] = names.map {
             .object(["Driver": .text("local"), "Name": .text($0), "Scope": .text("local")])
         }
-        return format.text(of: records, columns: ["DRIVER": "Driver", "VOLUME NAME": "Name"])
+        return format.formatRecords(records, defaultColumns: ["DRIVER": "Driver", "VOLUME NAME": "Name"])
     }
 
     private func topOutput(of all: [ServiceContainer]) throws -> String {
@@ -184,9 +185,9 @@ struct ComposeListingCommand {
             return process.addingMembers(["service": .text(owner?.service.name ?? "")])
         }
         guard !records.isEmpty else { return "" }
-        return try ListOutputFormat(nil, fields: []).text(
-            of: records,
-            columns: [
+        return try ListOutputFormat(nil, fields: []).formatRecords(
+            records,
+            defaultColumns: [
                 "SERVICE": "service", "#": "instance", "UID": "user", "PID": "pid", "PPID": "parent",
                 "CMD": "command",
             ])
@@ -203,7 +204,7 @@ struct ComposeListingCommand {
             }
         var records: [JSON] = []
         for identity in identities where pattern.map({ identity.name.contains($0) }) ?? true {
-            let other: RunningProject = project.withProject(identity)
+            let other: DeployedComposeProject = project.viewOfOtherProject(identity)
             let shown: [ServiceContainer] = try other.containers(of: other.outline.services, statusRows: rows)
                 .filter { request.has(.all) || $0.isAlive }
             guard let source = shown.first?.spec.source else { continue }
@@ -217,8 +218,8 @@ struct ComposeListingCommand {
                 ]))
         }
         if request.has(.quiet) { return joinedLines(records.compactMap { $0["Name"].text }) }
-        return format.text(
-            of: records, columns: ["NAME": "Name", "STATUS": "Status", "CONFIG FILES": "ConfigFiles"],
-            isArray: true)
+        return format.formatRecords(
+            records, defaultColumns: ["NAME": "Name", "STATUS": "Status", "CONFIG FILES": "ConfigFiles"],
+            asJSONArray: true)
     }
 }

@@ -3,7 +3,7 @@
 import HostSupport
 
 struct ListOutputFormat {
-    private enum Part {
+    private enum TemplatePart {
         case text(String)
         case field(String, isJSON: Bool)
     }
@@ -16,7 +16,7 @@ struct ListOutputFormat {
     private let isJSON: Bool
     private var isTable: Bool = false
     /// The template's parts, grouped into tab-separated cells. Nil for the default table.
-    private var cells: [[Part]]?
+    private var cells: [[TemplatePart]]?
 
     /// - Parameter fields: the field names that a template may use.
     init(_ text: String?, fields: [String]) throws(CommandError) {
@@ -24,7 +24,7 @@ struct ListOutputFormat {
         guard let text, !isJSON, !["", "table", "pretty"].contains(text) else { return }
         isTable = text.hasPrefix("table")
         let template: String = isTable ? String(text.dropFirst("table".count).drop { $0 == " " }) : text
-        let found: [[Part]?] = template.replacing("\\t", with: "\t").replacing("\\n", with: "\n")
+        let found: [[TemplatePart]?] = template.replacing("\\t", with: "\t").replacing("\\n", with: "\n")
             .split(separator: "\t", omittingEmptySubsequences: false)
             .map { ListOutputFormat.parseTemplate($0, fields: fields) }
         guard template.contains("{{"), found.allSatisfy({ $0 != nil }) else {
@@ -38,9 +38,9 @@ struct ListOutputFormat {
 
     /// Parses a template into text and fields. Returns nil if a `{{ }}` action is unterminated, names an unknown field, or is
     /// neither `.FIELD` nor `json .FIELD`.
-    private static func parseTemplate(_ template: Substring, fields: [String]) -> [Part]? {
+    private static func parseTemplate(_ template: Substring, fields: [String]) -> [TemplatePart]? {
         let pieces: [Substring] = template.split(separator: "{{", omittingEmptySubsequences: false)
-        var parts: [Part] = [.text(String(pieces.first ?? ""))]
+        var parts: [TemplatePart] = [.text(String(pieces.first ?? ""))]
         for piece in pieces.dropFirst() {
             guard let end = piece.firstRange(of: "}}"),
                 case let words = piece[..<end.lowerBound].split(separator: " "),
@@ -57,9 +57,12 @@ struct ListOutputFormat {
     /// - Parameters:
     ///   - columns: the title and the field of each column of the default table.
     ///   - isArray: whether JSON output is one array, instead of one object per line.
-    func text(of records: [JSON], columns: KeyValuePairs<String, String>, isArray: Bool = false) -> String {
+    func formatRecords(
+        _ records: [JSON], defaultColumns columns: KeyValuePairs<String, String>,
+        asJSONArray isArray: Bool = false
+    ) -> String {
         if isJSON { return (isArray ? [.list(records)] : records).map { "\($0)\n" }.joined() }
-        let shown: [[Part]] = cells ?? columns.map { [.field($0.value, isJSON: false)] }
+        let shown: [[TemplatePart]] = cells ?? columns.map { [.field($0.value, isJSON: false)] }
         func renderRow(_ value: (_ field: String, _ isJSON: Bool) -> String) -> [String] {
             shown.map { cell in
                 cell.map { part -> String in

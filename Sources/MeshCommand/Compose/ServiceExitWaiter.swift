@@ -8,20 +8,20 @@ import Orders
 import Workloads
 
 struct ServiceExitWaiter {
-    private let request: ProjectRequest
-    private let project: RunningProject
+    private let request: ParsedProjectCommand
+    private let project: DeployedComposeProject
 
-    init(_ request: ProjectRequest, _ project: RunningProject) {
+    init(_ request: ParsedProjectCommand, _ project: DeployedComposeProject) {
         self.request = request
         self.project = project
     }
 
     func makeOutput() throws -> CommandOutput {
-        let services: [ProjectOutline.Service] = try project.outline.selectedServices(request.services)
-        return request.abortsOnExit ? try abortAtFirstExit(of: services) : try waitForAll(of: services)
+        let services: [ComposeProjectSummary.Service] = try project.outline.selectedServices(request.services)
+        return request.abortsOnExit ? try stopAllAtFirstExit(of: services) : try waitForAll(of: services)
     }
 
-    private func waitForAll(of services: [ProjectOutline.Service]) throws -> CommandOutput {
+    private func waitForAll(of services: [ComposeProjectSummary.Service]) throws -> CommandOutput {
         let running: [ServiceContainer] = try project.containers(of: services).filter(\.isAlive)
         guard !running.isEmpty else {
             throw CommandError(
@@ -41,7 +41,7 @@ struct ServiceExitWaiter {
         return answer
     }
 
-    private func abortAtFirstExit(of services: [ProjectOutline.Service]) throws -> CommandOutput {
+    private func stopAllAtFirstExit(of services: [ComposeProjectSummary.Service]) throws -> CommandOutput {
         let watched: [ServiceContainer] = try project.containers(of: services)
         let decisive: String? = request.value(.exitCodeFrom)
         // Collect the jobs that other services depend on with the condition `completed`. Such a job is expected to exit successfully.
@@ -105,14 +105,14 @@ struct ServiceExitWaiter {
 
     /// Runs a lifecycle command such as `stop` on the services, and returns its output for printing to standard error.
     private func runLifecycleCommand(
-        _ verb: ProjectRequest.Verb, _ services: [String], _ flags: RequestOption...
+        _ verb: ParsedProjectCommand.Verb, _ services: [String], _ flags: ProjectRequestOption...
     ) throws
         -> String
     {
-        var change = ProjectRequest(verb: verb, directories: request.directories, services: services)
-        for flag in flags + [.compose] { change.set([flag: true]) }
-        change.set([.timeout: request.values(.timeout)])
-        let answer: CommandOutput = try ServiceControl(change, project).makeOutput()
+        var change = ParsedProjectCommand(verb: verb, directories: request.directories, services: services)
+        for flag in flags + [.compose] { change.addEnabledFlags([flag: true]) }
+        change.setOptionValues([.timeout: request.values(.timeout)])
+        let answer: CommandOutput = try ServiceLifecycleCommands(change, project).makeOutput()
         guard answer.exitCode == 0 else { throw CommandError(answer.warning, fix: "repeat the command") }
         return answer.warning + answer.text
     }

@@ -25,7 +25,7 @@ struct ConfigExport: Command {
         }
         let export = try ProjectExport(of: project, options.directories.paths)
         try export.write(to: directory)
-        let commands: [String] = export.applyCommands(in: directory)
+        let commands: [String] = export.shellCommandsToApply(in: directory)
         guard !options.json else {
             let facts = JSON.object([
                 "project": .text(project), "directory": .text(directory), "files": .number(export.fileCount),

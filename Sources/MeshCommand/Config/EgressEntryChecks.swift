@@ -22,14 +22,14 @@ enum EgressEntryChecks {
             entry.reasonNeverMatches.map { ConfigurationProblem(line: line, $0) }
         }
         guard futile.isEmpty else { throw ConfigurationFailure(file: file, problems: futile) }
-        return missingEntries(compiled.configuration).map { host, error in
+        return missingEgressEntries(compiled.configuration).map { host, error in
             ConfigurationProblem(line: entries.first { $0.0.host == host }?.1 ?? 1, error)
         }
     }
 
     /// Returns the entries that `egress` needs for its host names to be reachable from this host. A name that doesn't resolve
     /// within a few seconds is skipped.
-    static func missingEntries(
+    static func missingEgressEntries(
         _ configuration: WorkloadConfiguration, only host: String? = nil
     ) -> [(host: String, error: ConfigurationError)] {
         let listed = Set(configuration.egress.compactMap(\.host)).filter {

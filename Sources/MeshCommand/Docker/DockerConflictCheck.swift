@@ -12,9 +12,9 @@ import Planning
 import Workloads
 
 struct DockerConflictCheck {
-    private let request: ProjectRequest
+    private let request: ParsedProjectCommand
 
-    init(_ request: ProjectRequest) { self.request = request }
+    init(_ request: ParsedProjectCommand) { self.request = request }
 
     /// A client for the local docker engine. Nil with `--ignore-docker`. Also nil if docker's settings don't select a local
     /// engine that this user can access.
@@ -28,13 +28,13 @@ struct DockerConflictCheck {
 
     /// Throws if the project's containers are in docker rather than in mesh. In that case `stop` must not report success, and
     /// `start` must not add a second writer to the bind mounts.
-    func rejectProjectInDocker(_ outline: ProjectOutline) throws(CommandError) {
+    func rejectProjectInDocker(_ outline: ComposeProjectSummary) throws(CommandError) {
         let name: String = ComposeProjectIdentity.normalized(outline.name)
         guard request.verb != .ls, !name.isEmpty, let client else { return }
         let existing: [WorkloadName] = DeploymentOrderDiskReader.specs(in: request.paths).keys.filter {
             $0.namespace == outline.namespace
         }
-        guard existing.allSatisfy(isStopped) else { return }
+        guard existing.allSatisfy(hasStoredStopOrder) else { return }
         let filter: String = "label=com.docker.compose.project=\(name)"
         // For `restart`, count docker's stopped containers too, because `restart` would start them. If the project has ever been
         // applied in mesh, the stopped containers are leftovers, so ignore them.
@@ -53,7 +53,7 @@ struct DockerConflictCheck {
         )
     }
 
-    private func isStopped(_ name: WorkloadName) -> Bool {
+    private func hasStoredStopOrder(for name: WorkloadName) -> Bool {
         DeploymentOrderScope.allCases.contains {
             DeploymentOrderDiskReader.readDeploymentOrder(
                 forKey: PlacementOrder.storeKey(of: name), scope: $0, in: request.paths)?.subject.isStopped
@@ -85,7 +85,7 @@ struct DockerConflictCheck {
 
     /// Throws if an external volume, or one given to `run -v`, exists in docker or in another project. mesh scopes such volumes
     /// to the project, so the volume would start empty.
-    func rejectForeignVolumes(of workloads: [AppliedWorkload], in compose: LoadedComposeProject?)
+    func rejectForeignVolumes(of workloads: [WorkloadToApply], in compose: LoadedComposeProject?)
         throws(CommandError)
     {
         guard let compose, !request.has(.fromDocker), !request.has(.ignoreDocker) else { return }
@@ -98,7 +98,7 @@ struct DockerConflictCheck {
             if mounted.contains(title) { names[title] = volume.dockerName }
         }
         guard !names.isEmpty else { return }
-        let stored: Set<String> = try KnownProjects(request.paths).volumeNamesOnAllHosts()
+        let stored: Set<String> = try KnownProjects(request.paths).fetchVolumeNamesOfAllHosts()
         for (title, name) in names.sorted(by: <) where !stored.contains(title) {
             if let other = try DockerNameIndex(request.paths).volumes.first(where: { $0.names.contains(name) }
             ) {

@@ -23,14 +23,15 @@ struct ImageComparisonInfo {
     /// an image.
     var named: Int?
 
-    enum ImportDecision { case keep, warn, take }
+    enum ImageImportDecision { case keep, warn, take }
 
     /// Decides whether to keep mesh's image, warn, or import this image from docker.
     ///
     /// - Parameters:
     ///   - own: mesh's image, or nil if mesh has none with that name.
     ///   - isChanged: whether docker's tag is known to have changed to another image since mesh stored its own.
-    func importDecision(comparedTo own: ImageComparisonInfo?, isChanged: Bool = false) -> ImportDecision {
+    func importDecision(comparedTo own: ImageComparisonInfo?, isChanged: Bool = false) -> ImageImportDecision
+    {
         guard let own else { return named == nil ? .keep : .take }
         guard content != own.content else { return .keep }
         // Don't import docker's image if docker already had it when mesh stored its own image. The user may have chosen mesh's
@@ -71,35 +72,36 @@ struct ImageComparisonInfo {
 }
 
 struct DockerImageSync {
-    private let request: ProjectRequest
+    private let request: ParsedProjectCommand
     private let project: ComposeProject?
     private var store: ImageStore { ImageStore(paths: request.paths) }
 
-    init(_ request: ProjectRequest, _ files: AppliedFiles) {
+    init(_ request: ParsedProjectCommand, _ files: ApplyInputFiles) {
         self.request = request
         project = files.compose?.plan.project
     }
 
-    private static func dockerClient(_ request: ProjectRequest) -> DockerClient? {
+    private static func dockerClientForImageSync(_ request: ParsedProjectCommand) -> DockerClient? {
         request.shouldPull || request.has(.fromDocker) ? nil : DockerConflictCheck(request).client
     }
 
     /// Imports docker's newer images, and then pulls or builds the images that the workloads need.
     func prepareImages(
-        for workloads: [AppliedWorkload], allWorkloads all: [AppliedWorkload], received: ReceivedProject?
+        for workloads: [WorkloadToApply], allWorkloads all: [WorkloadToApply],
+        received: ReceivedProjectContext?
     )
         throws
     {
         try importNewerImages(for: workloads)
-        var needs = ComposePrerequisites(
+        var needs = ComposeImageAndFilePreparer(
             paths: request.paths, isFresh: request.shouldPull, rebuilds: request.shouldBuild,
             received: received)
         needs.refreshBase = importBaseImage
         try needs.pullAndBuildImages(workloads, projectWorkloads: all)
     }
 
-    private func importNewerImages(for workloads: [AppliedWorkload]) throws {
-        guard let project, let docker = DockerImageSync.dockerClient(request) else { return }
+    private func importNewerImages(for workloads: [WorkloadToApply]) throws {
+        guard let project, let docker = DockerImageSync.dockerClientForImageSync(request) else { return }
         var seen: Set<ContainerImageName> = []
         for workload in workloads {
             for service in workload.compose?.services ?? [] where service.pulling != .always {
@@ -112,40 +114,42 @@ struct DockerImageSync {
                         "warning: docker is not responding, so mesh cannot check it for newer images\n")
                 }
                 guard let id = json["Id"].text else { continue }
-                let sighting = DockerTagRecord(of: tag, request.paths)
-                let own: ImageComparisonInfo? = meshImageInfo(name, of: workload.spec.workload)
+                let sighting = DockerTagImageIDFile(of: tag, request.paths)
+                let own: ImageComparisonInfo? = infoOfMeshImage(named: name, for: workload.spec.workload)
                 // Ignore docker's image if mesh is about to build the service, because docker may have built it from an older checkout.
                 let isBuilt: Bool =
                     service.build != nil && (own == nil || request.shouldBuild || service.pulling == .builds)
-                let verdict: ImageComparisonInfo.ImportDecision =
+                let verdict: ImageComparisonInfo.ImageImportDecision =
                     isBuilt ? .keep : sighting.importDecision(for: json, comparedTo: own)
                 if verdict == .take, request.has(.compose), !workload.spec.placement.update.isSet {
                     try importImage(id, called: tag, as: name, from: docker)
                 } else if verdict != .keep {
-                    warnAboutNewerImage(of: tag, as: name, unusedBy: service.service)
+                    warnAboutNewerDockerImage(tag: tag, meshName: name, unusedBy: service.service)
                     continue
                 }
-                sighting.recordImageID(id, meshImage: meshImageInfo(name, of: workload.spec.workload))
+                sighting.saveDockerImageID(
+                    id, meshImage: infoOfMeshImage(named: name, for: workload.spec.workload))
             }
         }
     }
 
     /// Imports a Dockerfile's base image from docker, if docker has a newer one. Outside `mesh compose`, only prints a warning.
     func importBaseImage(_ name: ContainerImageName) throws(CommandError) {
-        guard name.digest == nil, let docker = DockerImageSync.dockerClient(request),
+        guard name.digest == nil, let docker = DockerImageSync.dockerClientForImageSync(request),
             let json = try? docker.inspectImage(name.shortName), let id = json["Id"].text
         else { return }
         var own: ImageComparisonInfo? { store.image(name).map { ImageComparisonInfo($0, request.paths) } }
-        let sighting = DockerTagRecord(of: name.shortName, request.paths)
-        let verdict: ImageComparisonInfo.ImportDecision = sighting.importDecision(for: json, comparedTo: own)
+        let sighting = DockerTagImageIDFile(of: name.shortName, request.paths)
+        let verdict: ImageComparisonInfo.ImageImportDecision = sighting.importDecision(
+            for: json, comparedTo: own)
         if verdict == .take, request.has(.compose) {
             do { try importImage(id, called: name.shortName, as: name, from: docker) } catch {
                 throw CommandError(error)
             }
         } else if verdict != .keep {
-            return warnAboutNewerImage(of: name.shortName, as: name, unusedBy: "the build")
+            return warnAboutNewerDockerImage(tag: name.shortName, meshName: name, unusedBy: "the build")
         }
-        sighting.recordImageID(id, meshImage: own)
+        sighting.saveDockerImageID(id, meshImage: own)
     }
 
     private func importImage(
@@ -154,16 +158,19 @@ struct DockerImageSync {
         throws
     {
         UserNotices.send("mesh: importing \(tag) from docker, which has a newer image\n")
-        _ = try docker.importImage(id, as: name, in: store, replaces: true)
+        _ = try docker.copyImageFromDocker(id, as: name, into: store, replacingName: true)
     }
 
-    private func warnAboutNewerImage(of tag: String, as name: ContainerImageName, unusedBy user: String) {
+    private func warnAboutNewerDockerImage(
+        tag: String, meshName name: ContainerImageName, unusedBy user: String
+    ) {
         UserNotices.send(
             "warning: docker has a newer image \(tag), which \(user) doesn't use; to use it: "
                 + "docker save -o FILE \(tag), then mesh image import FILE \(name.shortName)\n")
     }
 
-    private func meshImageInfo(_ name: ContainerImageName, of workload: WorkloadName) -> ImageComparisonInfo?
+    private func infoOfMeshImage(named name: ContainerImageName, for workload: WorkloadName)
+        -> ImageComparisonInfo?
     {
         if let image = store.pinnedDockerImport(of: name, for: workload) ?? store.image(name) {
             return ImageComparisonInfo(image, request.paths)
@@ -180,8 +187,8 @@ struct DockerImageSync {
 
     /// Prints a note for each image that was built or tagged in the local docker engine, because with `MESH_HOST` it isn't sent
     /// to the remote machine.
-    static func noteUnsentImages(_ workloads: [AppliedWorkload], _ request: ProjectRequest) {
-        guard let docker = dockerClient(request) else { return }
+    static func warnAboutUnsentDockerImages(_ workloads: [WorkloadToApply], _ request: ParsedProjectCommand) {
+        guard let docker = dockerClientForImageSync(request) else { return }
         let services: [ComposeWorkload] = workloads.compactMap(\.compose).flatMap(\.services)
         for name in Set(
             services.filter { $0.build == nil && $0.pulling != .always }.map(\.configuration.image.name)

@@ -44,8 +44,8 @@ struct DockerOptions: ParsableArguments {
         }
     }
 
-    func applyOptions(to request: inout ProjectRequest) {
-        request.set([.fromDocker: fromDocker, .replace: replace, .ignoreDocker: ignoreDocker])
+    func applyOptions(to request: inout ParsedProjectCommand) {
+        request.addEnabledFlags([.fromDocker: fromDocker, .replace: replace, .ignoreDocker: ignoreDocker])
         request.dockerCommand = command
     }
 }
@@ -57,8 +57,8 @@ struct DockerImport {
     private let engine: DockerVolumeCopier
     private let directories: MeshDirectories
     /// The containers of the project's services. One-off containers of `docker compose run` are neither imported nor stopped.
-    private let containers: [ComposeContainer]
-    private let oneOffs: [ComposeContainer]
+    private let containers: [DockerComposeContainer]
+    private let oneOffs: [DockerComposeContainer]
     private let dockerVolumes: Set<String>
     private var record: DockerImportRecord
     private let isRunningInMesh: Bool
@@ -69,24 +69,25 @@ struct DockerImport {
     /// Whether mesh's copies are up to date: the import completed, and no docker container has been started since.
     private var isCopied: Bool { record.runs.map { Set(containers.map(\.run)).isSubset(of: $0) } == true }
 
-    init(_ compose: LoadedComposeProject, _ request: ProjectRequest) throws {
+    init(_ compose: LoadedComposeProject, _ request: ParsedProjectCommand) throws {
         (project, namespace) = (compose.plan.project, compose.plan.namespace)
         (directories, replaces) = (request.directories, request.has(.replace))
         engine = DockerVolumeCopier(
             docker: try DockerClient(request.dockerCommand), project: project.dockerName)
         record = try DockerImportRecord(of: namespace, request.paths, locks: request.has(.fromDocker))
-        let all: [ComposeContainer] = try ComposeContainer.all(of: project.dockerName, engine.docker)
+        let all: [DockerComposeContainer] = try DockerComposeContainer.listContainers(
+            ofProject: project.dockerName, engine.docker)
         (containers, oneOffs) = (all.filter { !$0.isOneOff }, all.filter(\.isOneOff))
         dockerVolumes = Set(try engine.volumes())
         let names = Set(compose.workloads.map(\.spec.workload))
-        isRunningInMesh = try DomainHosts.isAnyOrderedToRun(of: names, request.directories)
+        isRunningInMesh = try DomainHosts.isAnyWorkloadDeployedToRun(among: names, request.directories)
     }
 
     // MARK: Detecting an existing docker project
 
     /// Throws if starting the project in mesh would run it alongside docker's instance, or without docker's data.
-    static func checkDockerConflict(
-        _ compose: LoadedComposeProject, _ request: ProjectRequest
+    static func requireNoConflictWithDocker(
+        _ compose: LoadedComposeProject, _ request: ParsedProjectCommand
     ) throws {
         let variables: [String: String] = ProcessEnvironment.environment()
         let sockets: [String] =
@@ -97,7 +98,7 @@ struct DockerImport {
             || sockets.contains { FileStatus($0) != nil }
         guard mayHaveEngine, !request.has(.ignoreDocker),
             case let names = Set(compose.workloads.map(\.spec.workload)),
-            try !DomainHosts.isAnyOrderedToRun(of: names, request.directories)
+            try !DomainHosts.isAnyWorkloadDeployedToRun(among: names, request.directories)
         else { return }
         guard let move = try? DockerImport(compose, request) else {
             let name: String = compose.plan.project.dockerName
@@ -106,29 +107,31 @@ struct DockerImport {
                     + "--docker 'sudo docker' to check as root\n"
             )
         }
-        guard let reason = try move.conflictReason() else { return }
+        guard let reason = try move.dockerProjectConflictReason() else { return }
         throw CommandError(
             "docker's project \(move.project.dockerName) \(reason); nothing was changed",
             fix: "run mesh apply --from-docker to import it with its data, or use --ignore-docker to "
                 + "start without the data")
     }
 
-    private func conflictReason() throws -> String? {
+    private func dockerProjectConflictReason() throws -> String? {
         if let writer = (containers + oneOffs).first(where: {
             $0.isRunning && $0.mounts.contains(where: \.holdsData)
         }) {
             return "is running, and its service \(writer.service) has data"
         }
         if record.isUnfinished { return "was stopped for an import that was interrupted" }
-        let known: Set<String> = try storedVolumes()
-        let named: String? = missingVolumes(besides: known).values.min()
+        let known: Set<String> = try meshVolumeNamesOnAllHosts()
+        let named: String? = volumesMissingInMesh(meshVolumes: known).values.min()
         let isNew: Bool = !isCopied && !known.contains { $0.hasPrefix(namespace + "/") }
         let unnamed: String? = isNew ? containers.flatMap(\.mounts).first(where: \.isVolume)?.source : nil
         return (named ?? unnamed).map { "has the volume \($0), which would start empty here" }
     }
 
     /// Returns the `NAMESPACE/NAME` of mesh's volumes on all hosts.
-    private func storedVolumes() throws -> Set<String> { try KnownProjects(paths).volumeNamesOnAllHosts() }
+    private func meshVolumeNamesOnAllHosts() throws -> Set<String> {
+        try KnownProjects(paths).fetchVolumeNamesOfAllHosts()
+    }
 
     /// Maps `NAMESPACE/NAME` to the docker name, for each volume in the compose file that exists in docker.
     private var namedVolumes: [String: String] {
@@ -139,14 +142,14 @@ struct DockerImport {
         return Dictionary(pairs) { _, last in last }
     }
 
-    private func missingVolumes(besides stored: Set<String>) -> [String: String] {
+    private func volumesMissingInMesh(meshVolumes stored: Set<String>) -> [String: String] {
         namedVolumes.filter { !stored.contains($0.key) }
     }
 
     // MARK: Images
 
     /// Imports the exact images that the containers use, because a newer image with the same name may be unable to read their data.
-    mutating func importContainerImages(of workloads: [AppliedWorkload]) throws {
+    mutating func importContainerImages(of workloads: [WorkloadToApply]) throws {
         guard
             !containers.isEmpty || record.runs != nil || !namedVolumes.isEmpty
         else {
@@ -166,8 +169,8 @@ struct DockerImport {
     }
 
     /// Imports the volumes that mesh lacks after an earlier import, such as those of another file of the project.
-    private mutating func importMissingVolumes(of workloads: [AppliedWorkload]) throws {
-        let missing: [String: String] = missingVolumes(besides: try storedVolumes())
+    private mutating func importMissingVolumes(of workloads: [WorkloadToApply]) throws {
+        let missing: [String: String] = volumesMissingInMesh(meshVolumes: try meshVolumeNamesOnAllHosts())
         guard !missing.isEmpty else {
             return lines.append("note: docker's project was already imported, so nothing is copied again")
         }
@@ -179,7 +182,7 @@ struct DockerImport {
         try record.addImportedVolumes(imports)
     }
 
-    private mutating func importImages(of workloads: [AppliedWorkload]) throws {
+    private mutating func importImages(of workloads: [WorkloadToApply]) throws {
         let store = ImageStore(paths: paths)
         var taken: [String: StoredImage] = [:]
         for workload in workloads {
@@ -189,7 +192,8 @@ struct DockerImport {
                     let id = try dockerImageID(of: service, named: name)
                 else { continue }
                 let known: StoredImage? = taken["\(name.fullName) \(id)"]
-                let image: StoredImage = try known ?? engine.docker.importImage(id, as: name, in: store)
+                let image: StoredImage =
+                    try known ?? engine.docker.copyImageFromDocker(id, as: name, into: store)
                 taken["\(name.fullName) \(id)"] = image
                 try store.recordDockerImport(image, as: name, for: workload.spec.workload)
                 if known == nil { lines.append("\(name.shortName): imported from docker") }
@@ -207,9 +211,9 @@ struct DockerImport {
     // MARK: Volumes
 
     /// Returns a description of the docker project for the planner to import, or nil if the project's data has already been imported.
-    func pendingProject(of applied: AppliedFiles) throws -> DockerImportProject? {
+    func projectAwaitingImport(from applied: ApplyInputFiles) throws -> ComposeProjectToImport? {
         guard !hasStopped, !isCopied || replaces && !isRunningInMesh else { return nil }
-        var found = DockerImportProject(namespace: namespace)
+        var found = ComposeProjectToImport(namespace: namespace)
         for workload in applied.workloads {
             for service in workload.compose?.services ?? [] {
                 let mounts: [Mount] = applied.mounts.all.filter { name, mount in
@@ -218,7 +222,7 @@ struct DockerImport {
                             == ProgramName.sanitized(service.service)
                 }.map(\.mount)
                 found.services.append(
-                    DockerImportProject.Service(
+                    ComposeProjectToImport.Service(
                         name: service.service, workload: workload.spec.workload,
                         targets: service.configuration.image.volumes.map(\.target), mounts: mounts))
             }
@@ -227,11 +231,11 @@ struct DockerImport {
         found.redirectedVolumes = Set(project.redirectedVolumes.map(\.dockerName))
         found.labelledVolumes = try engine.volumesOfProject()
         found.containers = containers + oneOffs
-        found.protectedVolumes = replaces ? [] : try storedVolumes().subtracting(record.volumes)
+        found.protectedVolumes = replaces ? [] : try meshVolumeNamesOnAllHosts().subtracting(record.volumes)
         return found
     }
 
-    mutating func stopDocker(for plan: DockerImportPlan) throws {
+    mutating func stopDockerContainers(for plan: DockerMigrationPlan) throws {
         let volumes: [String: String] = plan.volumes
         for name in volumes.values {
             try engine.requireNoOtherContainers(using: name, except: containers.map(\.id))
@@ -274,14 +278,14 @@ struct DockerImport {
         }
         return try shared
             + containers.flatMap { container in
-                try engine.dataOutsideMounts(of: container).map {
+                try engine.dataDirectoriesOutsideMounts(of: container).map {
                     "warning: \(container.name) has files in \($0), which isn't a volume, so they stay in docker; to save them: "
                         + "\(RealDockerLocator.bypass) docker cp \(container.name):\(ShellWord.quoted($0)) DIR"
                 }
             }
     }
 
-    mutating func copyVolumesAndRecord(_ plan: DockerImportPlan) throws {
+    mutating func copyVolumesAndRecord(_ plan: DockerMigrationPlan) throws {
         let imports: [ImportedVolume] = try copyVolumes(plan.volumes)
         try record.recordCopiesComplete(containers, of: project.dockerName, imports: imports)
     }
@@ -314,7 +318,7 @@ struct DockerImport {
     /// Stops mesh's services and then restarts docker's, in that order, because both would write to the same bind mounts.
     ///
     /// - Returns: a description of the outcome, or nil if docker's project wasn't stopped.
-    mutating func rollBack(_ workloads: [WorkloadName]) -> String? {
+    mutating func rollBackToDocker(stopping workloads: [WorkloadName]) -> String? {
         guard hasStopped || record.isUnfinished else { return nil }
         do {
             var executor = PlanExecutor(directories)
@@ -326,7 +330,7 @@ struct DockerImport {
             let projects = KnownProjects(paths)
             var notes: KnownProjects.LocalMetadata = projects.localMetadata(ofNamespace: namespace)
             notes.isEjected = true
-            try? projects.record(project.identity, notes)
+            try? projects.saveProject(project.identity, metadata: notes)
             return "docker's project is running as before"
         } catch {
             return
@@ -335,7 +339,7 @@ struct DockerImport {
         }
     }
 
-    mutating func markComplete() throws {
+    mutating func markImportComplete() throws {
         try record.markComplete()
         UserNotices.send(
             "note: docker keeps outdated volumes under their names, and plain docker commands use them; "

@@ -57,14 +57,14 @@ struct Eject: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        let applied = try AppliedFiles(
+        let applied = try ApplyInputFiles(
             files, trustDomain: domain.trustDomain, selection: compose.value, directories: paths)
         guard let file = applied.compose else {
             throw CommandError(
                 "none of the files is a compose file", fix: "specify a compose file", exitCode: 2)
         }
         try file.checkProjectNameCollision(in: paths)
-        let project = try EjectedProject(file, options.directories.value, isLocal: local)
+        let project = try DockerProjectExport(file, options.directories.value, isLocal: local)
         var ejection = ProjectEjector(
             project, to: try DockerClient(docker), options.directories.value, replaces: replace, isDry: dryRun
         )
@@ -76,7 +76,7 @@ struct Eject: Command {
         try ejection.ejectProject()
         if !dryRun {
             DockerImportRecord.delete(file.plan.namespace, paths)
-            try file.recordProjectIdentity(in: paths, isEjected: true)
+            try file.saveToKnownProjects(in: paths, isEjected: true)
         }
         let notes = project.notes + ejection.notes + ownFiles
         guard !options.json else {
@@ -126,7 +126,7 @@ struct Eject: Command {
 private struct ProjectEjector {
     private(set) var steps: [(kind: String, name: String, outcome: OutcomeText)] = []
     private(set) var notes: [String] = []
-    @Boxed private var project: EjectedProject
+    @Boxed private var project: DockerProjectExport
     private let engine: DockerVolumeCopier
     private let directories: MeshDirectories
     private var paths: MeshPaths { directories.paths }
@@ -137,7 +137,8 @@ private struct ProjectEjector {
     private var pauses: [TemporaryServiceStop] = []
 
     init(
-        _ project: EjectedProject, to docker: DockerClient, _ directories: MeshDirectories, replaces: Bool,
+        _ project: DockerProjectExport, to docker: DockerClient, _ directories: MeshDirectories,
+        replaces: Bool,
         isDry: Bool
     ) {
         self.project = project
@@ -147,7 +148,7 @@ private struct ProjectEjector {
         engine = DockerVolumeCopier(docker: docker, project: project.name)
     }
 
-    private mutating func recordStep(_ kind: String, _ name: String, _ outcome: String) {
+    private mutating func addReportLine(kind: String, name: String, outcome: String) {
         steps.append(
             (kind, name, isDry ? "would be \(outcome)" : OutcomeText(outcome, json: "is " + outcome)))
     }
@@ -156,7 +157,7 @@ private struct ProjectEjector {
         let scratch = paths.runtime + "/eject"
         let lock = isDry ? -1 : try ProjectEjector.lockDirectory(scratch)
         defer { if lock >= 0 { close(lock) } }
-        var open: [(volume: EjectedVolume, isReplaced: Bool)] = []
+        var open: [(volume: DockerVolumeExport, isReplaced: Bool)] = []
         for volume in project.volumes {
             var state = try engine.copyState(of: volume)
             // While the project is running, treat docker's copy of the volume as outdated, because programs write to their
@@ -177,26 +178,26 @@ private struct ProjectEjector {
                     "docker already has a volume \(volume.name), whose data may differ from \(volume.title)",
                     fix: "use --replace to keep it under another name and copy mesh's volume in its place")
             }
-            try engine.checkForConflicts(with: volume, isReplaced: state == .other)
+            try engine.requireNoDockerConflicts(with: volume, isReplaced: state == .other)
             open.append((volume, state == .other))
         }
         if !isDry { try engine.removeTemporaries() }
         // If the project was already ejected, load only the images that docker lacks. docker's other images may now be newer than
         // mesh's.
-        try loadImages(scratch, all: replaces || !open.isEmpty || project.isRunning)
+        try loadImagesIntoDocker(scratch, all: replaces || !open.isEmpty || project.isRunning)
         do {
             try pauseServices()
-            try moveVolumesHere()
+            try moveVolumesToLocalHost()
             for (volume, path, _) in project.binds {
                 if !isDry,
                     let line = try BindMountSourceDirectory.moveVolumeDataToUserPath(volume, to: path, paths)
                 {
                     notes.append(line)
                 }
-                recordStep("bind", volume.qualifiedName, "put at \(path)")
+                addReportLine(kind: "bind", name: volume.qualifiedName, outcome: "put at \(path)")
             }
-            for (volume, isReplaced) in open { try copy(volume, isReplaced: isReplaced) }
-            if !isDry { try engine.createPlaceholderContainers(for: project.volumes) }
+            for (volume, isReplaced) in open { try copyVolumeToDocker(volume, isReplaced: isReplaced) }
+            if !isDry { try engine.createAnonymousVolumePlaceholders(for: project.volumes) }
         } catch {
             throw rollBack(after: CommandError(error))
         }
@@ -217,7 +218,7 @@ private struct ProjectEjector {
         return file
     }
 
-    private mutating func loadImages(_ scratch: String, all: Bool) throws {
+    private mutating func loadImagesIntoDocker(_ scratch: String, all: Bool) throws {
         for image in project.images {
             let tag = image.tags[0]
             if !all, try !engine.docker.run(["images", "--quiet", tag]).isEmpty { continue }
@@ -228,7 +229,7 @@ private struct ProjectEjector {
                 }
                 try image.loadIntoDocker(stored, using: engine.docker, scratch: scratch, paths)
             }
-            recordStep("image", tag, "loaded into docker")
+            addReportLine(kind: "image", name: tag, outcome: "loaded into docker")
         }
     }
 
@@ -243,7 +244,7 @@ private struct ProjectEjector {
                 try pause.pauseServices()
                 try hosts.waitUntilInstancesExit(level)
             }
-            for name in names { recordStep("service", name.description, "stopped") }
+            for name in names { addReportLine(kind: "service", name: name.description, outcome: "stopped") }
         }
         guard !isDry, !VolumeWriterProcesses(of: project.volumes.map(\.title), in: paths).launches.isEmpty
         else {
@@ -254,7 +255,7 @@ private struct ProjectEjector {
             fix: "find it with mesh status, and stop it first")
     }
 
-    private mutating func moveVolumesHere() throws {
+    private mutating func moveVolumesToLocalHost() throws {
         guard let domain = project.domain, let own = ImageServerWorkload.localHostName(paths) else { return }
         for (title, move) in project.volumes.map({ ($0.title, $0.move) })
             + project.binds.map({ ($0.volume.qualifiedName, $0.move) })
@@ -266,22 +267,24 @@ private struct ProjectEjector {
             if !isDry, group.home != own {
                 _ = try VolumeGroupMover(group, to: own, domain).moveAndWaitForServices()
             }
-            recordStep("move", title, "moved here from \(former.home)")
+            addReportLine(kind: "move", name: title, outcome: "moved here from \(former.home)")
         }
     }
 
-    private mutating func copy(_ volume: EjectedVolume, isReplaced: Bool) throws(CommandError) {
+    private mutating func copyVolumeToDocker(_ volume: DockerVolumeExport, isReplaced: Bool)
+        throws(CommandError)
+    {
         if isReplaced {
             let other =
                 "\(volume.name).before-\(WallTime.rfc3339(seconds: WallTime.currentSeconds()).filter(\.isNumber))"
-            if !isDry { try engine.setAside(volume.name, as: other) }
-            recordStep("aside", volume.name, "kept as docker's volume \(other)")
+            if !isDry { try engine.renameVolume(volume.name, to: other) }
+            addReportLine(kind: "aside", name: volume.name, outcome: "kept as docker's volume \(other)")
         }
         if !isDry {
             try engine.copyToDocker(volume)
             made.append(volume.name)
         }
-        recordStep("volume", volume.title, "copied to docker's volume \(volume.name)")
+        addReportLine(kind: "volume", name: volume.title, outcome: "copied to docker's volume \(volume.name)")
     }
 
     /// Removes the docker volumes that this run has created, and resumes the services in mesh. If those volumes stayed, they

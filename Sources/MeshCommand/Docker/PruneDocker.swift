@@ -31,9 +31,9 @@ struct PruneDocker: Command {
     func makeOutput() throws -> CommandOutput {
         let paths: MeshPaths = options.directories.paths
         let known = KnownProjects(paths)
-        let identity: ComposeProjectIdentity = try known.project(
-            for: ProjectIdentityResolver(
-                writtenName: try project ?? ManagedNames.currentProject().identity.writtenName)
+        let identity: ComposeProjectIdentity = try known.resolveProject(
+            using: ProjectIdentityResolver(
+                writtenName: try project ?? ManagedNames.requireCurrentComposeProject().identity.writtenName)
         ).identity
         var record = try DockerImportRecord(of: identity.namespace, paths, locks: true)
         guard let runs = record.runs, !record.isUnfinished else {
@@ -44,7 +44,8 @@ struct PruneDocker: Command {
         let engine = DockerVolumeCopier(
             docker: try DockerClient(docker), project: record.project ?? identity.name)
         try engine.removeTemporaries()
-        let containers: [ComposeContainer] = try ComposeContainer.all(of: engine.project, engine.docker)
+        let containers: [DockerComposeContainer] = try DockerComposeContainer.listContainers(
+            ofProject: engine.project, engine.docker)
         let mounted: [String] = containers.flatMap(\.mounts).filter(\.isVolume).map(\.source)
         let names = Set(try record.imports.map(\.name) + mounted + engine.volumesOfProject()).intersection(
             try engine.volumes())
@@ -56,16 +57,16 @@ struct PruneDocker: Command {
         }
         var ownData: [String: String] = [:]
         for container in containers {
-            ownData[container.id] = try engine.dataOutsideMounts(of: container).first
+            ownData[container.id] = try engine.dataDirectoriesOutsideMounts(of: container).first
         }
         let choice = DockerCleanupPlan(
             containers: containers, volumes: volumes, runs: runs, imports: record.imports,
-            meshVolumes: try known.volumeNamesOnAllHosts(), ownData: ownData)
+            meshVolumes: try known.fetchVolumeNamesOfAllHosts(), ownData: ownData)
         if !dryRun {
             try removeContainersAndVolumes(choice, from: engine)
-            try record.keepContainerNames(choice.keptContainers.map(\.name))
+            try record.removeContainerNames(except: choice.keptContainers.map(\.name))
         }
-        return makeOutput(for: choice, hasDigests: record.project != nil)
+        return formatCleanupResult(for: choice, hasDigests: record.project != nil)
     }
 
     /// Removes the selected containers and volumes. `--force` isn't used, so that docker rejects a container that has just
@@ -86,8 +87,8 @@ struct PruneDocker: Command {
     /// Formats the command's output.
     ///
     /// - Parameter hasDigests: false if an earlier release made the import, and so recorded no content digests.
-    private func makeOutput(for choice: DockerCleanupPlan, hasDigests: Bool) -> CommandOutput {
-        func reasonText(_ reason: DockerCleanupPlan.Reason) -> String {
+    private func formatCleanupResult(for choice: DockerCleanupPlan, hasDigests: Bool) -> CommandOutput {
+        func reasonText(_ reason: DockerCleanupPlan.ReasonToKeep) -> String {
             switch reason {
             case .notImported:
                 hasDigests ? "it was not imported" : "an earlier release didn't record its content"

@@ -15,18 +15,20 @@ struct DockerCommandInterceptor {
     init(_ words: [String]) { self.words = words }
 
     func run() throws {
-        guard let command = DockerCommandLine(words) else { try DockerLinkName.docker.execRealDocker() }
+        guard let command = DockerCommandLine(words) else {
+            try DockerSymlinkName.docker.execShadowedDockerProgram()
+        }
         if command.verb == "compose" { return try ComposeCommand.run(words, isLinked: true) }
         let isList: Bool = ["ps", "volume ls"].contains(command.verb)
         let environment: [String: String] = ProcessEnvironment.environment()
-        if isList || !command.references.isEmpty, let names = try meshResourceNames(for: command) {
+        if isList || !command.references.isEmpty, let names = try fetchMeshDockerNames(for: command) {
             if ["exec", "logs", "cp"].contains(command.verb),
                 case .container(let text)? = command.references.first,
                 let container = try names.container(called: text)
             {
-                return try runInMesh(command, container)
+                return try runCommandOnMeshContainer(command, container)
             }
-            if let refusal = names.refusal(of: command) { throw refusal }
+            if let refusal = names.errorIfTargetsMeshResource(command) { throw refusal }
             if isList, command.verb == "ps" ? !names.containers.isEmpty : !names.volumes.isEmpty {
                 UserNotices.send(
                     "note: docker lists nothing of mesh's; see mesh \(command.verb == "ps" ? "ps" : "volume list")\n"
@@ -34,23 +36,25 @@ struct DockerCommandInterceptor {
             }
         }
         if !(command.images + command.removedImages).isEmpty,
-            let target = try? DockerTarget(command.variables),
-            (try? target.selectMeshHost()) != nil, try SSHHost.fromEnvironment() == nil
+            let target = try? DockerEngineSelection(command.variables),
+            (try? target.setMeshHostFromDockerEndpoint()) != nil, try SSHHost.fromEnvironment() == nil
         {
-            try DockerImageRefresh.refreshImages(for: command, .current())
+            try DockerImageSynchronizer.refreshImages(for: command, .current())
         }
         // Restore the original environment. docker receives its options as typed, and must not also see the variables that were
         // derived from them.
         for name in ["DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", SSHHost.variable] {
             if let value = environment[name] { setenv(name, value, 1) } else { unsetenv(name) }
         }
-        try DockerLinkName.docker.execRealDocker()
+        try DockerSymlinkName.docker.execShadowedDockerProgram()
     }
 
     /// Returns the docker-style names of mesh's containers and volumes on the target machine. Returns nil if that machine has no
     /// suitable mesh, or mesh can't reach it.
-    private func meshResourceNames(for command: DockerCommandLine) throws -> DockerNameIndex? {
-        guard let target = try? DockerTarget(command.variables), (try? target.selectMeshHost()) != nil else {
+    private func fetchMeshDockerNames(for command: DockerCommandLine) throws -> DockerNameIndex? {
+        guard let target = try? DockerEngineSelection(command.variables),
+            (try? target.setMeshHostFromDockerEndpoint()) != nil
+        else {
             return nil
         }
         guard let host = try SSHHost.fromEnvironment() else { return try DockerNameIndex(.current()) }
@@ -62,10 +66,12 @@ struct DockerCommandInterceptor {
         return nil
     }
 
-    private func runInMesh(_ command: DockerCommandLine, _ container: DockerNameIndex.Container) throws {
+    private func runCommandOnMeshContainer(
+        _ command: DockerCommandLine, _ container: DockerNameIndex.Container
+    ) throws {
         let arguments: ComposeArguments = try command.parseArguments()
-        let request: ProjectRequest = try ProjectRequest(verb: .ps, options: arguments.options)
-            .withLocalValues()
+        let request: ParsedProjectCommand = try ParsedProjectCommand(verb: .ps, options: arguments.options)
+            .resolvingOptionsLocally()
         let operands: [String] = arguments.operands
         guard command.verb == "exec" ? operands.count >= 2 : operands.count == (command.verb == "cp" ? 2 : 1)
         else {
@@ -76,20 +82,20 @@ struct DockerCommandInterceptor {
         let program: [String] = container.program.map { ["--program", $0] } ?? []
         switch command.verb {
         case "exec":
-            if !request.has(.interactive) { ProjectRequest.redirectStdinToNull() }
-            try MeshProcess.runSubcommand(
-                ["exec"]
+            if !request.has(.interactive) { ParsedProjectCommand.redirectStdinToNull() }
+            try MeshEntryPoint.parseAndRunSubcommand(
+                arguments: ["exec"]
                     + request.commandLineArguments(for: .interactive, .tty, .detach, .env, .user, .workdir)
                     + program
                     + [container.instance, "--"] + operands.dropFirst())
         case "logs":
-            try MeshProcess.runSubcommand(
-                ["logs", "--as-compose", "--no-prefix"] + request.logArguments + program + [
+            try MeshEntryPoint.parseAndRunSubcommand(
+                arguments: ["logs", "--as-compose", "--no-prefix"] + request.logArguments + program + [
                     container.instance
                 ])
         default:
             var copy = try FileCopy(from: operands[0], to: operands[1])
-            copy.applyDockerOptions(request, program: container.program)
+            copy.applyDockerCopyOptions(request, program: container.program)
             try copy.copyFiles(forInstances: [container.instance])
         }
     }

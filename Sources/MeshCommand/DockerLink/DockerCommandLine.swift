@@ -3,7 +3,7 @@
 import HostSupport
 
 struct DockerCommandLine {
-    enum Reference: Equatable {
+    enum DockerObjectReference: Equatable {
         /// A container's name or id.
         case container(String)
         case volume(String)
@@ -76,7 +76,7 @@ struct DockerCommandLine {
         }
     }
 
-    var references: [Reference] {
+    var references: [DockerObjectReference] {
         switch verb {
         case "run", "create", "service create":
             return runArguments.options.flatMap(DockerCommandLine.references)
@@ -88,13 +88,15 @@ struct DockerCommandLine {
                 verb == "cp"
                 ? named.compactMap { CopyLocation($0).workload }
                 : (try? parseArguments()) == nil ? named : Array(named.prefix(1))
-            return names.map(Reference.container)
+            return names.map(DockerObjectReference.container)
         case "inspect": return operands.flatMap { [.container($0), .volume($0)] }
         case "volume create", "volume inspect", "volume rm", "volume update":
-            return (operands + arguments.compactMap { $0.value(after: "--name=") }).map(Reference.volume)
+            return (operands + arguments.compactMap { $0.value(after: "--name=") }).map(
+                DockerObjectReference.volume)
         case "ps", "events", "volume ls": return arguments.compactMap(filterReference)
         default:
-            return DockerCommandLine.containerVerbs.contains(verb) ? operands.map(Reference.container) : []
+            return DockerCommandLine.containerVerbs.contains(verb)
+                ? operands.map(DockerObjectReference.container) : []
         }
     }
 
@@ -104,23 +106,30 @@ struct DockerCommandLine {
             switch verb {
             case "exec":
                 [
-                    .flag(.detach, "d"), .flag(.interactive, "i"), .flag(.tty, "t"), .value(.env, "e"),
-                    .value(.envFromFile, "env-file"), .value(.user, "u"), .value(.workdir, "w"),
-                    .ignored("detach-keys="),
-                    .refused("privileged", fix: "add the capability with cap_add in the file"),
+                    .flagOption(.detach, names: "d"), .flagOption(.interactive, names: "i"),
+                    .flagOption(.tty, names: "t"), .valueOption(.env, names: "e"),
+                    .valueOption(.envFromFile, names: "env-file"), .valueOption(.user, names: "u"),
+                    .valueOption(.workdir, names: "w"),
+                    .ignoredOptions("detach-keys="),
+                    .unsupportedOptions("privileged", fix: "add the capability with cap_add in the file"),
                 ]
             case "logs":
                 [
-                    .flag(.follow, "f"), .value(.tail, "n"), .flag(.timestamps, "t"), .value(.since),
-                    .value(.until),
-                    .ignored("details"),
+                    .flagOption(.follow, names: "f"), .valueOption(.tail, names: "n"),
+                    .flagOption(.timestamps, names: "t"), .valueOption(.since),
+                    .valueOption(.until),
+                    .ignoredOptions("details"),
                 ]
-            default: [.flag(.archive, "a"), .flag(.followLink, "L"), .ignored("q quiet")]
+            default:
+                [
+                    .flagOption(.archive, names: "a"), .flagOption(.followLink, names: "L"),
+                    .ignoredOptions("q quiet"),
+                ]
             }
         return try ComposeArguments(arguments, options: rows.flatMap { $0 }, endingAtOperand: verb == "exec")
     }
 
-    private func filterReference(in word: String) -> Reference? {
+    private func filterReference(in word: String) -> DockerObjectReference? {
         let text: String = ["--filter=", "-f=", "-f"].lazy.compactMap(word.value).first ?? word
         if let project = text.value(after: "label=com.docker.compose.project=") { return .project(project) }
         if let service = text.value(after: "label=com.docker.compose.service=") {
@@ -159,7 +168,7 @@ struct DockerCommandLine {
         return (found, nil)
     }
 
-    private static func references(in option: (name: String, value: String)) -> [Reference] {
+    private static func references(in option: (name: String, value: String)) -> [DockerObjectReference] {
         let first = String(option.value.prefix { $0 != ":" })
         switch option.name {
         case "v", "volume": return option.value.contains(":") ? [volumeReference(forMountSource: first)] : []
@@ -175,7 +184,7 @@ struct DockerCommandLine {
     }
 
     /// Returns the volume that a mount source refers to. Scripts may also mount a volume by its path in docker's data directory.
-    private static func volumeReference(forMountSource source: String) -> Reference {
+    private static func volumeReference(forMountSource source: String) -> DockerObjectReference {
         let parts: [Substring] = source.split(separator: "/")
         guard let index = parts.firstIndex(of: "volumes"), index > 0, parts[index - 1] == "docker",
             index + 1 < parts.count

@@ -6,10 +6,10 @@ import Inspection
 
 extension DockerNameIndex {
     /// Returns the error for a command that refers to one of mesh's containers or volumes, or nil if it refers to none.
-    func refusal(of command: DockerCommandLine) -> CommandError? {
+    func errorIfTargetsMeshResource(_ command: DockerCommandLine) -> CommandError? {
         guard
             let (subject, equivalent) = command.references.lazy.compactMap({
-                matchDescriptionAndAdvice($0, verb: command.verb)
+                describeMatchingMeshResource($0, verb: command.verb)
             })
             .first
         else { return nil }
@@ -18,7 +18,9 @@ extension DockerNameIndex {
             fix: "\(equivalent); to run docker itself, set \(RealDockerLocator.bypass)")
     }
 
-    private func matchDescriptionAndAdvice(_ reference: DockerCommandLine.Reference, verb: String) -> (
+    private func describeMatchingMeshResource(
+        _ reference: DockerCommandLine.DockerObjectReference, verb: String
+    ) -> (
         String, String
     )? {
         switch reference {

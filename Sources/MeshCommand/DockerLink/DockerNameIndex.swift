@@ -46,12 +46,12 @@ struct DockerNameIndex {
     init(_ paths: MeshPaths) throws(CommandError) {
         let known = KnownProjects(paths)
         let (specs, titles): ([WorkloadName: WorkloadSpec], Set<String>) = (
-            DeploymentOrderDiskReader.specs(in: paths), try known.volumeNamesOnAllHosts()
+            DeploymentOrderDiskReader.specs(in: paths), try known.fetchVolumeNamesOfAllHosts()
         )
         for project in try known.all() where !project.isEjected {
             let identity: ComposeProjectIdentity = project.identity
             let record = try DockerImportRecord(of: identity.namespace, paths, locks: false)
-            var outline = ProjectOutline(identity)
+            var outline = ComposeProjectSummary(identity)
             outline.addDeployedServices(specs)
             for service in outline.services {
                 if let spec = specs[service.workload] {
@@ -74,7 +74,7 @@ struct DockerNameIndex {
     }
 
     private mutating func addContainers(
-        for service: ProjectOutline.Service, spec: WorkloadSpec, _ outline: ProjectOutline,
+        for service: ComposeProjectSummary.Service, spec: WorkloadSpec, _ outline: ComposeProjectSummary,
         _ identity: ComposeProjectIdentity
     ) {
         var count: UInt32 = DockerNameIndex.hostsMaximum

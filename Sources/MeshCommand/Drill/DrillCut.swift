@@ -46,9 +46,10 @@ struct DrillCut: Command {
             let answers = AdminClient.send(
                 [(instance.socket, .post("/drill", Array("\(samples)".utf8)))], timeout: DrillCut.timeout)
             switch answers[0] {
-            case .success(let answer) where answer.isOK: drill.addInstanceResult(answer.json ?? .null)
-            case .success(let answer): throw drillError(instance, answer.text)
-            case .failure(let why): throw drillError(instance, "its sidecar " + why.description)
+            case .success(let answer) where answer.isOK: drill.addInstanceResult(json: answer.json ?? .null)
+            case .success(let answer): throw drillFailedError(on: instance, reason: answer.text)
+            case .failure(let why):
+                throw drillFailedError(on: instance, reason: "its sidecar " + why.description)
             }
         }
         guard let figures = DrillLatencyStatistics(drill.samples) else {
@@ -57,7 +58,7 @@ struct DrillCut: Command {
                 fix: "see the sidecar's log")
         }
         return CommandOutput(
-            text: options.json ? "\(drill.json(figures))\n" : drill.text(figures),
+            text: options.json ? "\(drill.summaryJSON(for: figures))\n" : drill.summaryText(for: figures),
             exitCode: drill.isClean ? 0 : 1)
     }
 
@@ -65,7 +66,7 @@ struct DrillCut: Command {
     /// few rounds.
     private static let timeout = 120_000
 
-    private func drillError(_ instance: Instance, _ what: String) -> CommandError {
+    private func drillFailedError(on instance: Instance, reason what: String) -> CommandError {
         CommandError(
             "the drill on \(instance.workload) (\(instance.label)) failed: \(what)",
             fix: "see \(instance.directory)/\(MeshPaths.sidecarLogName)")
@@ -84,7 +85,7 @@ struct DrillReport {
 
     init(workload: String) { self.workload = workload }
 
-    mutating func addInstanceResult(_ told: JSON) {
+    mutating func addInstanceResult(json told: JSON) {
         instances += 1
         samples += told["samples_ns"].list.compactMap { $0.integer.flatMap { UInt64(exactly: $0) } }
         lastByte = max(lastByte, told["last_byte_max_ns"].integer ?? 0)
@@ -98,7 +99,7 @@ struct DrillReport {
         HumanReadable.milliseconds(microseconds: Int(nanoseconds / 1000))
     }
 
-    func text(_ figures: DrillLatencyStatistics) -> String {
+    func summaryText(for figures: DrillLatencyStatistics) -> String {
         let verdict =
             isClean
             ? "no bytes moved at either end after a cut"
@@ -111,7 +112,7 @@ struct DrillReport {
     }
 
     /// Returns the results as a flat JSON object.
-    func json(_ figures: DrillLatencyStatistics) -> JSON {
+    func summaryJSON(for figures: DrillLatencyStatistics) -> JSON {
         .object([
             "samples": .number(figures.samples),
             "p50_ms": .number(DrillReport.millisecondsText(figures.p50)),

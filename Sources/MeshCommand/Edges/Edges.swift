@@ -14,11 +14,11 @@ struct Edges: Command {
             unreadable, or a host did not respond.
             """)
 
-    enum Form: String, EnumerableFlag {
+    enum GraphFormat: String, EnumerableFlag {
         case dot
         case svg
 
-        static func help(for form: Form) -> ArgumentHelp? {
+        static func help(for form: GraphFormat) -> ArgumentHelp? {
             switch form {
             case .dot: "Print the graph in the DOT language."
             case .svg: "Print the graph as SVG: mesh edges --svg > edges.svg."
@@ -26,7 +26,7 @@ struct Edges: Command {
         }
     }
 
-    @Flag(exclusivity: .exclusive) var form: Form?
+    @Flag(exclusivity: .exclusive) var form: GraphFormat?
 
     @OptionGroup var subject: SubjectOptions
 
@@ -50,7 +50,8 @@ struct Edges: Command {
         var answer: CommandOutput = try EdgesReport.makeOutput(
             about: subject.workload, hosts: hosts.value, recordDirectories: records.directories, as: format,
             options.directories.paths)
-        answer.warning += subject.guestNote("edges", options.directories.paths)
+        answer.warning += subject.omittedGuestRecordsWarning(
+            command: "edges", paths: options.directories.paths)
         return answer
     }
 }

@@ -45,10 +45,10 @@ struct Exec: ParsableCommand {
         help: ArgumentHelp("Working directory (default: the workload's).", valueName: "dir"))
     var workdir: String?
 
-    @Option(name: .shortAndLong, help: RequestOption.user.help) var user: String?
+    @Option(name: .shortAndLong, help: ProjectRequestOption.user.help) var user: String?
     @Flag(name: .shortAndLong, help: "Run the command in the background, without input or output.")
     var detach: Bool = false
-    @Option(help: RequestOption.index.help) var index: UInt32?
+    @Option(help: ProjectRequestOption.index.help) var index: UInt32?
 
     @Option(
         name: [.customShort("c"), .customLong("program")],
@@ -70,7 +70,7 @@ struct Exec: ParsableCommand {
 
     /// Returns a `NonConsumingStdinReader`, which lets the program read standard input on demand. Returns nil with `-i`, `-t` or
     /// `-d`. Also returns nil for a request from another host, because the agent passes such a request's input with `-i`.
-    func makeOnDemandInput() -> NonConsumingStdinReader? {
+    func makeOnDemandStandardInput() -> NonConsumingStdinReader? {
         interactive || tty || detach || getenv(ExecSession.orderVariable) != nil
             ? nil : NonConsumingStdinReader()
     }
@@ -93,10 +93,14 @@ struct Exec: ParsableCommand {
 
     func run() throws {
         let name: String = workload + (index.flatMap { $0 > 0 ? ".\($0)" : nil } ?? "")
-        let inner = program == nil ? ProgramArgument.resolveProgram(name, in: directories.paths) : nil
+        let inner =
+            program == nil
+            ? ProgramNameResolver.findWorkloadAndProgram(named: name, in: directories.paths) : nil
         var order: ProgramExecRequest = Exec.execRequestFromAgent() ?? execRequestFromArguments()
         order.program = order.program ?? inner?.program
-        do { try run(order, in: inner?.workload ?? name) } catch let failure as CommandError {
+        do { try runExecRequest(order, inWorkload: inner?.workload ?? name) } catch let failure
+            as CommandError
+        {
             throw CommandError(
                 failure.what, fix: failure.fix,
                 exitCode: failure.exitCode == 1 ? ExecSession.ownFailure : failure.exitCode)
@@ -119,17 +123,19 @@ struct Exec: ParsableCommand {
         return order
     }
 
-    private func run(_ order: ProgramExecRequest, in name: String) throws -> Never {
-        let (offer, paths): (NonConsumingStdinReader?, MeshPaths) = (makeOnDemandInput(), directories.paths)
+    private func runExecRequest(_ order: ProgramExecRequest, inWorkload name: String) throws -> Never {
+        let (offer, paths): (NonConsumingStdinReader?, MeshPaths) = (
+            makeOnDemandStandardInput(), directories.paths
+        )
         if interactive, tty, isatty(STDIN_FILENO) == 0 {
             throw CommandError("standard input is not a terminal", fix: "use -i without -t")
         }
-        if order.transfer?.action == .unpack { noteIfReplicated(name) }
-        var target: RemoteProgramTarget? = try RemoteProgramTarget(toEnter: name, hosts, paths)
+        if order.transfer?.action == .unpack { warnIfOnlyOneInstanceGetsFiles(of: name) }
+        var target: RemoteExecTarget? = try RemoteExecTarget(toEnter: name, hosts, paths)
         if target == nil, let transfer = order.transfer,
             let files = try StoppedInstanceFileCopier(of: name, paths)
         {
-            target = hosts.local ? nil : try files.remoteTargetWithFiles()
+            target = hosts.local ? nil : try files.remoteHostHoldingFiles()
             if target == nil { try files.perform(transfer) }
         }
         if let target {
@@ -138,16 +144,18 @@ struct Exec: ParsableCommand {
                     "\(name) runs on \(target.host), whose earlier release does not support -u or -d",
                     fix: "see mesh upgrade")
             }
-            noteIfInOtherProject(target.workload)
-            try RemoteProgram.run(.exec, order, isInteractive: interactive, offer: offer, at: target, paths)
+            printNoteIfInOtherProject(resolvedName: target.workload)
+            try RemoteProgramClient.runAndExit(
+                queryKind: .exec, request: order, isInteractive: interactive, peekedInput: offer, at: target,
+                paths: paths)
         }
         let socket = try LauncherCommandConnection(of: name, in: paths)
-        noteIfInOtherProject(socket.workload)
+        printNoteIfInOtherProject(resolvedName: socket.workload)
         var program = try ExecSession(order, isInteractive: interactive, offer: offer, at: socket)
         ExecSession.exitWithProgramStatus(try program.run())
     }
 
-    private func noteIfReplicated(_ name: String) {
+    private func warnIfOnlyOneInstanceGetsFiles(of name: String) {
         guard InstanceName(name).number == nil, !hosts.local, let whole = try? WorkloadName(argument: name),
             let count = DeploymentOrderDiskReader.readWorkloadSpec(of: whole, in: directories.paths)?
                 .placement.count,
@@ -158,9 +166,9 @@ struct Exec: ParsableCommand {
     }
 
     /// Prints a note if the user's unqualified name resolved to a workload outside the current directory's project.
-    private func noteIfInOtherProject(_ found: String) {
+    private func printNoteIfInOtherProject(resolvedName found: String) {
         guard found.hasSuffix("/" + workload), !found.hasPrefix("default/"), !RemoteCommand.isReceived,
-            let project = try? CurrentProjectNames(directories.paths),
+            let project = try? ProjectNameQualifier(directories.paths),
             !found.hasPrefix(project.namespace + "/")
         else { return }
         UserNotices.send("note: \(project.namespace) has no service \(workload); using \(found)\n")

@@ -31,7 +31,7 @@ struct StoppedInstanceFileCopier {
     }
 
     /// Returns the remote host that has the instance's files, or nil if they are on this host.
-    func remoteTargetWithFiles() throws -> RemoteProgramTarget? {
+    func remoteHostHoldingFiles() throws -> RemoteExecTarget? {
         guard let runner = try RunnerClient(paths), let domain = try DomainHosts(runner),
             DeploymentOrderDiskReader.readDeploymentOrder(
                 forKey: PlacementOrder.storeKey(of: slot.workload), scope: .domain, in: paths)?.spec != nil
@@ -56,7 +56,7 @@ struct StoppedInstanceFileCopier {
                 "the files of \(slot) are on \(name), which is not responding or runs an earlier release",
                 fix: "start the instance first, or see mesh hosts")
         }
-        return RemoteProgramTarget(
+        return RemoteExecTarget(
             host: name, workload: slot.workload.description, instance: "\(slot.workload).\(slot.number + 1)",
             reportsReads: true)
     }
@@ -89,7 +89,7 @@ struct StoppedInstanceFileCopier {
             "\(FileTransfer.variableName)=\(transfer.variableValue)",
         ].compactMap { $0 }
         for variable in ordered.environment + variables { putenv(strdup(variable)) }
-        try UnmanagedLaunch(paths).execLauncher(
+        try UnmanagedInstanceLauncher(paths).execLauncher(
             configuration, as: "files", in: spec.directory, options: ["--keep-changes"])
     }
 }

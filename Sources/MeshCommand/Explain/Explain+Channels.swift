@@ -21,7 +21,8 @@ extension Explain {
         var ends: [WorkloadName: Ends] = [:]
         for name in subscriber.map({ [$0.description] }) ?? Set(instances.map(\.workload)).sorted() {
             guard let workload = try? WorkloadName(argument: name), workload != publisher else { continue }
-            let found = Explain.decisionInputs(instances.filter { $0.workload == name }, policy)
+            let found = Explain.queryAccessDecisionInputs(
+                of: instances.filter { $0.workload == name }, policy: policy)
             let listens = found.known.contains { !$0.end.configuration.subscribes.isEmpty }
             if subscriber != nil || listens { ends[workload] = found }
         }
@@ -33,11 +34,11 @@ extension Explain {
                 fix: "specify a subscriber: channel:\(channel)@NAME")
         }
         let all = ends.sorted { $0.key < $1.key }.map { name, theirs in
-            var explanation = Explanation(
+            var explanation = AccessExplanation(
                 from: publisher, own.known, channel: channel, to: name, theirs.known, at: Explain.now)
             explanation.addUnresponsiveInstances((own.known.isEmpty ? [] : own.silent) + theirs.silent)
             if own.known.isEmpty || theirs.known.isEmpty, let policy {
-                explanation.addPolicyNote(policy, from: publisher, to: name, channel: channel)
+                explanation.addNameBasedPolicyVerdictNote(policy, from: publisher, to: name, channel: channel)
             }
             return explanation
         }

@@ -11,17 +11,17 @@ extension Explain {
     /// - Parameters:
     ///   - instances: all instances running on this host.
     ///   - elsewhere: returns the callee's instances on other hosts.
-    static func explainOutsideAccess(
-        _ clients: WorkloadName, to callee: WorkloadName, _ port: ServicePort, request: ExplainedRequest?,
-        _ instances: [Instance],
-        _ policy: CompiledPolicy?, _ paths: MeshPaths, elsewhere: () throws -> [FlowParticipant]
-    ) rethrows -> Explanation {
-        let ends = Explain.decisionInputs(instances, policy)
-        var explanation = Explanation(from: clients, to: callee, port: port)
+    static func explainAccessFromOutsideMesh(
+        clients: WorkloadName, to callee: WorkloadName, port: ServicePort, request: ExplainRequestArgument?,
+        localInstances instances: [Instance],
+        policy: CompiledPolicy?, paths: MeshPaths, remoteInstances elsewhere: () throws -> [FlowParticipant]
+    ) rethrows -> AccessExplanation {
+        let ends = Explain.queryAccessDecisionInputs(of: instances, policy: policy)
+        var explanation = AccessExplanation(from: clients, to: callee, port: port)
         for own in ends.known {
             for (index, publication) in own.end.configuration.publish.enumerated()
             where own.end.configuration.forwards(publication, to: callee, port) {
-                explanation.addPublishedPortDecision(portIndex: index, of: own, at: Explain.now)
+                explanation.addOutsideClientDecision(publishedPortIndex: index, of: own, at: Explain.now)
             }
         }
         let sites: [WebsiteConfiguration] =
@@ -34,8 +34,9 @@ extension Explain {
                 guard
                     let index = own.end.configuration.publish.firstIndex(where: { $0.port == site.ports[0] })
                 else { continue }
-                explanation.addSiteDecision(
-                    site, portIndex: index, of: own, to: callee, knownAs: theirs, port,
+                explanation.addSiteAccessDecision(
+                    site, portIndex: index, siteServer: own, callee: callee, calleeInstance: theirs,
+                    port: port,
                     at: Explain.now)
             }
         }
@@ -44,8 +45,8 @@ extension Explain {
             explanation.findings.contains { $0.instance == own.instance }
         }.map(\.end.configuration.workload)
         if let theirs {
-            explanation.addRequestRules(
-                of: [theirs], for: openers.map { PolicySubject($0 == callee ? clients : $0) },
+            explanation.addHTTPRequestDecisions(
+                of: [theirs], callerIdentities: openers.map { PolicySubject($0 == callee ? clients : $0) },
                 isOutside: true, at: port)
         } else if request != nil, explanation.unknown.isEmpty {
             explanation.addUnresponsiveInstances(["\(callee)"])
@@ -54,7 +55,7 @@ extension Explain {
             explanation.add(notes: ["no port of this host forwards to \(callee):\(port)"])
         }
         if explanation.verdict == .unknown, let policy {
-            explanation.addPolicyNote(policy, from: clients, to: callee, port)
+            explanation.addNameBasedPolicyVerdictNote(policy, from: clients, to: callee, port)
         }
         return explanation
     }

@@ -52,47 +52,50 @@ struct Explain: Command {
         let all = try Instance.allRunning(in: options.directories.paths)
         let callers = all.filter { $0.matchesName(from) }
         let policy = try StoredPolicyReader.compiledPolicy(options.directories.paths)
-        var others = RemoteParticipantLookup(hosts, options.directories.paths, policy)
-        var own = Explain.decisionInputs(callers, policy)
-        if callers.isEmpty { own.known = try others.runningOrExitedCallers(named: from) }
+        var others = RemoteFlowEndLookup(hosts, options.directories.paths, policy)
+        var own = Explain.queryAccessDecisionInputs(of: callers, policy: policy)
+        if callers.isEmpty { own.known = try others.runningElseExitedCallers(named: from) }
         var guests: [GuestInstance] = GuestInstance.instances(matching: from, in: options.directories.paths)
         let found: [String] = callers.map(\.workload) + own.known.map { "\($0.end.configuration.workload)" }
         let caller = try Explain.resolveWorkloadName(
             from, matches: found.isEmpty ? guests.map(\.workload.description) : found)
         let destination = try ExplainDestination(
             parsing: to, namespace: caller == .outsideClients ? "default" : caller.namespace)
-        let request: ExplainedRequest? = try parsedRequest(to: destination)
-        var explanation: Explanation
+        let request: ExplainRequestArgument? = try parsedRequest(to: destination)
+        var explanation: AccessExplanation
         switch destination {
         case .channel(let channel, let subscriber):
             return try explainChannel(channel, from: caller, own, to: subscriber, all, policy)
         case .outside(let host, let port):
-            explanation = Explanation(
+            explanation = AccessExplanation(
                 from: caller, own.known, outside: host, port: port, at: Explain.addressScope(of: host))
             if let configuration = own.known.first?.end.configuration {
                 explanation.add(
-                    notes: EgressEntryChecks.missingEntries(configuration, only: host).map(
+                    notes: EgressEntryChecks.missingEgressEntries(configuration, only: host).map(
                         \.error.description))
             }
         case .workload(let callee, let port) where caller == .outsideClients:
-            explanation = try Explain.explainOutsideAccess(
-                caller, to: callee, port, request: request, all, policy, options.directories.paths
+            explanation = try Explain.explainAccessFromOutsideMesh(
+                clients: caller, to: callee, port: port, request: request, localInstances: all,
+                policy: policy, paths: options.directories.paths
             ) {
-                try others.runningInstances(callee.description)
+                try others.runningInstances(named: callee.description)
             }
         case .workload(let callee, let port):
-            var theirs = Explain.decisionInputs(all.filter { $0.workload == callee.description }, policy)
-            if theirs.known.isEmpty { theirs.known = try others.runningInstances(callee.description) }
-            own.known = own.known.map { $0.withPolicyState(of: theirs.known.first) }
-            explanation = Explanation(
+            var theirs = Explain.queryAccessDecisionInputs(
+                of: all.filter { $0.workload == callee.description }, policy: policy)
+            if theirs.known.isEmpty { theirs.known = try others.runningInstances(named: callee.description) }
+            own.known = own.known.map { $0.adoptingPolicyStateIfExited(from: theirs.known.first) }
+            explanation = AccessExplanation(
                 from: caller, own.known, to: callee, theirs.known, port: port, at: Explain.now)
             explanation.request = request
             guests += GuestInstance.instances(matching: callee.description, in: options.directories.paths)
-            explanation.addRequestRules(
-                of: theirs.known, for: [own.known.first?.end.subject ?? PolicySubject(caller)], at: port)
+            explanation.addHTTPRequestDecisions(
+                of: theirs.known, callerIdentities: [own.known.first?.end.subject ?? PolicySubject(caller)],
+                at: port)
             if !theirs.known.isEmpty { explanation.addUnresponsiveInstances(theirs.silent) }
             if own.known.isEmpty || theirs.known.isEmpty, let policy {
-                explanation.addPolicyNote(policy, from: caller, to: callee, port)
+                explanation.addNameBasedPolicyVerdictNote(policy, from: caller, to: callee, port)
             }
         }
         explanation.guests = guests
@@ -102,13 +105,15 @@ struct Explain: Command {
             warning: others.warning)
     }
 
-    private func parsedRequest(to destination: ExplainDestination) throws(CommandError) -> ExplainedRequest? {
+    private func parsedRequest(to destination: ExplainDestination) throws(CommandError)
+        -> ExplainRequestArgument?
+    {
         guard let request else { return nil }
         guard case .workload(_, let port) = destination, port.protocol == .tcp else {
             throw CommandError(
                 "--request applies to a workload's TCP port, not to \(to)", fix: "remove --request")
         }
-        return try ExplainedRequest(parsing: request)
+        return try ExplainRequestArgument(parsing: request)
     }
 
     /// Returns the workload name that `text` refers to. `found` holds the workload names of the instances that match `text`. If
@@ -125,8 +130,8 @@ struct Explain: Command {
     }
 
     /// Returns the access decision inputs that these instances report, and the names of the instances that don't report them.
-    static func decisionInputs(
-        _ instances: [Instance], _ policy: CompiledPolicy?
+    static func queryAccessDecisionInputs(
+        of instances: [Instance], policy: CompiledPolicy?
     ) -> (known: [FlowParticipant], silent: [String]) {
         let ends = InspectionQueryHandler.instanceReports(for: instances).map {
             FlowParticipant(told: $0, policy)

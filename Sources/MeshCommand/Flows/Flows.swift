@@ -40,7 +40,7 @@ struct Flows: Command {
 
     func run() throws {
         guard watch else { return try makeOutput().emit() }
-        var view = try self.makeDomainView()
+        var view = try self.makeDomainQuerySession()
         var own = FlowRecordFollower(paths: view.paths, workload: workload)
         let query = HostToHostQuery(kind: .watch, name: workload)
         let calls = try view.startRemoteQuery(query, isLongRunning: true)
@@ -56,7 +56,7 @@ struct Flows: Command {
                     }
                 }
             }
-            view.printWarning()
+            view.printPendingWarning()
             let lines = records.map(FlowRecordJSON.init).map {
                 options.json ? "\($0.json)\n" : FlowTable.streamingLine($0, seenBy: $0.reporter)
             }
@@ -65,7 +65,7 @@ struct Flows: Command {
         }
     }
 
-    private func makeDomainView() throws -> DomainQuerySession {
+    private func makeDomainQuerySession() throws -> DomainQuerySession {
         let paths = options.directories.paths
         return try DomainQuerySession(hosts.value, paths, about: workload) {
             InspectionQueryHandler(paths: paths).knowsWorkload(workload ?? "")
@@ -73,7 +73,7 @@ struct Flows: Command {
     }
 
     func makeOutput() throws -> CommandOutput {
-        var view = try makeDomainView()
+        var view = try makeDomainQuerySession()
         let reports = try view.queryLocalAndRemoteHosts(
             HostToHostQuery(
                 kind: ended ? .endedFlows : .flows, name: workload, details: .object(["last": .number(last)]))
@@ -90,7 +90,8 @@ struct Flows: Command {
             to: CommandOutput(
                 text: formattedFlows(ended ? FlowRecordJSON.newestRecords(last, of: flows) : flows),
                 exitCode: silent.isEmpty ? 0 : 1,
-                warning: silent.joined() + subject.guestNote("flows", options.directories.paths)))
+                warning: silent.joined()
+                    + subject.omittedGuestRecordsWarning(command: "flows", paths: options.directories.paths)))
     }
 
     private func formattedFlows(_ records: [JSON]) -> String {

@@ -70,17 +70,22 @@ struct Forward: ParsableCommand {
         let signals = InterceptedSignals.makeSignalDescriptor([SIGINT, SIGTERM, SIGHUP])
         do {
             try StandardOutput.write(
-                Array(opened.indices.map { forwardingMessage(opened[$0], at: $0, own) }.joined().utf8))
+                Array(
+                    opened.indices.map { portForwardingOutputLine(for: opened[$0], at: $0, ownWorkload: own) }
+                        .joined().utf8))
         } catch {
             launch.stop()
             throw error
         }
-        let signal = Forward.monitorUntilSignal(launch, &standing, wanted, signals)
+        let signal = Forward.reportRefusalsUntilSignalOrExit(
+            launcher: launch, status: &standing, ports: wanted, signalDescriptor: signals)
         launch.stop()
         Forward.terminate(by: signal)
     }
 
-    private func forwardingMessage(_ port: ForwardedPortListener, at index: Int, _ own: WorkloadName)
+    private func portForwardingOutputLine(
+        for port: ForwardedPortListener, at index: Int, ownWorkload own: WorkloadName
+    )
         -> String
     {
         let forwarded = port.forwarded
@@ -122,9 +127,9 @@ struct Forward: ParsableCommand {
     /// Reports refused connections until a signal arrives or the launched process exits.
     ///
     /// - Returns: the signal, or nil if the launched process exited by itself.
-    private static func monitorUntilSignal(
-        _ launch: ChildLauncherProcess, _ standing: inout ForwardStatus, _ ports: [ForwardedPort],
-        _ signals: Int32
+    private static func reportRefusalsUntilSignalOrExit(
+        launcher launch: ChildLauncherProcess, status standing: inout ForwardStatus, ports: [ForwardedPort],
+        signalDescriptor signals: Int32
     ) -> Int32? {
         var buffer = [UInt8](repeating: 0, count: 64)
         // The number of remaining polls for refused connections. Several polls are needed, because a refusal is recorded shortly
@@ -150,7 +155,7 @@ struct Forward: ParsableCommand {
             }
             guard looks > 0 else { continue }
             looks -= 1
-            var updates = standing.newRefusalsText()
+            var updates = standing.takeUnreportedRefusalsText()
             if !updates.isEmpty { isTold = true }
             // If no refusal was recorded, probe to find out why the connection closed. A connection that is closed because its
             // permit (authorization) was revoked isn't recorded as a refusal.

@@ -44,7 +44,7 @@ struct ForwardStatus {
             timeout: ForwardStatus.timeout)
         for (port, answer) in zip(ports, answers) {
             guard case .success(let answer) = answer, answer.isOK, let told = answer.json else { continue }
-            if let failure = pingError(for: port, response: told) { return failure }
+            if let failure = errorFromPingResponse(for: port, response: told) { return failure }
         }
         return nil
     }
@@ -55,7 +55,7 @@ struct ForwardStatus {
     /// Returns the error that a ping result indicates for `port`, if any.
     ///
     /// - Parameter told: the sidecar's response to a ping of the port's workload.
-    func pingError(for port: ForwardedPort, response told: JSON) -> CommandError? {
+    func errorFromPingResponse(for port: ForwardedPort, response told: JSON) -> CommandError? {
         let target = port.targetText(relativeTo: own.namespace)
         guard told["session"] != .null else {
             guard told["announced_at"].list.isEmpty else {
@@ -68,7 +68,7 @@ struct ForwardStatus {
             let near = known.contains(port.callee) ? nil : known.suggestion(for: port.callee.description)
             return CommandError(
                 "\(port.callee.name) isn't running",
-                fix: near ?? remedy(RefusalAdvice.notRunning, port) ?? "start it")
+                fix: near ?? adviceForRefusal(byRule: RefusalAdvice.notRunning, port: port) ?? "start it")
         }
         let verdict = told["verdicts"].list.first {
             $0["port"].integer == Int(port.calleePort) && $0["protocol"].text == "tcp"
@@ -77,17 +77,18 @@ struct ForwardStatus {
         if verdict["verdict"].text == "down" {
             return CommandError(
                 "nothing listens on port \(port.calleePort) of \(port.callee.name)",
-                fix: remedy(RefusalAdvice.down, port) ?? "start its program")
+                fix: adviceForRefusal(byRule: RefusalAdvice.down, port: port) ?? "start its program")
         }
         let told = verdict["rule"].text ?? ""
         let rule = told.ranges(of: "callee: ").last.map { String(told[$0.upperBound...]) } ?? told
         return CommandError(
             "\(own) is denied access to \(target): \(rule)",
-            fix: remedy(rule, port) ?? "see mesh explain \(own) \(port.callee):\(port.calleePort)",
+            fix: adviceForRefusal(byRule: rule, port: port)
+                ?? "see mesh explain \(own) \(port.callee):\(port.calleePort)",
             exitCode: 3)
     }
 
-    private func remedy(_ rule: String, _ port: ForwardedPort) -> String? {
+    private func adviceForRefusal(byRule rule: String, port: ForwardedPort) -> String? {
         RefusalAdvice(
             RefusalAdvice.RefusedAttempt(
                 rule: rule, direction: .outbound, source: own, destination: port.callee, address: "",
@@ -95,7 +96,7 @@ struct ForwardStatus {
     }
 
     /// The refusals since the last call, worded as in `mesh why`. Each is shown once, and again whenever its count doubles.
-    mutating func newRefusalsText() -> String {
+    mutating func takeUnreportedRefusalsText() -> String {
         var list = RefusedConnectionList()
         for file in FlowRecordFile.all(in: paths) where file.instance == instance.id {
             for flow in file.readLastFlows(bytes: 1 << 18) { list.addIfRefused(flow, from: file) }

@@ -28,7 +28,7 @@ struct GuestCertificateClient {
     ) {
         let secret: InvitationSecret = token.code.secret
         let request: [UInt8] = IssuerCertificateRequest(host: name, issuerKey: key.publicKey).signed(by: key)
-        let handshakes: [JoinDialler.Handshake] = [
+        let handshakes: [ParallelJoinConnector.Handshake] = [
             .init(secret: InvitationSecret(sessionOf: secret.guestKey.publicKey)) {
                 GuestJoinRequest.encoded(request, at: .current(), signedBy: secret.guestKey)
             },
@@ -38,10 +38,10 @@ struct GuestCertificateClient {
         ]
         var seen: Set<JoinToken.Address> = []
         let addresses: [JoinToken.Address] = (token.addresses + others).filter { seen.insert($0).inserted }
-        var dialler = JoinDialler(
+        var dialler = ParallelJoinConnector(
             addresses.map { .init(address: $0, handshakes: handshakes) }, interval: Self.interval)
         var refusal: CommandError?
-        while let (address, session, message) = dialler.nextAnswer() {
+        while let (address, session, message) = dialler.waitForNextAnswer() {
             let answer: GuestJoinResponse? =
                 session == secret
                 ? try? GuestJoinResponse(JoinAnswer(canonical: message))

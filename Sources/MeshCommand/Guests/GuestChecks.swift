@@ -8,16 +8,17 @@ import Workloads
 
 /// Implements `mesh check` on a guest, where a host's checks of placement, data and neighbours don't apply.
 enum GuestChecks {
-    static func findings(_ issuer: Certificate, _ paths: MeshPaths) -> [CheckFinding] {
+    static func runAllChecks(issuer: Certificate, _ paths: MeshPaths) -> [CheckFinding] {
         let namespaces: [CheckFinding] = NamespaceChecks.findings(NamespaceProbe.run()).map {
             $0.state == .bad
                 ? .note($0.subject, $0.text + " (only a full launch needs this)", fix: $0.fix) : $0
         }
-        return [checkCertificate(issuer, paths), checkConnection(paths)] + InstanceChecks.findings(paths)
+        return [checkGuestCertificate(issuer, paths), checkConnectionToDomain(paths)]
+            + RunningInstanceChecks.findings(paths)
             + namespaces
     }
 
-    private static func checkCertificate(_ issuer: Certificate, _ paths: MeshPaths) -> CheckFinding {
+    private static func checkGuestCertificate(_ issuer: Certificate, _ paths: MeshPaths) -> CheckFinding {
         let name: String = "\(issuer.hostName ?? "") in \(issuer.trustDomain)"
         guard StoredPolicyReader.revokedKeyIDs(paths).isDisjoint(with: issuer.revocableKeyIDs) else {
             return .error(
@@ -38,7 +39,7 @@ enum GuestChecks {
         return .ok("guest", "\(name), valid until \(issuer.notAfter.rfc3339)")
     }
 
-    private static func checkConnection(_ paths: MeshPaths) -> CheckFinding {
+    private static func checkConnectionToDomain(_ paths: MeshPaths) -> CheckFinding {
         let status: NodeStatus? = try? NodeQueryConnection.request(.status, paths) {
             if case .status(let status) = $0 { status } else { nil }
         }

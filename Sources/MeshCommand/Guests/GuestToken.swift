@@ -49,7 +49,9 @@ struct GuestToken: Equatable {
 
     /// Returns the addresses for a new token: this host's own, then one for each other manager. Non-managers are added while
     /// there are fewer than `Limits.invitationEndpointsMaximum` addresses.
-    static func addresses(own: [JoinToken.Address], others: [KnownHost], isManager: (KnownHost) -> Bool)
+    static func addressesForNewToken(
+        own: [JoinToken.Address], others: [KnownHost], isManager: (KnownHost) -> Bool
+    )
         -> [JoinToken.Address]
     {
         var addresses: [JoinToken.Address] = own

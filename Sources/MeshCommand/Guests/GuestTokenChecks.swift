@@ -14,7 +14,7 @@ struct GuestTokenChecks {
     let revoked: Set<[UInt8]>
     let now: WallTime
 
-    static func findings(_ paths: MeshPaths) -> [CheckFinding] {
+    static func checkAllGuestTokens(_ paths: MeshPaths) -> [CheckFinding] {
         do throws(CommandError) {
             let tokens: [SharedGuestToken] = try GuestTokenStore.savedTokens(paths)
             let guests: [KnownGuest] = GuestInstance.knownGuests(paths)
@@ -41,7 +41,7 @@ struct GuestTokenChecks {
         let known: Set<[UInt8]> = Set(tokens.map(\.terms.id))
         let unshared = Dictionary(grouping: guests.filter { !known.contains($0.tokenID) }, by: \.tokenID)
         let earlier: [KnownGuest] = guests.filter(\.isOfEarlierRelease)
-        return tokens.compactMap { finding(on: $0, &review) }
+        return tokens.compactMap { checkToken(on: $0, &review) }
             + unshared.sorted { $0.key.hex < $1.key.hex }.map { id, guests in
                 .note(
                     "guests",
@@ -60,7 +60,8 @@ struct GuestTokenChecks {
                 ])
     }
 
-    private func finding(on token: SharedGuestToken, _ review: inout GuestTokenDiagnoser) -> CheckFinding? {
+    private func checkToken(on token: SharedGuestToken, _ review: inout GuestTokenDiagnoser) -> CheckFinding?
+    {
         let users: [KnownGuest] = guests.filter { $0.tokenID == token.terms.id }
         let subject: String = "token \(token.shortID)" + (users.isEmpty ? "" : " of \(Self.nameList(users))")
         let fix: String = Self.replacementAdvice(token.terms.id, token.terms.names)
@@ -91,11 +92,11 @@ struct GuestTokenChecks {
             return isHarmless ? .note("guests", text, fix: fix) : .error("guests", text, fix: fix)
         }
         guard review.validityState(of: token) == .active else { return nil }
-        return checkRedundancy(
+        return checkJoinHostRedundancy(
             of: token, subject, joinableHosts: review.hostsAdmittingGuests(atAddressesOf: token), fix: fix)
     }
 
-    private func checkRedundancy(
+    private func checkJoinHostRedundancy(
         of token: SharedGuestToken, _ subject: String, joinableHosts entrances: [KnownHost], fix: String
     )
         -> CheckFinding

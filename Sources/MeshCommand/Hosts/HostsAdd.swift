@@ -67,7 +67,8 @@ struct HostsAdd: Command {
             let machine = RemoteHostInstaller(host, sharing: scratch + "/ssh", isQuiet: options.json)
             defer { machine.closeConnection() }
             try machine.install(&release)
-            let joined: String = try machine.hostNameInDomain(options.directories.paths) ?? join(machine)
+            let joined: String =
+                try machine.hostNameInDomain(options.directories.paths) ?? joinMachineToDomain(machine)
             try waitForHeartbeat(from: joined)
             machine.printProgress("joined as host \(joined)")
             added.append(.object(["machine": .text(host.name), "host": .text(joined)]))
@@ -75,7 +76,7 @@ struct HostsAdd: Command {
         return CommandOutput(text: options.json ? "\(JSON.object(["added": .list(added)]))\n" : "")
     }
 
-    private func join(_ machine: RemoteHostInstaller) throws -> String {
+    private func joinMachineToDomain(_ machine: RemoteHostInstaller) throws -> String {
         let invitation: CommandOutput = try Invitation(
             addresses: address, managers: true, directories: options.directories.value, isJSON: true
         ).issueToken()
@@ -114,7 +115,7 @@ struct HostsAdd: Command {
             let name = ImageServerWorkload.localHostName(directories.paths)
         else { return }
         _ = try RunningNodeClient(directories.value)
-        DomainParticipation.startParticipating(directories)
+        DomainSchedulingMembership.joinSchedulingIfPermitted(directories)
         try StandardOutput.write(Array("host=\(name)\n".utf8))
     }
 }

@@ -53,8 +53,9 @@ struct HostsBackup: Command {
         }.map {
             Table.sanitized("mesh: the backup omits \($0.qualifiedName), which is a broken link") + "\n"
         }
-        if try appendArchive(tarArguments(paths, excluding: groups.flatMap { $0 }), into: sealed).contains(
-            "./volumes/")
+        if try appendTarArchive(arguments: tarArguments(paths, excluding: groups.flatMap { $0 }), to: sealed)
+            .contains(
+                "./volumes/")
         {
             doubts.append("files in volumes changed during the backup")
         }
@@ -62,8 +63,8 @@ struct HostsBackup: Command {
         for volumes in groups {
             let moment = VolumeSnapshotView(of: volumes, paths)
             let location = "--transform=s,^,./volumes/\(volumes[0].namespace)/,S"
-            try appendArchive(
-                [location, "--directory", moment.directory, "--"] + moment.members, into: sealed)
+            try appendTarArchive(
+                arguments: [location, "--directory", moment.directory, "--"] + moment.members, to: sealed)
             if let doubt = moment.doubt {
                 doubts.append("a database may not start from \(volumes[0].qualifiedName): \(doubt)")
             }
@@ -101,7 +102,9 @@ struct HostsBackup: Command {
 
     /// Runs tar with these arguments, and writes its output to the encrypted file. Returns tar's error output.
     @discardableResult
-    private func appendArchive(_ words: [String], into sealed: PassphraseEncryptedFile) throws -> String {
+    private func appendTarArchive(arguments words: [String], to sealed: PassphraseEncryptedFile) throws
+        -> String
+    {
         let run = try UserNamespaceRunner.runInUserNamespace(
             ["tar", "--create", "--sparse", "--numeric-owner", "--acls", "--xattrs", "--file", "-"] + words,
             through: ExternalToolResult.Pipe(STDOUT_FILENO) { (pipe) throws(CommandError) in
@@ -145,7 +148,8 @@ struct HostsBackup: Command {
         else {
             throw CommandError("this user can't read the keys of this host", fix: "run this command as root")
         }
-        let own = (try? NodeQueryConnection.hosts(paths))?.first(where: \.isOwn) ?? savedHost(issuer, paths)
+        let own =
+            (try? NodeQueryConnection.hosts(paths))?.first(where: \.isOwn) ?? savedHostEntry(issuer, paths)
         let file = paths.nodeConfigurationFile
         return HostBackupHeader(
             made: KeyFiles.nowInWholeSeconds(),
@@ -157,7 +161,7 @@ struct HostsBackup: Command {
     }
 
     /// Returns this host's entry from the host list that the node last saved.
-    private static func savedHost(_ issuer: Certificate, _ paths: MeshPaths) -> KnownHost? {
+    private static func savedHostEntry(_ issuer: Certificate, _ paths: MeshPaths) -> KnownHost? {
         KnownHosts.savedHostsOrEmpty(paths)[issuer.hostName ?? ""]
     }
 }

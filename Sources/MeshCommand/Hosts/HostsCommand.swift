@@ -53,7 +53,7 @@ struct HostsList: Command {
                 "this is guest \(issuer.hostName ?? ""), which doesn't track the domain's hosts",
                 fix: "run this command on a host")
         }
-        var output = try guests ? GuestList.output(paths, isJSON: options.json) : hostListOutput()
+        var output = try guests ? GuestListFormatter.output(paths, isJSON: options.json) : hostListOutput()
         output.warning += HostMembership.exclusionOrExpiryFinding(options.directories.paths)?.warning ?? ""
         return output
     }
@@ -66,8 +66,10 @@ struct HostsList: Command {
         let internet =
             isMissing
             ? ReachabilityChecks.nodeStatus(options.directories.paths)?.internet?.summaryLine ?? "" : ""
-        let clocks = ClockChecks.findings(hosts, options.directories.paths).map { "\($0.text); \($0.fix)\n" }
-            .joined()
+        let clocks = ClockSkewChecks.findings(hosts, options.directories.paths).map {
+            "\($0.text); \($0.fix)\n"
+        }
+        .joined()
         guard !hosts.isEmpty else {
             return CommandOutput(
                 text: clocks.isEmpty

@@ -51,19 +51,19 @@ struct HostsRemove: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        var removal = try HostRemoval(name, paths, isForced: takeOver)
+        var removal = try HostRemovalProcedure(name, paths, isForced: takeOver)
         let host = removal.host
         let place = options.directories.arguments
-        var guests = try ManagerRemovalGuestHandler(removal, keeps: keepGuests, paths)
+        var guests = try GuestsAffectedByManagerRemoval(removal, keeps: keepGuests, paths)
         try guests.confirmDisconnectingGuests(isConfirmed: yes)
-        try removal.obtainSigningAuthority()
+        try removal.takeOverIfNeededAndRequestRemoval()
         // Verify that this host has a policy key before changing anything.
         _ = try PolicyKey.loadInstalled(paths)
         let ending = try removal.keyIDsToRevoke()
         let doubtful = removal.ambiguousKeys
-        SignatureRenewal.fetchDomainOrders(options.directories)
-        let exposed = ExposedSecrets.exposureWarning(for: host, in: paths)
-        let left = try removal.signOrdersAgain(revoking: ending)
+        OrderAndPolicyResigner.syncDeploymentOrders(options.directories)
+        let exposed = RemovedHostSecretsReport.exposureWarning(for: host, in: paths)
+        let left = try removal.reSignDeploymentOrders(revoking: ending)
         let words =
             (ending + guests.revokedIDs).map { "issuer:\($0.hex)" } + [
                 "--reason", reason.isEmpty ? "host \(host.name)" : reason,
@@ -91,16 +91,17 @@ struct HostsRemove: Command {
             for number in [SIGINT, SIGHUP, SIGPIPE] { signal(number, SIG_IGN) }
         }
         var answer = try IdentityRevoke.parse(words + place + (options.json ? ["--json"] : [])).makeOutput()
-        guests.awaitRenewals()
-        let ended: [String] = try removal.retireRoots(
-            revoking: ending, keeping: guests.idsToKeepValid(limit: removal.keptIDCapacity))
+        guests.waitForGuestCertificateRenewals()
+        let ended: [String] = try removal.retireRootKeys(
+            revoking: ending, keeping: guests.tokenAndKeyIDsToKeepValid(limit: removal.keptIDCapacity))
         signal(SIGINT, SIG_DFL)
         let notes: String = try (ended + guests.outcomeNotes() + removal.takeoverNotes).map {
             Table.sanitized($0) + "\n"
         }.joined()
         answer.warning += HostsRemove.warningsText(
             unsignedWorkloads: left,
-            unrevokedKeys: doubtful + (try SignatureRenewal.unattributedKeys(paths, besides: removal.hosts)))
+            unrevokedKeys: doubtful
+                + (try OrderAndPolicyResigner.operatorKeyIDsWithUnknownHost(paths, besides: removal.hosts)))
         answer.warning += exposed + failure
         let (work, areRunning) = LostHostFailover.restartServicesOfRemovedHost(
             host.name, services: services, paths)

@@ -36,7 +36,7 @@ struct HostsRestore: Command {
         let sealed = try PassphraseEncryptedFile(reading: file) { () throws(CommandError) in
             try passphrase.read(isNew: false)
         }
-        guard let first = sealed.readChunk() else {
+        guard let first = sealed.readAndDecryptChunk() else {
             throw CommandError(
                 "cannot decrypt \(file) with this passphrase",
                 fix: "try again; if the passphrase is correct, the file is damaged")
@@ -49,13 +49,13 @@ struct HostsRestore: Command {
         defer { _ = try? UserNamespaceRunner.removeTrees([draft]) }
         try unpack(sealed, into: draft)
         let aside = try installRestoredFiles(from: draft, paths)
-        try HostsRestore.recordRestoration(after: label, paths)
+        try HostsRestore.recordRestorationTime(after: label, paths)
         var notes = aside.map { ["the previous data is in \($0)"] } ?? []
         notes += try HostsRestore.restoreNodeConfigFile(label, paths)
 
         // Connect to the runner before starting the node. When a runner first starts, it stops the node of the login session.
         _ = try RunnerClient.connectOrStartIfWorkloadsExist(options.directories.value)
-        DomainParticipation.startParticipating(options.directories)
+        DomainSchedulingMembership.joinSchedulingIfPermitted(options.directories)
         let node = try RunningNodeClient(options.directories.value)
         let isAlone = label.nodeFile.isEmpty
         let isLinked = try isAlone || node.waitUntilAnotherNodeConnects(within: 10)
@@ -97,7 +97,7 @@ struct HostsRestore: Command {
                 --no-overwrite-dir --file - --directory "$1" && sync -f "$1"
             """
         let pipe = ExternalToolResult.Pipe(STDIN_FILENO) { [file] (pipe) throws(CommandError) in
-            while let piece = sealed.readChunk() {
+            while let piece = sealed.readAndDecryptChunk() {
                 // Stop silently if tar has exited, because tar reports the error itself.
                 guard !piece.isEmpty, FileBytes.write(piece, to: pipe) else { return }
             }
@@ -121,7 +121,7 @@ struct HostsRestore: Command {
             _ = try ExternalToolResult.run(["chown", "-hR", "\(owner):", "--", draft + "/system"])
             guard DurableFileOperations.syncFileSystem(of: draft) else { throw DiskSpace.writeError(draft) }
         }
-        TrustDomainSwitch.stopNode(paths)
+        TrustDomainMigration.stopNode(paths)
         let aside = "\(paths.state)/host.replaced-\(KeyFiles.nowInWholeSeconds().seconds)"
         let names = FileBytes.entryNames(inDirectory: draft)
         for name in Set(names + ["trust", "issuer", "policy", "node"])
@@ -131,13 +131,13 @@ struct HostsRestore: Command {
         }
         for name in names { try KeyFiles.move("\(draft)/\(name)", "\(paths.state)/\(name)") }
         // Stop the node again, because if the system has restarted it in the meantime, it has read the old files.
-        TrustDomainSwitch.stopNode(paths)
+        TrustDomainMigration.stopNode(paths)
         return FileStatus(aside) == nil ? nil : aside
     }
 
     /// Records a signed restoration time. Regardless of this machine's clock, this time is later than the last restoration that
     /// the backup records. If the backup records none, this time is later than the backup's creation.
-    private static func recordRestoration(after label: HostBackupHeader, _ paths: MeshPaths)
+    private static func recordRestorationTime(after label: HostBackupHeader, _ paths: MeshPaths)
         throws(CommandError)
     {
         let issuer = SigningKeyPair(seed: try KeyFiles.readKey(paths.issuerKeyFile))
@@ -159,7 +159,7 @@ struct HostsRestore: Command {
         guard !label.nodeFile.isEmpty else { return [] }
         let file = paths.nodeConfigurationFile
         try NodeConfigFile.write(label.nodeFile, to: file)
-        let old = try NodeConfigFile.configuration(file)
+        let old = try NodeConfigFile.readConfiguration(from: file)
         var new = old
         new.listen = []
         for text in old.listen {
@@ -167,7 +167,7 @@ struct HostsRestore: Command {
                 continue
             }
             let isKept = ["::", "0.0.0.0", "::1"].contains(host) || host.hasPrefix("127.")
-            let next = isKept ? text : (try? ListeningPort.listenAddress(port)) ?? text
+            let next = isKept ? text : (try? NodeListeningPort.listenAddress(port)) ?? text
             if !new.listen.contains(next) { new.listen.append(next) }
         }
         if new != old {

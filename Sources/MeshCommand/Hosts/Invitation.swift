@@ -43,11 +43,11 @@ struct Invitation {
         // Start the runner before contacting the node. When a runner first starts, it stops the node that belongs to the login session.
         if !patterns.isEmpty { _ = try? RunnerClient.connectOrStart(directories) }
         let paths = directories.paths
-        let listening = try ListeningPort(paths, desired: port)
+        let listening = try NodeListeningPort(paths, desired: port)
         let named = try addresses.map { (text) throws(CommandError) in
             try HostEndpoints.parseAddress(text, defaultPort: port ?? listening.port)
         }
-        try listening.saveToNodeConfig()
+        try listening.saveListenAddressToNodeConfig()
         let node = try RunningNodeClient(directories)
         try DomainManagers.requireManager(paths)
         if isForGuests, let dismissal = HostMembership.exclusionReason(paths) {
@@ -65,16 +65,17 @@ struct Invitation {
                 "this host has no address that other hosts can reach",
                 fix: "connect it to a network, or specify an address with --address")
         }
-        let bundle = try Invitation.register(order, paths)
+        let bundle = try Invitation.registerWithIssuer(order, paths)
         if isForGuests {
-            let invitation = GuestInvitation(names: patterns, life: life, paths: paths, isJSON: isJSON)
+            let invitation = GuestTokenIssuer(names: patterns, life: life, paths: paths, isJSON: isJSON)
             return try invitation.issueToken(secret, bundle, at: places, addsOtherHosts: named.isEmpty, node)
         }
         try node.registerInvitation(.invite(secret, for: life))
         let code = JoinToken(addresses: places, bundle: bundle, secret: secret)
-        var answer = makeOutput(code, bundle, patterns, life)
+        var answer = makeJoinTokenOutput(
+            token: code, bundle: bundle, allowedWorkloads: patterns, lifetime: life)
         if !patterns.isEmpty {
-            answer.warning += HostWorkloadSharing.shareAfterInvitation(directories).map {
+            answer.warning += StandaloneWorkloadMigration.migrateAfterInvitingHosts(directories).map {
                 Table.sanitized($0) + "\n"
             }
             .joined()
@@ -84,7 +85,8 @@ struct Invitation {
 
     /// Registers the invitation with the issuer, and returns the trust bundle that joining hosts will receive. The join token
     /// contains that bundle's hash.
-    private static func register(_ invitation: HostAdminRequest, _ paths: MeshPaths) throws(CommandError)
+    private static func registerWithIssuer(_ invitation: HostAdminRequest, _ paths: MeshPaths)
+        throws(CommandError)
         -> TrustBundle
     {
         var before = try StoredTrustState(paths)?.bundle
@@ -110,9 +112,9 @@ struct Invitation {
             + "is lost."
     }
 
-    private func makeOutput(
-        _ code: JoinToken, _ bundle: TrustBundle, _ patterns: [IdentityPattern],
-        _ life: MonotonicTime.Duration
+    private func makeJoinTokenOutput(
+        token code: JoinToken, bundle: TrustBundle, allowedWorkloads patterns: [IdentityPattern],
+        lifetime life: MonotonicTime.Duration
     ) -> CommandOutput {
         let end = WallTime.rfc3339(seconds: WallTime.currentSeconds() + Int(life.milliseconds / 1000))
         if isJSON {

@@ -99,8 +99,8 @@ struct Invite: Command {
     }
 
     func makeOutput() throws -> CommandOutput {
-        if list { return try GuestTokenAdministration(options).listOutput() }
-        if let token { return try GuestTokenAdministration(options).cancelToken(token) }
+        if list { return try GuestTokenCommands(options).listOutput() }
+        if let token { return try GuestTokenCommands(options).cancelToken(token) }
         if cancel { return try cancelJoinTokens() }
         return try Invitation(
             names: names, addresses: addresses, port: port, hosts: hosts, managers: managers,
@@ -114,7 +114,7 @@ struct Invite: Command {
         let managers: DomainManagers? = try DomainManagers.requireManager(options.directories.paths)
         try IssuerAdminClient.sendRetryingConnection(.endInvitations, paths: options.directories.paths)
         let hasGuests: Bool =
-            (try? GuestTokenAdministration(options))?.rows.contains { $0.state == .active } == true
+            (try? GuestTokenCommands(options))?.rows.contains { $0.state == .active } == true
         let own: String? = ImageServerWorkload.localHostName(options.directories.paths)
         let others: [String] = Set(managers?.roster.managers.map(\.host) ?? []).filter { $0 != own }.sorted()
         var warning: String =

@@ -75,10 +75,12 @@ struct Join: Command {
             return try renewCertificate(former, of: current.bundle, using: code)
         }
         // Stop mesh's internal workloads for the current domain. They are started again in the new one.
-        if leave || !code.isOfSameDomain(current) { try DomainParticipation.leave(options.directories) }
+        if leave || !code.isOfSameDomain(current) {
+            try DomainSchedulingMembership.leaveScheduling(options.directories)
+        }
         var work = try JoinWorkloadMigration(options.directories)
         let answer = Result { try joinAsHost(code, current, &work) }
-        DomainParticipation.startParticipating(options.directories)
+        DomainSchedulingMembership.joinSchedulingIfPermitted(options.directories)
         StandardError.write(work.restartWorkloads(hasJoined: (try? answer.get()) != nil))
         return try answer.get()
     }
@@ -89,7 +91,7 @@ struct Join: Command {
                 "--leave and --port don't apply to guests", fix: "omit the option", exitCode: 64)
         }
         let paths: MeshPaths = options.directories.paths
-        let join = GuestJoin(
+        let join = GuestJoiner(
             tokens: tokens, name: host ?? Join.defaultHostName(),
             workload: try workload.map(WorkloadName.init(argument:)), paths: paths)
         let (issuer, isNew) = try join.joinOrRenew()
@@ -120,7 +122,7 @@ struct Join: Command {
     {
         let paths = options.directories.paths
         try checkPreconditions(code, current, ignoringWorkloads: work.managed, paths)
-        let listening = try ListeningPort(paths, desired: port)
+        let listening = try NodeListeningPort(paths, desired: port)
 
         try KeyFiles.makeDirectory(paths.state)
         if FileStatus(paths.requestedKeyFile) == nil {
@@ -133,21 +135,21 @@ struct Join: Command {
         let call = try JoinRequestExchange(code, request, signedBy: key)
         let (grant, inviter, isInvited) = try call.validatedAdmission(token: code, key: key.publicKey)
 
-        try work.stopWorkloads()
+        try work.stopUserWorkloadsBeforeJoin()
         var kept = StateStoreMigration(paths)
         try kept.exportStates()
-        TrustDomainSwitch.stopNode(paths)
-        let aside = try TrustDomainSwitch.moveDomainFilesAside(paths, current)
-        try TrustDomainSwitch.installGrant(grant, issuerKey: secret, paths)
+        TrustDomainMigration.stopNode(paths)
+        let aside = try TrustDomainMigration.moveDomainFilesAside(paths, current)
+        try TrustDomainMigration.installTrustGrant(grant, issuerKey: secret, paths)
         try kept.importStates(options.directories)
-        try listening.saveToNodeConfig(seeds: [call.address.description])
+        try listening.saveListenAddressToNodeConfig(addingSeeds: [call.address.description])
         let node = try RunningNodeClient(options.directories.value)
         let isLinked = try node.waitUntilAnotherNodeConnects(within: 10)
         let isReachable = isLinked ? try node.waitForInviterToConnectBack(within: 4) : nil
         let mayOperate: Bool = isLinked && grant.issuer.names.contains(.everything)
         // Wait longer if the inviter has promised the manager role, because that inviter is sure to sign this host's keys.
         let seconds: Int = isInvited ? Join.managerSeconds : 4
-        let operates: Bool = mayOperate && Join.waitForKeys(paths, within: seconds)
+        let operates: Bool = mayOperate && Join.waitForOperatorAndPolicyKeys(paths, within: seconds)
         let manages =
             operates && isInvited
             && DomainManagers.waitForRoster(paths, seconds: seconds) { roster in
@@ -174,7 +176,7 @@ struct Join: Command {
                     + "and its certificate can only be renewed under that name",
                 fix: "omit --host, or join as a new host: mesh join --leave")
         }
-        let listening = try ListeningPort(paths, desired: port)
+        let listening = try NodeListeningPort(paths, desired: port)
         let secret = try KeyFiles.readKey(paths.issuerKeyFile)
         let key = SigningKeyPair(seed: secret)
         let request = IssuerCertificateRequest(host: name, issuerKey: key.publicKey)
@@ -187,18 +189,18 @@ struct Join: Command {
                     + "nothing has changed here",
                 fix: "upgrade mesh there and create a new token, or join as a new host: mesh join --leave")
         }
-        try TrustDomainSwitch.installGrant(grant, issuerKey: secret, paths)
-        try listening.saveToNodeConfig(seeds: [call.address.description])
-        TrustDomainSwitch.stopNode(paths)
+        try TrustDomainMigration.installTrustGrant(grant, issuerKey: secret, paths)
+        try listening.saveListenAddressToNodeConfig(addingSeeds: [call.address.description])
+        TrustDomainMigration.stopNode(paths)
         let node = try RunningNodeClient(options.directories.value)
         let isLinked = try node.waitUntilAnotherNodeConnects(within: 10)
         let isReachable = isLinked ? try node.waitForInviterToConnectBack(within: 4) : nil
-        try DomainParticipation.resumeAfterRenewal(options.directories)
+        try DomainSchedulingMembership.resumeAfterCertificateRenewal(options.directories)
         let outcome = JoinReport(
             grant: grant, inviter: inviter, address: call.address, port: listening.port, former: nil,
             aside: nil, states: StateStoreMigration(paths), isLinked: isLinked, isReachable: isReachable,
             operates: isLinked && grant.issuer.names.contains(.everything)
-                && Join.waitForKeys(paths, within: 4),
+                && Join.waitForOperatorAndPolicyKeys(paths, within: 4),
             manages: false, unit: MeshNodeServiceUnit(paths), isRenewal: true)
         return options.json ? outcome.json : outcome.text
     }
@@ -237,7 +239,7 @@ struct Join: Command {
 
     /// Waits for this host's operator and policy keys to be certified, and returns whether they were. The node asks a host that
     /// holds a root key to sign the keys. A host on an earlier release doesn't sign them.
-    private static func waitForKeys(_ paths: MeshPaths, within seconds: Int) -> Bool {
+    private static func waitForOperatorAndPolicyKeys(_ paths: MeshPaths, within seconds: Int) -> Bool {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
         while MonotonicTime.millisecondsExcludingSuspend() < deadline {
             if (try? OperatorKey.loadOrCreate(paths)) != nil, (try? PolicyKey.loadInstalled(paths)) != nil {

@@ -20,11 +20,12 @@ struct JoinRequestExchange {
     )
         throws(CommandError)
     {
-        let handshake = JoinDialler.Handshake(secret: code.secret) {
+        let handshake = ParallelJoinConnector.Handshake(secret: code.secret) {
             JoinRequest(request: request.signed(by: key), time: .current(), former: former?.encoded).encoded()
         }
-        var dialler = JoinDialler(code.addresses.map { .init(address: $0, handshakes: [handshake]) })
-        while let (address, _, message) = dialler.nextAnswer() {
+        var dialler = ParallelJoinConnector(
+            code.addresses.map { .init(address: $0, handshakes: [handshake]) })
+        while let (address, _, message) = dialler.waitForNextAnswer() {
             guard let answer = try? JoinAnswer(canonical: message) else { continue }
             self.address = address
             self.answer = answer

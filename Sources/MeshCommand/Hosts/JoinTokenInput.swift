@@ -31,7 +31,9 @@ enum JoinTokenInput {
                     case .empty, .incomplete: true
                     default: false
                     }
-                guard isUnfinished, let more = readMoreInput(isBegun: !words.isEmpty) else {
+                guard isUnfinished,
+                    let more = readMoreFromStandardInput(tokenBeganInArguments: !words.isEmpty)
+                else {
                     throw commandError(for: error)
                 }
                 text += more
@@ -41,7 +43,7 @@ enum JoinTokenInput {
 
     /// Reads more text from standard input. Returns nil at end of input, or if the token began on the command line and no input
     /// is pending.
-    private static func readMoreInput(isBegun: Bool) -> String? {
+    private static func readMoreFromStandardInput(tokenBeganInArguments isBegun: Bool) -> String? {
         guard Poll.wait(for: .input(STDIN_FILENO), milliseconds: isBegun ? 200 : -1) == .ready else {
             return nil
         }

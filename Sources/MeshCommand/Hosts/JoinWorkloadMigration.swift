@@ -28,7 +28,7 @@ struct JoinWorkloadMigration {
         managed = works.filter(\.shouldRun).map(\.workload)
     }
 
-    mutating func stopWorkloads() throws {
+    mutating func stopUserWorkloadsBeforeJoin() throws {
         let names = managed.filter { !IdentityPattern.meshOwn.matches($0) }
         guard !names.isEmpty else { return }
         let list = names.map(\.description).joined(separator: ", ")
@@ -55,7 +55,7 @@ struct JoinWorkloadMigration {
             var executor = PlanExecutor(directories.value)
             var names = [WorkloadName]()
             for name in stopped {
-                if let (why, fix) = try restartObstacle(for: name, namesInUse: taken, own) {
+                if let (why, fix) = try reasonNotToRestart(name, namesInUse: taken, localHost: own) {
                     executor.outcomes.addFailure(name, "stays stopped: \(why)", fix: fix)
                 } else {
                     names.append(name)
@@ -67,15 +67,17 @@ struct JoinWorkloadMigration {
             // orders could overwrite those of the domain.
             let domain = hasJoined && taken != nil ? try DomainHosts(own.runner) : nil
             let notes =
-                domain.map { HostWorkloadSharing.shareStandaloneWorkloads(with: $0, directories.value) } ?? []
+                domain.map {
+                    StandaloneWorkloadMigration.migrateWorkloads(to: $0, directories: directories.value)
+                } ?? []
             return answer.text + answer.warning + notes.map { Table.sanitized($0) + "\n" }.joined()
         } catch {
             return Table.sanitized("mesh: this host's workloads stay stopped: \(error)") + "\n"
         }
     }
 
-    private func restartObstacle(
-        for name: WorkloadName, namesInUse taken: Set<WorkloadName>?, _ own: DomainHosts
+    private func reasonNotToRestart(
+        _ name: WorkloadName, namesInUse taken: Set<WorkloadName>?, localHost own: DomainHosts
     ) throws -> (why: String, fix: String)? {
         if taken?.contains(name) == true {
             return (

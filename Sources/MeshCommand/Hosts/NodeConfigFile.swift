@@ -11,7 +11,7 @@ import Workloads
 
 enum NodeConfigFile {
     /// Reads the node's configuration. Returns an empty configuration if the file doesn't exist.
-    static func configuration(_ file: String) throws(CommandError) -> NodeConfiguration {
+    static func readConfiguration(from file: String) throws(CommandError) -> NodeConfiguration {
         guard FileStatus(file) != nil else { return NodeConfiguration() }
         return try parseConfiguration(
             try FileContent.read(file, atMost: Limits.configurationBytesMaximum + 1), file)
@@ -32,7 +32,7 @@ enum NodeConfigFile {
 
     /// Adds the listen addresses and seeds that the file doesn't contain yet.
     static func add(listen: [String], seeds: [String], to file: String) throws(CommandError) {
-        let old = try configuration(file)
+        let old = try readConfiguration(from: file)
         var new = old
         new.listen += listen.filter { !old.listen.contains($0) }
         new.seeds += seeds.filter { !old.seeds.contains($0) }

@@ -104,7 +104,7 @@ final class PassphraseEncryptedFile {
     }
 
     /// Reads and decrypts the next chunk. Returns an empty chunk at the end, and nil if the passphrase is wrong or the file is damaged.
-    func readChunk() -> [UInt8]? {
+    func readAndDecryptChunk() -> [UInt8]? {
         PassphraseStreamCipher.decodeChunkLength(FileBytes.read(descriptor, upTo: 4) ?? []).flatMap {
             seal.open(FileBytes.read(descriptor, upTo: $0) ?? [])
         }

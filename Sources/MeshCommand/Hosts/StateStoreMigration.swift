@@ -39,7 +39,7 @@ struct StateStoreMigration {
                 }
                 guard !slots.isEmpty else { continue }
                 guard slots.count == 1 else {
-                    noteFailure(workload, "has \(slots.count) replicas here")
+                    addManualMigrationNote(for: workload, reason: "has \(slots.count) replicas here")
                     continue
                 }
                 try KeyFiles.makeDirectory(directory)
@@ -48,7 +48,7 @@ struct StateStoreMigration {
                     let slot = "\(paths.stateDataDirectory(workload))/\(slots[0])"
                     _ = try (StateExportCommand.parse([slot, file])).makeOutput()
                     kept.append(ExportedState(workload: workload, file: file))
-                } catch { noteFailure(workload, "can't be exported: \(error)") }
+                } catch { addManualMigrationNote(for: workload, reason: "can't be exported: \(error)") }
             }
         }
     }
@@ -59,7 +59,7 @@ struct StateStoreMigration {
             let old = paths.stateDataDirectory(state.workload)
             let aside = "\(directory)/\(state.workload.namespace).\(state.workload.name)"
             guard DurableFileOperations.rename(old, to: aside) else {
-                noteFailure(state.workload, "can't be moved: \(errorText(errno))")
+                addManualMigrationNote(for: state.workload, reason: "can't be moved: \(errorText(errno))")
                 continue
             }
             do {
@@ -68,12 +68,12 @@ struct StateStoreMigration {
                 notes.append("the state of \(state.workload) was migrated; the original is in \(aside)")
             } catch {
                 _ = DurableFileOperations.rename(aside, to: old)
-                noteFailure(state.workload, "can't be imported: \(error)")
+                addManualMigrationNote(for: state.workload, reason: "can't be imported: \(error)")
             }
         }
     }
 
-    private mutating func noteFailure(_ workload: WorkloadName, _ why: String) {
+    private mutating func addManualMigrationNote(for workload: WorkloadName, reason why: String) {
         notes.append(
             "the state of \(workload) \(why). To migrate it manually, run mesh state export "
                 + "\(paths.stateDataDirectory(workload))/slot-0 FILE, move that directory away, and run "

@@ -22,7 +22,7 @@ struct IdentityRenew: Command {
     func makeOutput() throws -> CommandOutput {
         let instances = try Instance.instances(matching: workload, in: options.directories.paths)
         var outcomes = InstanceCommandResults(json: options.json)
-        for (instance, result) in zip(instances, CertificateRenewalRequest.renewAndWait(instances)) {
+        for (instance, result) in zip(instances, SidecarCertificateRenewal.renewAndWait(instances)) {
             switch result {
             case .success(let report):
                 let end = report["valid_until"].text ?? "?"

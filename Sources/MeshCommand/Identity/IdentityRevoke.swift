@@ -64,9 +64,10 @@ struct IdentityRevoke: Command {
         where !draft.document.revocations.contains(where: { $0.subject == revocation.subject }) {
             draft.document.revocations.append(revocation)
         }
-        let rollout = try PolicyRollout(try draft.signed(), paths, within: 10)
+        let rollout = try LocalPolicyDistribution(try draft.signed(), paths, within: 10)
         let names = revocations.map(\.subject.description).joined(separator: ", ")
-        return rollout.makeOutput("revoked \(names)", notes: draft.notes, json: options.json)
+        return rollout.makeCommandOutput(
+            changeDescription: "revoked \(names)", notes: draft.notes, json: options.json)
     }
 
     private func rejectUnknownNames(

@@ -44,11 +44,12 @@ struct IdentityShow: Command {
         }
         let text =
             workload == nil
-            ? IdentityShow.table(known) : known.map { IdentityShow.detailsText($1) }.joined(separator: "\n")
+            ? IdentityShow.certificateSummaryTable(known)
+            : known.map { IdentityShow.detailsText($1) }.joined(separator: "\n")
         return CommandOutput(text: text, exitCode: exitCode, warning: failures.joined())
     }
 
-    private static func table(_ known: [(Instance, JSON)]) -> String {
+    private static func certificateSummaryTable(_ known: [(Instance, JSON)]) -> String {
         guard !known.isEmpty else { return "No workloads are running.\n" }
         var table = Table(["WORKLOAD", "INSTANCE", ">USED", "RENEWAL", "VALID UNTIL", "ATTESTED"])
         for (instance, report) in known {

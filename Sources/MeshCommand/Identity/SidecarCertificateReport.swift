@@ -36,7 +36,7 @@ struct SidecarCertificateReport {
 }
 
 /// Requests sidecars to renew their certificates immediately.
-enum CertificateRenewalRequest {
+enum SidecarCertificateRenewal {
     /// The time that a sidecar and its issuer get for a renewal, in milliseconds.
     static let timeout = 5_000
 
@@ -55,7 +55,7 @@ enum CertificateRenewalRequest {
             let reports = SidecarCertificateReport.fetch(open.map { instances[$0] })
             for (index, report) in zip(open, reports) {
                 guard let before = try? orders[index].get() else { continue }
-                results[index] = renewalResult(report.report, since: before)
+                results[index] = renewalResultIfFinished(currentReport: report.report, earlierReport: before)
             }
             guard MonotonicTime.millisecondsExcludingSuspend() < deadline else { break }
             usleep(5_000)
@@ -64,8 +64,8 @@ enum CertificateRenewalRequest {
     }
 
     /// Returns the result of a renewal by comparing the current report with the earlier one, or nil while the renewal is pending.
-    private static func renewalResult(
-        _ report: Result<JSON, IdentityFailure>, since before: JSON
+    private static func renewalResultIfFinished(
+        currentReport report: Result<JSON, IdentityFailure>, earlierReport before: JSON
     ) -> Result<JSON, IdentityFailure>? {
         guard case .success(let now) = report else { return report }
         if now["serial"] != before["serial"] { return report }

@@ -28,14 +28,14 @@ extension StoredImage {
 }
 
 /// The results of a command for several images.
-struct ImageOutcomes {
+struct ImageCommandResults {
     private var lines: [String] = []
     private var failures: [String] = []
     private var members: [JSON] = []
 
     var hasFailed: Bool { !failures.isEmpty }
 
-    mutating func add(_ image: StoredImage, _ outcome: String) {
+    mutating func addSuccess(_ image: StoredImage, _ outcome: String) {
         lines.append("\(Table.sanitized(image.title)): \(outcome)\n")
         members.append(image.json)
     }

@@ -28,7 +28,7 @@ struct ImageImport: Command {
                 fix: "omit the name",
                 exitCode: 64)
         }
-        var outcomes = ImageOutcomes()
+        var outcomes = ImageCommandResults()
         for saved in saved.images {
             do throws(CommandError) {
                 guard let name = wanted ?? saved.name else {
@@ -36,7 +36,7 @@ struct ImageImport: Command {
                         "the image in \(path) has no name", fix: "add a name after the path")
                 }
                 let image = try store.fetchAndStore(saved.source, as: name)
-                outcomes.add(image, "imported, \(HumanReadable.bytes(Int(clamping: image.bytes)))")
+                outcomes.addSuccess(image, "imported, \(HumanReadable.bytes(Int(clamping: image.bytes)))")
             } catch { outcomes.addFailure(path, error) }
         }
         try store.removeUnusedImageData()

@@ -26,11 +26,11 @@ struct ImagePrune: Command {
                 (try? ContainerImageName(parsing: $0.name))?.fullName
             })
         let unused = store.images().filter { !needed.contains($0.name) && !store.isInUse($0) }
-        var outcomes = ImageOutcomes()
+        var outcomes = ImageCommandResults()
         for image in unused {
             do throws(CommandError) {
                 if !dryRun { try store.remove(image) }
-                outcomes.add(image, dryRun ? "would be removed" : "removed")
+                outcomes.addSuccess(image, dryRun ? "would be removed" : "removed")
             } catch { outcomes.addFailure(image.name, error) }
         }
         if !dryRun { try store.removeUnusedImageData() }

@@ -37,11 +37,11 @@ struct ImagePull: Command {
 
     static func pull(_ names: [String], into paths: MeshPaths, timeout: Int = 60, login: RegistryLogin? = nil)
         throws
-        -> ImageOutcomes
+        -> ImageCommandResults
     {
         let wanted: [ContainerImageName] = try names.map(ImageNameArgument.parseImageName)
         let store = ImageStore(paths: paths)
-        var outcomes = ImageOutcomes()
+        var outcomes = ImageCommandResults()
         for name in wanted {
             var source = ImageSource(of: name)
             source.timeout = timeout
@@ -51,7 +51,7 @@ struct ImagePull: Command {
                 if let login, access.isRepositoryTrackedForUpdates(name) {
                     try access.storeLoginAndProxy(login, for: name)
                 }
-                outcomes.add(image, "pulled, \(HumanReadable.bytes(Int(clamping: image.bytes)))")
+                outcomes.addSuccess(image, "pulled, \(HumanReadable.bytes(Int(clamping: image.bytes)))")
             } catch { outcomes.addFailure(name.fullName, error) }
         }
         // Skip the cleanup after a failure, so that the next attempt can reuse the parts of an interrupted pull.

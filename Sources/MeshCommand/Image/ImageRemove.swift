@@ -14,12 +14,12 @@ struct ImageRemove: Command {
 
     func makeOutput() throws -> CommandOutput {
         let store = ImageStore(paths: options.directories.paths)
-        var outcomes = ImageOutcomes()
+        var outcomes = ImageCommandResults()
         for name in names {
             do throws(CommandError) {
                 for image in try ImageRemove.matchingImages(name, in: store.images()) {
                     try store.remove(image)
-                    outcomes.add(image, "removed")
+                    outcomes.addSuccess(image, "removed")
                 }
             } catch { outcomes.addFailure(name, error) }
         }

@@ -123,7 +123,7 @@ private struct WorkloadImageUpdater {
         executor.outcomes = outcomes
         try executor.planAndExecute(.update(specs, hosts.scope))
         outcomes = executor.outcomes
-        for spec in specs { try recordUpdate(spec) }
+        for spec in specs { try recordAttemptAndRetagIfDeployed(spec) }
     }
 
     private mutating func fetchLatestImages(for name: WorkloadName) throws(CommandError) {
@@ -175,15 +175,15 @@ private struct WorkloadImageUpdater {
 
     /// Returns the digests of the last attempted update, whether it succeeded, failed or was rolled back.
     private func lastTriedDigests(_ name: WorkloadName) -> [UInt8]? {
-        try? FileContent.read(triedDigestsFile(name), atMost: Limits.imageDocumentBytesMaximum)
+        try? FileContent.read(lastTriedDigestsPath(for: name), atMost: Limits.imageDocumentBytesMaximum)
     }
 
-    private func triedDigestsFile(_ name: WorkloadName) -> String {
+    private func lastTriedDigestsPath(for name: WorkloadName) -> String {
         "\(paths.imageUpdatesDirectory)/\(name.namespace).\(name.name).tried"
     }
 
-    private func recordUpdate(_ spec: WorkloadSpec) throws {
-        try KeyFiles.writeAtomically(triedDigestsFile(spec.workload), Array(spec.images.text.utf8))
+    private func recordAttemptAndRetagIfDeployed(_ spec: WorkloadSpec) throws {
+        try KeyFiles.writeAtomically(lastTriedDigestsPath(for: spec.workload), Array(spec.images.text.utf8))
         guard try hosts.deploymentOrder(of: spec.workload)?.spec?.images == spec.images else { return }
         for name in spec.imageNames {
             if case .success(let image)? = newest[name] {

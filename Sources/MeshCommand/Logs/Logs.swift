@@ -46,8 +46,8 @@ struct Logs: ParsableCommand {
         ))
     var since: String?
 
-    @Option(help: RequestOption.until.help) var until: String?
-    @Option(help: RequestOption.index.help) var index: UInt32?
+    @Option(help: ProjectRequestOption.until.help) var until: String?
+    @Option(help: ProjectRequestOption.index.help) var index: UInt32?
 
     @Flag(name: .shortAndLong, help: "Show timestamps.") var timestamps = false
 
@@ -75,7 +75,7 @@ struct Logs: ParsableCommand {
     var prefix: Bool?
 
     /// Returns the `mesh logs` options that use docker compose's line prefixes, and show only the output of the current containers.
-    static func composeOptions(for services: [ProjectOutline.Service]) -> [String] {
+    static func composeStyleLogArguments(for services: [ComposeProjectSummary.Service]) -> [String] {
         ["--as-compose"]
             + services.map {
                 "--container=\(ProgramName.sanitized($0.name))=\($0.containerName ?? $0.name + "-#")"
@@ -86,7 +86,7 @@ struct Logs: ParsableCommand {
     /// `NAME=LABEL` pairs that set each container's prefix in the output. See `LogsReport.containerLabels`.
     @Option(help: .hidden) var container: [String] = []
     @Flag(help: .hidden) var noLogPrefix: Bool = false
-    @Flag(name: .ignoredOptionNames("no-color"), help: .hidden) var ignored: Int
+    @Flag(name: .ignoredComposeOptions("no-color"), help: .hidden) var ignored: Int
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
@@ -114,7 +114,7 @@ struct Logs: ParsableCommand {
         for pair in container.map({ $0.split(separator: "=", maxSplits: 1) }) where pair.count == 2 {
             report.containerLabels[String(pair[0])] = String(pair[1])
         }
-        report.workloadsOfFile = Logs.workloads(ofFile:)
+        report.workloadsOfFile = Logs.workloadNames(inProjectFile:)
         let exitCode: Int32 = try report.writeLogs(paths: options.directories.paths) { text, remarks in
             try StandardOutput.write(text)
             if !remarks.isEmpty { StandardError.write(remarks) }
@@ -122,10 +122,11 @@ struct Logs: ParsableCommand {
         if exitCode != 0 { throw ExitCode(exitCode) }
     }
 
-    private static func workloads(ofFile file: String?) -> [String] {
+    private static func workloadNames(inProjectFile file: String?) -> [String] {
         guard file.map({ FileStatus($0) != nil }) ?? true,
             let files = try? ComposeProjectFiles.filesToApply([file].compactMap { $0 }, nil)
         else { return [] }
-        return (try? AppliedFiles(files, trustDomain: nil))?.workloads.map(\.spec.workload.description) ?? []
+        return (try? ApplyInputFiles(files, trustDomain: nil))?.workloads.map(\.spec.workload.description)
+            ?? []
     }
 }

@@ -15,7 +15,7 @@ struct Stop: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        try ManagedNames.applyChange(.stop, names, options, try stop.lifecycleOptions())
+        try ManagedNames.applyLifecycleChange(.stop, names, options, try stop.lifecycleOptions())
     }
 }
 
@@ -33,10 +33,10 @@ struct Restart: Command {
     @OptionGroup var stop: StopOptions
     @OptionGroup var options: ReportOptions
 
-    @Flag(name: .ignoredOptionNames("no-deps"), help: .hidden) var ignored: Int
+    @Flag(name: .ignoredComposeOptions("no-deps"), help: .hidden) var ignored: Int
 
     func makeOutput() throws -> CommandOutput {
-        try ManagedNames.applyChange(.restart, names, options, try stop.lifecycleOptions())
+        try ManagedNames.applyLifecycleChange(.restart, names, options, try stop.lifecycleOptions())
     }
 }
 
@@ -53,18 +53,18 @@ struct Rm: Command, ServiceCommand {
     var volumes: Bool = false
     @OptionGroup var options: ReportOptions
 
-    @Flag(name: .ignoredOptionNames("force", "f", "stop", "s", "all", "a"), help: .hidden) var ignored: Int
+    @Flag(name: .ignoredComposeOptions("force", "f", "stop", "s", "all", "a"), help: .hidden) var ignored: Int
 
-    var serviceRequest: ProjectRequest? {
+    var serviceRequest: ParsedProjectCommand? {
         guard volumes else { return nil }
-        var request = ProjectRequest(
+        var request = ParsedProjectCommand(
             verb: .rm, directories: options.directories.value, services: subjects.names)
-        request.set([.volumes: true, .stop: true, .json: options.json])
+        request.addEnabledFlags([.volumes: true, .stop: true, .json: options.json])
         return request
     }
 
     func makeOutput() throws -> CommandOutput {
-        try ManagedNames.applyChange(.remove, subjects.names, options)
+        try ManagedNames.applyLifecycleChange(.remove, subjects.names, options)
     }
 }
 
@@ -81,6 +81,6 @@ struct Rollback: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        try ManagedNames.applyChange(.rollback, subjects.names, options)
+        try ManagedNames.applyLifecycleChange(.rollback, subjects.names, options)
     }
 }

@@ -19,8 +19,8 @@ struct ManagedNames: ParsableArguments {
     @Argument(help: ArgumentHelp(forms + ". May be repeated.")) var names: [String]
 
     /// Returns the compose project of the current directory or its parents. Throws if there is none.
-    static func currentProject() throws -> CurrentProjectNames {
-        guard let project = try CurrentProjectNames(.current()) else {
+    static func requireCurrentComposeProject() throws -> ProjectNameQualifier {
+        guard let project = try ProjectNameQualifier(.current()) else {
             throw CommandError(
                 "no workload was specified, and there is no compose.yaml in this directory or its parents",
                 fix: "specify a workload as listed by mesh ps", exitCode: 64)
@@ -29,17 +29,19 @@ struct ManagedNames: ParsableArguments {
     }
 
     /// Returns the pattern `NAMESPACE/*`, which matches all workloads of the current directory's compose project.
-    static func projectPattern() throws -> String { try currentProject().namespace + "/*" }
+    static func currentProjectWildcardPattern() throws -> String {
+        try requireCurrentComposeProject().namespace + "/*"
+    }
 
     /// Resolves the names, and stops, restarts, removes or rolls back their workloads.
-    static func applyChange(
-        _ change: LifecycleChange, _ given: [String], _ options: ReportOptions,
+    static func applyLifecycleChange(
+        _ change: LifecycleAction, _ given: [String], _ options: ReportOptions,
         _ lifecycle: LifecycleOptions = LifecycleOptions()
     ) throws
         -> CommandOutput
     {
-        let names: [String] = given.isEmpty ? [try projectPattern()] : given
-        func rejectGuestWorkloads(_ names: [String]) throws(CommandError) {
+        let names: [String] = given.isEmpty ? [try currentProjectWildcardPattern()] : given
+        func throwIfAnyRunsInGuestContainer(_ names: [String]) throws(CommandError) {
             guard
                 let guests = names.flatMap({
                     GuestInstance.instances(matching: $0, in: options.directories.paths)
@@ -49,7 +51,7 @@ struct ManagedNames: ParsableArguments {
             throw CommandError(guests.what, fix: "control its containers with docker or kubectl")
         }
         guard let runner = try RunnerClient.connectOrStartIfWorkloadsExist(options.directories.value) else {
-            try rejectGuestWorkloads(names)
+            try throwIfAnyRunsInGuestContainer(names)
             throw CommandError("no workload is managed here", fix: "deploy a workload with mesh apply FILE")
         }
         let domain: DomainHosts? = try DomainHosts(runner)
@@ -70,7 +72,7 @@ struct ManagedNames: ParsableArguments {
             sources[name] = ""
         }
 
-        try rejectGuestWorkloads(
+        try throwIfAnyRunsInGuestContainer(
             names.filter {
                 ManagedNames.matching($0, among: Array(sources.keys)).isEmpty
                     && group($0, among: sources).isEmpty
@@ -91,7 +93,7 @@ struct ManagedNames: ParsableArguments {
         var executor = PlanExecutor(options.directories.value)
         executor.outcomes.intruders = ReservedNamespaceChecks.userWorkloadsInNamespace(sourceFiles: sources)
         var lifecycle: LifecycleOptions = lifecycle
-        if change == .restart, domain != nil, let project = try? CurrentProjectNames(runner.paths),
+        if change == .restart, domain != nil, let project = try? ProjectNameQualifier(runner.paths),
             selection.groups.joined().allSatisfy({ $0.namespace == project.namespace })
         {
             lifecycle.checkout = project.checkout
@@ -139,7 +141,7 @@ struct ManagedNames: ParsableArguments {
         let sources = sources.filter { !$0.key.isHiddenSystemWorkload(userWorkloads: intruders) }
         if name.hasSuffix("/*") { return sources.keys.filter { $0.namespace == name.dropLast(2) }.sorted() }
         guard FileStatus(name) != nil else { return [] }
-        let file: String = LogicalPath.absolute(name)
+        let file: String = SymlinkPreservingPath.absolute(name)
         let spellings: [String] = [file, FilePath.resolvingSymlinks(name)]
         let applied: [WorkloadName] = sources.filter {
             $0.value == spellings.first(where: sources.values.contains)
@@ -147,7 +149,7 @@ struct ManagedNames: ParsableArguments {
         guard applied.isEmpty else { return applied.sorted() }
         // No workload has this source path, so read the names from the file, which may have been applied from another host or
         // directory.
-        let named = (try? AppliedFiles([file], trustDomain: nil))?.workloads.map(\.spec.workload) ?? []
+        let named = (try? ApplyInputFiles([file], trustDomain: nil))?.workloads.map(\.spec.workload) ?? []
         return named.filter { sources[$0] != nil }.sorted()
     }
 }

@@ -28,24 +28,24 @@ struct Ps: Command, ServiceCommand {
         false
 
     @Argument(help: "Only these services of the compose project in this directory.") var names: [String] = []
-    @Flag(name: .shortAndLong, help: RequestOption.all.help) var all: Bool = false
-    @Flag(name: .shortAndLong, help: RequestOption.quiet.help) var quiet: Bool = false
-    @Flag(help: RequestOption.services.help) var services: Bool = false
-    @Option(help: RequestOption.status.help) var status: [String] = []
+    @Flag(name: .shortAndLong, help: ProjectRequestOption.all.help) var all: Bool = false
+    @Flag(name: .shortAndLong, help: ProjectRequestOption.quiet.help) var quiet: Bool = false
+    @Flag(help: ProjectRequestOption.services.help) var services: Bool = false
+    @Option(help: ProjectRequestOption.status.help) var status: [String] = []
     @Option(help: ArgumentHelp("Filter by state: status=STATE.", valueName: "filter")) var filter: String?
-    @Option(help: RequestOption.format.help) var format: String?
+    @Option(help: ProjectRequestOption.format.help) var format: String?
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
     @Flag(help: .hidden) var noTrunc: Bool = false
-    @Flag(name: .ignoredOptionNames("orphans"), help: .hidden) var ignored: Int
+    @Flag(name: .ignoredComposeOptions("orphans"), help: .hidden) var ignored: Int
 
-    var serviceRequest: ProjectRequest? {
-        var request = ProjectRequest(verb: .ps, directories: options.directories.value, services: names)
-        request.set([.quiet: quiet, .services: services])
-        request.set([.status: status, .filter: filter.list, .format: format.list])
+    var serviceRequest: ParsedProjectCommand? {
+        var request = ParsedProjectCommand(verb: .ps, directories: options.directories.value, services: names)
+        request.addEnabledFlags([.quiet: quiet, .services: services])
+        request.setOptionValues([.status: status, .filter: filter.list, .format: format.list])
         guard !request.options.isEmpty || !names.isEmpty else { return nil }
-        request.set([.all: all, .noTrunc: noTrunc])
+        request.addEnabledFlags([.all: all, .noTrunc: noTrunc])
         return request
     }
 
@@ -74,7 +74,7 @@ struct Ps: Command, ServiceCommand {
             runner.enableResponseCache()
             let works = try hosts.placedWorkloads().works
             let intruders = ReservedNamespaceChecks.userWorkloadsInNamespace(among: works)
-            let list = DomainOverview(
+            let list = DomainWorkloadsOverview(
                 hosts: try hosts.allHosts(), waiting: try WaitingWorkload.all(hosts),
                 stopped: works.filter {
                     !$0.shouldRun && !$0.workload.isHiddenSystemWorkload(userWorkloads: intruders)

@@ -56,7 +56,7 @@ struct SocketCommand: Command {
         let path: String = instance.socket
         if path.utf8.count <= pathBytesMaximum { return path }
         if let real = realPath(path), let directory = realPath("."),
-            let short = pathFittingSocketAddress(real, from: directory)
+            let short = shortenedPathForUnixSocket(real, relativeTo: directory)
         {
             return short
         }
@@ -69,7 +69,7 @@ struct SocketCommand: Command {
 
     /// Returns a form of `path` that fits in a unix socket address, relative to the client's working directory `directory` if
     /// possible. Returns nil if it is still too long.
-    static func pathFittingSocketAddress(_ path: String, from directory: String) -> String? {
+    static func shortenedPathForUnixSocket(_ path: String, relativeTo directory: String) -> String? {
         let prefix: String = directory + "/"
         let short: String = path.hasPrefix(prefix) ? "./" + path.dropFirst(prefix.count) : path
         return short.utf8.count <= pathBytesMaximum ? short : nil

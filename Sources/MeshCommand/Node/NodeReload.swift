@@ -18,12 +18,12 @@ struct NodeReload: Command {
 
     func makeOutput() throws -> CommandOutput {
         guard let client = try NodeQueryConnection(options.directories.paths) else {
-            return output("no node is running", false)
+            return formatOutcome("no node is running", isRunning: false)
         }
         client.send(.reload)
         while true {
             switch client.receive(within: 20) {
-            case .message(.status): return output("the node reloaded its config file", true)
+            case .message(.status): return formatOutcome("the node reloaded its config file", isRunning: true)
             case .message(.refused(let reason)):
                 let lines = reason.split(separator: "\n").joined(separator: "; ")
                 throw CommandError(
@@ -39,7 +39,7 @@ struct NodeReload: Command {
         }
     }
 
-    private func output(_ text: String, _ isRunning: Bool) -> CommandOutput {
+    private func formatOutcome(_ text: String, isRunning: Bool) -> CommandOutput {
         CommandOutput(
             text: options.json
                 ? "\(JSON.object(["running": .bool(isRunning), "outcome": .text(text)]))\n" : text + "\n")

@@ -17,12 +17,12 @@ struct NodeStop: Command {
 
     func makeOutput() throws -> CommandOutput {
         guard let client = try NodeQueryConnection(options.directories.paths) else {
-            return output("no node was running")
+            return formatOutcome("no node was running")
         }
         client.send(.stop)
         while true {
             switch client.receive(within: 10) {
-            case .end: return output("the node has stopped")
+            case .end: return formatOutcome("the node has stopped")
             case .message(.refused(let reason)):
                 throw CommandError(
                     "the node refused to stop: \(reason)",
@@ -37,7 +37,7 @@ struct NodeStop: Command {
         }
     }
 
-    private func output(_ text: String) -> CommandOutput {
+    private func formatOutcome(_ text: String) -> CommandOutput {
         CommandOutput(
             text: options.json
                 ? "\(JSON.object(["running": .bool(false), "outcome": .text(text)]))\n" : text + "\n")

@@ -41,10 +41,12 @@ struct Ping: Command {
             try from.map { (name) throws(CommandError) in try Instance.instances(matching: name, in: paths) }
             ?? Instance.allRunning(in: paths)
         let askers = instances.compactMap { instance in
-            qualifiedTarget(as: instance).flatMap { $0 == instance.workload ? nil : (instance, $0) }
+            qualifiedTargetName(relativeTo: instance).flatMap {
+                $0 == instance.workload ? nil : (instance, $0)
+            }
         }
         var reports: [PingReport] = []
-        for (instance, name) in askers where !Ping.isConnected(instance, to: name) {
+        for (instance, name) in askers where !Ping.isConnectedOrNotCallee(instance, to: name) {
             StandardError.write(
                 Table.sanitized("mesh: \(instance.workload) has no session with \(name) yet; trying for 4 s")
                     + "\n")
@@ -84,7 +86,7 @@ struct Ping: Command {
 
     /// Returns whether the instance is connected to `name`. Also returns true if `name` isn't one of its callees, because an
     /// instance never waits for a workload that it doesn't call.
-    private static func isConnected(_ instance: Instance, to name: String) -> Bool {
+    private static func isConnectedOrNotCallee(_ instance: Instance, to name: String) -> Bool {
         instance.report["calls"].list.first { $0["target"].text == name }
             .map { $0["state"].text == "connected" } ?? true
     }
@@ -93,7 +95,7 @@ struct Ping: Command {
     private static func severityRank(_ exitCode: Int32) -> Int { [1: 0, 3: 1][exitCode] ?? 2 }
 
     /// Returns the target's `NAMESPACE/NAME`, defaulting to the instance's namespace, or nil if the name is invalid.
-    private func qualifiedTarget(as instance: Instance) -> String? {
+    private func qualifiedTargetName(relativeTo instance: Instance) -> String? {
         let parts = target.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         let namespace = instance.workload.split(separator: "/").first.map(String.init) ?? "default"
         let name = try? WorkloadName(

@@ -70,7 +70,7 @@ struct Drain: Command {
     func makeOutput() throws -> CommandOutput {
         let hosts = try DomainHosts.connectOrStart(options.directories.value)
         if try off || HostStatusLookup.isDeclaredPermanentlyOff(host, hosts) {
-            return try declareHostOff(hosts)
+            return try declareHostDownAndFailOver(hosts)
         }
         let before = try hosts.allHosts().first { $0.hostStatus.host == host }?.hostStatus
         let (found, unchecked) = WritableLayerData.findOnHosts(only: host, options.directories.paths)
@@ -95,8 +95,10 @@ struct Drain: Command {
             "\($0) was ejected to docker, so its data isn't moved; remove it from mesh with mesh rm"
         }
         failures +=
-            try waitForWorkloadsToLeave(hosts) + localWorkloadMessages(hosts) + remainingDataMessages(hosts)
-        let warnings = try before.map { try leftBehindDataWarnings(since: $0, hosts) } ?? []
+            try waitForWorkloadsToLeave(hosts) + messagesForLocallyManagedWorkloads(hosts)
+            + messagesForVolumesStillOnHost(hosts)
+        let warnings =
+            try before.map { try warningsForDataLeftBehind(statusBeforeDrain: $0, hosts: hosts) } ?? []
         answer.warning = (warnings + failures).map { Table.sanitized($0) + "\n" }.joined()
         guard !failures.isEmpty else { return answer }
         let facts = JSON.object(["host": .text(host), "duty": .text("drained"), "done": .bool(false)])
@@ -169,14 +171,14 @@ struct Drain: Command {
     }
 
     /// Returns a message for each workload that the drained host manages locally, because no other host can take those over.
-    private func localWorkloadMessages(_ hosts: DomainHosts) throws -> [String] {
+    private func messagesForLocallyManagedWorkloads(_ hosts: DomainHosts) throws -> [String] {
         let own = try hosts.allHosts().first { $0.hostStatus.host == host && $0.isAlive }?.hostStatus.details
             .own
         return (own ?? []).sorted().map { "\($0) stays on \(host), which manages it locally" }
     }
 
     /// Returns a message for each volume group that is still stored on the drained host, whether or not its services are running.
-    private func remainingDataMessages(_ hosts: DomainHosts) throws -> [String] {
+    private func messagesForVolumesStillOnHost(_ hosts: DomainHosts) throws -> [String] {
         try hosts.volumeGroups().filter { hosts.scope == .host || $0.home == host }.map {
             "the data of \($0.title) is still on \(host): \($0.volumes.joined(separator: ", "))"
         }
@@ -185,7 +187,9 @@ struct Drain: Command {
     /// Returns warnings about data that didn't move with its workload.
     ///
     /// - Parameter before: the host's status before the drain.
-    private func leftBehindDataWarnings(since before: HostStatus, _ hosts: DomainHosts) throws -> [String] {
+    private func warningsForDataLeftBehind(statusBeforeDrain before: HostStatus, hosts: DomainHosts) throws
+        -> [String]
+    {
         let gone = Set(before.assignments.keys.map(\.workload)).subtracting(
             try HostStatusLookup.assignedWorkloads(of: host, hosts))
         let specs = try gone.sorted().compactMap { try hosts.deploymentOrder(of: $0)?.spec }
@@ -214,7 +218,7 @@ struct Drain: Command {
             + aside.sorted().map { "warning: a volume that an image declares stays on \(host), as \($0)" }
     }
 
-    private func declareHostOff(_ hosts: DomainHosts) throws -> CommandOutput {
+    private func declareHostDownAndFailOver(_ hosts: DomainHosts) throws -> CommandOutput {
         // Accept an unknown host if it is still the home host of some workloads. Those workloads may still be waiting for a host
         // that was declared off earlier.
         if try !hosts.placedWorkloads().works.contains(where: { $0.homeHost == host }) {

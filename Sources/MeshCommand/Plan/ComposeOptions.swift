@@ -26,7 +26,8 @@ struct ComposeOptions: ParsableArguments {
     )
     var projectName: String?
 
-    @Option(help: RequestOption.projectDirectory.help, completion: .directory) var projectDirectory: String?
+    @Option(help: ProjectRequestOption.projectDirectory.help, completion: .directory) var projectDirectory:
+        String?
 
     var value: ComposeCommandLineOptions {
         var selection = ComposeCommandLineOptions(

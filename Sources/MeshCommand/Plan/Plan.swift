@@ -38,19 +38,19 @@ struct Plan: ProjectCommand {
     @OptionGroup var domain: DomainOption
     @OptionGroup var options: ReportOptions
 
-    var request: ProjectRequest {
-        var request = ProjectRequest(.plan, files: files, compose, options)
+    var request: ParsedProjectCommand {
+        var request = ParsedProjectCommand(.plan, files: files, compose, options)
         request.givenTrustDomain = domain.given
         return request
     }
 }
 
 enum PlanReport {
-    static func makeOutput(for project: RequestedProject) throws -> CommandOutput {
-        var applied: AppliedFiles = project.files
-        try applied.assignMountRoles(project.paths)
-        applied.noteIgnoredSettings(
-            isInDomain: DomainHosts.isEligibleForDomainScheduling(project.paths), project.paths)
+    static func makeOutput(for project: ParsedProjectFiles) throws -> CommandOutput {
+        var applied: ApplyInputFiles = project.files
+        try applied.classifyMounts(project.paths)
+        applied.recordIneffectiveSettings(
+            isInDomain: DomainHosts.isEligibleForDomainScheduling(project.paths), paths: project.paths)
         let refusals = (applied.compose?.refusals ?? []) + (applied.manifests?.refusals ?? [])
         let problems = PlanReport.problems(applied)
         let exitCode: Int32 = refusals.isEmpty && problems.isEmpty ? 0 : 2
@@ -65,7 +65,9 @@ enum PlanReport {
                     .joined(),
                 exitCode: exitCode)
         }
-        let places = try PlacementCompletion.completePlacement(applied.workloads, on: nil).map(\.spec)
+        let places = try PlacementSettingsResolver.fillInPlacementSettings(
+            of: applied.workloads, restrictedTo: nil
+        ).map(\.spec)
         let exclusive = places.filter {
             $0.needsHome && !($0.placement.data.takesOver && !$0.volumes.isEmpty)
         }.map(\.workload.description)
@@ -83,7 +85,7 @@ enum PlanReport {
     }
 
     /// Returns problems for workloads in mesh's reserved namespace, and for workloads whose schedule can't be evaluated on this host.
-    static func problems(_ applied: AppliedFiles) -> [ConfigurationProblem] {
+    static func problems(_ applied: ApplyInputFiles) -> [ConfigurationProblem] {
         ReservedNamespaceChecks.namespaceViolations(in: applied.workloads)
             + applied.workloads.compactMap { workload in
                 ScheduleValidation.timeZoneError(of: workload.configuration).map {
@@ -96,7 +98,7 @@ enum PlanReport {
 
     // MARK: Text output
 
-    static func text(_ applied: AppliedFiles) -> String {
+    static func text(_ applied: ApplyInputFiles) -> String {
         var parts: [String] = []
         if let project = applied.compose {
             parts.append(findingsText(project.plan.findings + project.missing))
@@ -111,7 +113,9 @@ enum PlanReport {
         }
         if !notes.isEmpty { parts.append(notes.map { Table.sanitized($0) + "\n" }.joined()) }
         if !applied.workloads.isEmpty { parts.append(workloadsTable(applied)) }
-        if !applied.mounts.all.isEmpty { parts.append(applied.mounts.table(applied.dataSettings)) }
+        if !applied.mounts.all.isEmpty {
+            parts.append(applied.mounts.mountRolesTable(dataSettings: applied.dataSettings))
+        }
         if let shared = applied.compose?.networks.report, !shared.isEmpty { parts.append(shared) }
         if let caddyfile = applied.compose?.plan.caddyfile, !caddyfile.isEmpty {
             parts.append(
@@ -135,7 +139,7 @@ enum PlanReport {
         var text = ""
         for file in files {
             var table = Table([">LINE", "KEY", "WHAT BECOMES OF IT"])
-            let own = findings.filter { $0.file == file && isShown($0) }
+            let own = findings.filter { $0.file == file && shouldShowFinding($0) }
             for finding in own.sorted(by: { $0.line < $1.line }) {
                 table.addRow(["\(finding.line)", finding.key, handlingDescription(finding.fate)])
             }
@@ -145,18 +149,18 @@ enum PlanReport {
             ("keys supported as written", 0), ("with differences", 1), ("without effect", 2), ("refused", 3),
         ].map {
             name, rank in
-            "\(findings.count { isShown($0) && self.summaryCategoryIndex($0.fate) == rank }) \(name)"
+            "\(findings.count { shouldShowFinding($0) && self.summaryCountIndex(for: $0.fate) == rank }) \(name)"
         }
         return text + counts.joined(separator: ", ") + "\n"
     }
 
     /// Returns whether a finding is shown. Nested keys are omitted if they are applied as written.
-    private static func isShown(_ finding: ComposeFinding) -> Bool {
+    private static func shouldShowFinding(_ finding: ComposeFinding) -> Bool {
         let depth = finding.key.split(separator: ".").count
         return finding.fate != .asWritten || depth <= (finding.key.hasPrefix("services.") ? 3 : 1)
     }
 
-    private static func summaryCategoryIndex(_ fate: ComposeKey.Handling) -> Int {
+    private static func summaryCountIndex(for fate: ComposeKey.Handling) -> Int {
         switch fate {
         case .asWritten: 0
         case .otherwise: 1
@@ -175,7 +179,7 @@ enum PlanReport {
         }
     }
 
-    private static func workloadsTable(_ applied: AppliedFiles) -> String {
+    private static func workloadsTable(_ applied: ApplyInputFiles) -> String {
         var table = Table(["WORKLOAD", "CALLS", "OUTSIDE", "PUBLISHED"])
         for workload in applied.workloads {
             let configuration = workload.configuration
@@ -201,13 +205,13 @@ enum PlanReport {
 
     // MARK: JSON output
 
-    static func json(_ applied: AppliedFiles) -> JSON {
+    static func json(_ applied: ApplyInputFiles) -> JSON {
         let findings =
             (applied.compose?.plan.findings ?? []) + (applied.compose?.missing ?? [])
             + (applied.manifests?.findings ?? [])
         let notes =
             (applied.compose?.plan.project.missing ?? []) + (applied.compose?.plan.offers ?? [])
-            + problems(applied).map { FileNote($0.line, $0.error, file: $0.file) } + applied.gaps
+            + problems(applied).map { FileLineDiagnostic($0.line, $0.error, file: $0.file) } + applied.gaps
         return .object([
             "lines": .list(findings.map(findingJSON)),
             "notes": .list(
@@ -233,7 +237,7 @@ enum PlanReport {
                         "publish": .list(workload.configuration.publish.map { .text($0.spelling) }),
                     ])
                 }),
-            "mounts": applied.mounts.json(applied.dataSettings),
+            "mounts": applied.mounts.mountRolesJSON(dataSettings: applied.dataSettings),
             "caddyfile": .text(
                 (applied.compose?.plan.caddyfile ?? "") + (applied.manifests?.plan.caddyfile ?? "")),
         ])
@@ -258,7 +262,7 @@ enum PlanReport {
         let names = ["as written", "otherwise", "without effect", "refused"]
         return .object([
             "file": .text(finding.file), "line": .number(finding.line), "key": .text(finding.key),
-            "fate": .text(names[summaryCategoryIndex(finding.fate)]), "what": what, "fix": fix,
+            "fate": .text(names[summaryCountIndex(for: finding.fate)]), "what": what, "fix": fix,
         ])
     }
 }

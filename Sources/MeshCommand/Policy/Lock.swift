@@ -28,7 +28,7 @@ struct Lock: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        let pattern = try PolicyGrammar.patternArgument(identity, paths)
+        let pattern = try PolicyGrammar.parseIdentityPatternArgument(identity, paths: paths)
         let (duration, text) = try PolicyGrammar.withParseErrorAsUsageError { () throws(ConfigurationError) in
             (try PolicyGrammar.parseDuration(ttl), try PolicyGrammar.validatedReason(reason))
         }
@@ -37,9 +37,10 @@ struct Lock: Command {
         draft.document.locks.removeAll { $0.pattern == pattern }
         draft.document.locks.append(PolicyLock(pattern, until: until, reason: text))
         let known = KnownWorkloadNames(paths, try Instance.allRunning(in: paths))
-        let rollout = try PolicyRollout(try draft.signed(), paths, within: 10)
-        var answer = rollout.makeOutput(
-            "blocked all traffic of \(pattern) until \(WallTime.rfc3339(seconds: Int(until.seconds)))",
+        let rollout = try LocalPolicyDistribution(try draft.signed(), paths, within: 10)
+        var answer = rollout.makeCommandOutput(
+            changeDescription:
+                "blocked all traffic of \(pattern) until \(WallTime.rfc3339(seconds: Int(until.seconds)))",
             notes: draft.notes,
             json: options.json)
         if !known.contains(pattern) {
@@ -67,7 +68,7 @@ struct Unlock: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        let pattern = try PolicyGrammar.patternArgument(identity, paths)
+        let pattern = try PolicyGrammar.parseIdentityPatternArgument(identity, paths: paths)
         var draft = try PolicyDraft(following: paths)
         guard draft.document.locks.contains(where: { $0.pattern == pattern }) else {
             let others = draft.document.locks.map(\.pattern.description)
@@ -77,14 +78,17 @@ struct Unlock: Command {
                     ? "there are no locks" : "current locks: \(others.joined(separator: ", "))")
         }
         draft.document.locks.removeAll { $0.pattern == pattern }
-        let rollout = try PolicyRollout(try draft.signed(), paths, within: 10)
-        return rollout.makeOutput("unlocked \(pattern)", notes: draft.notes, json: options.json)
+        let rollout = try LocalPolicyDistribution(try draft.signed(), paths, within: 10)
+        return rollout.makeCommandOutput(
+            changeDescription: "unlocked \(pattern)", notes: draft.notes, json: options.json)
     }
 }
 
 extension PolicyGrammar {
     /// Parses an identity pattern from the command line. An unqualified name belongs to the namespace `default`.
-    static func patternArgument(_ text: String, _ paths: MeshPaths) throws(CommandError) -> IdentityPattern {
+    static func parseIdentityPatternArgument(_ text: String, paths: MeshPaths) throws(CommandError)
+        -> IdentityPattern
+    {
         try withParseErrorAsUsageError { () throws(ConfigurationError) in
             try parseIdentityPattern(
                 text.contains("/") ? text : "default/\(text)",

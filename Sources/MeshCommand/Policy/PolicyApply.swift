@@ -38,24 +38,31 @@ struct PolicyApply: Command {
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         var file = try PolicyFileArgument.compile(source.file, paths)
-        if let problem = try RequestRuleSupport.unsupportedRulesMessage(for: file.rules, paths) {
-            throw CommandError(problem + "; nothing was changed", fix: RequestRuleSupport.fix)
+        if let problem = try RequestRuleCompatibility.messageNamingIncompatibleHosts(
+            for: file.rules, paths: paths)
+        {
+            throw CommandError(problem + "; nothing was changed", fix: RequestRuleCompatibility.fix)
         }
         if dry {
-            return try PolicyChanges(to: file, paths, replaces: replace).makeOutput(json: options.json)
+            return try PolicyChangeSimulation(to: file, paths, replaces: replace).makeOutput(
+                json: options.json)
         }
-        var notes: [String] = try file.inheritFromCurrentPolicy(paths, replaces: replace)
+        var notes: [String] = try file.carryOverCurrentPolicyEntries(
+            paths: paths, onlyTokenRevocations: replace)
         let draft = try PolicyDraft(file, following: paths)
         guard !settle || draft.held.count > 1 else {
             throw CommandError("there are no conflicting policies on this host", fix: "omit --settle")
         }
         notes += draft.notes
-        let rollout = try PolicyRollout(try draft.signed(), paths, within: within)
+        let rollout = try LocalPolicyDistribution(try draft.signed(), paths, within: within)
         // Check support again, because a sidecar may not have responded to the first check, or may have started since.
-        if let problem = try RequestRuleSupport.unsupportedRulesMessage(for: file.rules, paths) {
-            throw CommandError("\(source.file) is signed, but \(problem)", fix: RequestRuleSupport.fix)
+        if let problem = try RequestRuleCompatibility.messageNamingIncompatibleHosts(
+            for: file.rules, paths: paths)
+        {
+            throw CommandError("\(source.file) is signed, but \(problem)", fix: RequestRuleCompatibility.fix)
         }
-        return rollout.makeOutput("signed and applied \(source.file)", notes: notes, json: options.json)
+        return rollout.makeCommandOutput(
+            changeDescription: "signed and applied \(source.file)", notes: notes, json: options.json)
     }
 }
 
@@ -64,16 +71,19 @@ extension CompiledPolicyFile {
     ///
     /// - Parameter replaces: whether `--replace` was given, which keeps only the cancellations of guest tokens.
     /// - Returns: notes about the entries that were kept.
-    mutating func inheritFromCurrentPolicy(_ paths: MeshPaths, replaces: Bool) throws(CommandError)
+    mutating func carryOverCurrentPolicyEntries(paths: MeshPaths, onlyTokenRevocations replaces: Bool)
+        throws(CommandError)
         -> [String]
     {
         guard let current = PolicyDocument.mergeConcurrentPolicies(try StoredPolicyReader.allPolicies(paths))
         else { return [] }
-        guard replaces else { return carryOverEntries(from: current, at: KeyFiles.nowInWholeSeconds()) }
+        guard replaces else {
+            return carryOverRevocationsLocksAndSplits(from: current, at: KeyFiles.nowInWholeSeconds())
+        }
         let now: WallTime = KeyFiles.nowInWholeSeconds()
         let tokens: [SharedGuestToken] = try GuestTokenStore.savedTokens(paths).filter {
             $0.mayHaveValidGuestCertificates(at: now)
         }
-        return keepTokenRevocations(of: tokens, from: current)
+        return carryOverGuestTokenRevocations(of: tokens, from: current)
     }
 }

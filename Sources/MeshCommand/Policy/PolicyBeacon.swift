@@ -56,7 +56,7 @@ struct PolicyBeacon: ParsableCommand {
             }
             // If no node accepted the beacon, keep looping. The node may have exited, and the node that replaces it needs beacons too.
             if isTaken { sent += 1 }
-            try printProgress(sent, isTaken)
+            try printProgress(sentCount: sent, wasAcceptedByNode: isTaken)
             if let count, sent >= count { return }
             sleep(UInt32(isTaken ? every : 1))
         }
@@ -73,7 +73,7 @@ struct PolicyBeacon: ParsableCommand {
         }
     }
 
-    private func printProgress(_ sent: UInt64, _ isTaken: Bool) throws {
+    private func printProgress(sentCount sent: UInt64, wasAcceptedByNode isTaken: Bool) throws {
         if options.json {
             let facts = JSON.object([
                 "sent": .number("\(sent)"), "taken": .bool(isTaken),

@@ -27,7 +27,9 @@ struct CompiledPolicyFile {
     /// Carries over revocations, unexpired locks and traffic splits, so that a file doesn't remove them by omitting them.
     ///
     /// - Returns: a note for each entry that was carried over.
-    mutating func carryOverEntries(from document: PolicyDocument, at now: WallTime) -> [String] {
+    mutating func carryOverRevocationsLocksAndSplits(from document: PolicyDocument, at now: WallTime)
+        -> [String]
+    {
         let revoked = Set(revocations.map(\.subject))
         let locked = Set(locks.map(\.pattern))
         let kept = document.revocations.filter { !revoked.contains($0.subject) }
@@ -40,7 +42,7 @@ struct CompiledPolicyFile {
     }
 
     /// Keeps the revocations of guest tokens, because a cancelled token's secret may be public.
-    mutating func keepTokenRevocations(of tokens: [SharedGuestToken], from document: PolicyDocument)
+    mutating func carryOverGuestTokenRevocations(of tokens: [SharedGuestToken], from document: PolicyDocument)
         -> [String]
     {
         let revoked: Set<PolicyRevocation.Subject> = Set(revocations.map(\.subject))
@@ -154,7 +156,7 @@ struct PolicyCompiler {
         case "discover":
             policy.discovery = try PolicyGrammar.parseChoice(
                 value, "discover", PolicyDocument.HostDiscoveryMode.allCases, \.name)
-        case "freshness": try parseFreshness(value)
+        case "freshness": try parseFreshnessSection(value)
         case "rules":
             let items = try PolicyGrammar.requireList(
                 value, key, example: "{deny: {from: guest/*}}", atMost: Limits.policyRulesMaximum)
@@ -209,7 +211,7 @@ struct PolicyCompiler {
             let parts = problem.description.split(separator: "; ", maxSplits: 1).map(String.init)
             problems.append(
                 ConfigurationProblem(
-                    line: line(of: problem.location), parts[0],
+                    line: lineNumber(ofRuleOrLock: problem.location), parts[0],
                     fix: parts.count > 1 ? parts[1] : "correct it, or remove it"))
         }
     }
@@ -217,7 +219,7 @@ struct PolicyCompiler {
     /// Returns the line number of a rule or lock.
     ///
     /// - Parameter location: its position in the document, such as `deny[3] "name"` or `locks[0]`.
-    private func line(of location: String) -> Int {
+    private func lineNumber(ofRuleOrLock location: String) -> Int {
         let number = location.split(separator: "[").dropFirst().first.flatMap { Int($0.prefix { $0 != "]" }) }
         let kind: PolicyRule.Kind =
             PolicyRule.Kind.allCases.first { location.hasPrefix($0.rawValue) } ?? .flows
@@ -230,7 +232,7 @@ struct PolicyCompiler {
 // MARK: - Freshness, revocations and locks
 
 extension PolicyCompiler {
-    private mutating func parseFreshness(_ value: YAMLValue) throws(ConfigurationProblem) {
+    private mutating func parseFreshnessSection(_ value: YAMLValue) throws(ConfigurationProblem) {
         let example = "{keys: [self]}"
         guard case .mapping(let pairs) = value.content else {
             throw ConfigurationProblem(

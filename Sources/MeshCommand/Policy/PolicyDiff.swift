@@ -20,14 +20,14 @@ struct PolicyDiff: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        let changes: PolicyChanges
+        let changes: PolicyChangeSimulation
         if let file {
-            changes = try PolicyChanges(to: try PolicyFileArgument.compile(file, paths), paths)
+            changes = try PolicyChangeSimulation(to: try PolicyFileArgument.compile(file, paths), paths)
         } else {
             guard let current = try StoredPolicyReader.currentPolicy(paths) else {
                 throw CommandError("there is no signed policy yet", fix: "specify a file to compare with")
             }
-            changes = try PolicyChanges(of: current, paths)
+            changes = try PolicyChangeSimulation(of: current, paths)
         }
         return changes.makeOutput(json: options.json, exitCode: changes.affectsLocalWorkloads ? 3 : 0)
     }

@@ -29,7 +29,7 @@ struct PolicyKey {
         }
         // If this host has the root key, certify an existing policy key again automatically.
         if files.hasRootKey, FileStatus(paths.policyCertificateFile) != nil,
-            (try? TrustPolicyKey.certifyAgain(files, paths)) != nil
+            (try? TrustPolicyKey.renewPolicyKeyCertificate(files, paths)) != nil
         {
             return try PolicyKey(paths.policyKeyDirectory, files, revoked)
         }

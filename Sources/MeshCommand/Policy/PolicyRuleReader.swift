@@ -41,7 +41,7 @@ struct PolicyRuleReader {
         }
         var rule = PolicyRule(
             action, name: name ?? "rule-\(number + 1)", from: .anyone, to: .anyone)
-        try parseConditions(&rule, body)
+        try parseRuleConditions(into: &rule, from: body)
         return rule
     }
 
@@ -55,7 +55,9 @@ struct PolicyRuleReader {
         return text
     }
 
-    private func parseConditions(_ rule: inout PolicyRule, _ body: YAMLValue) throws(ConfigurationProblem) {
+    private func parseRuleConditions(into rule: inout PolicyRule, from body: YAMLValue)
+        throws(ConfigurationProblem)
+    {
         // A rule without conditions, such as `allow: {}`, matches everyone.
         let values = try PolicyGrammar.requireMapping(
             body, knownKeys: PolicyRuleReader.conditions, context: rule.action.name,
@@ -63,7 +65,7 @@ struct PolicyRuleReader {
         if let value = values["from"] { rule.from = try parseCallerOrCallee(value, "from") }
         if let value = values["to"] { rule.to = try parseCallerOrCallee(value, "to") }
         // Certificate conditions at the rule's top level, outside `from: {…}`, apply to the caller.
-        try parseConditions(&rule.from, values)
+        try parseCertificateConditions(into: &rule.from, from: values)
         if let value = values["ports"] { rule.ports = try PolicyRuleReader.parsePorts(value) }
         if let value = values["protocol"] {
             let text = try ConfigurationCompiler.requireString(value, "protocol")
@@ -123,7 +125,7 @@ struct PolicyRuleReader {
             pairs, knownKeys: ["name", "labels", "version", "digest", "self"], context: key)
         var party = PolicyRule.WorkloadMatcher.anyone
         if let value = values["name"] { party.patterns = try parsePatterns(value, "name") }
-        try parseConditions(&party, values)
+        try parseCertificateConditions(into: &party, from: values)
         return party
     }
 
@@ -139,8 +141,8 @@ struct PolicyRuleReader {
 
     /// Parses the conditions on a workload's certificate, such as `labels`, `version` and `digest`, into `party`. A condition
     /// that the file omits is left unchanged.
-    private func parseConditions(
-        _ party: inout PolicyRule.WorkloadMatcher, _ values: [String: YAMLValue]
+    private func parseCertificateConditions(
+        into party: inout PolicyRule.WorkloadMatcher, from values: [String: YAMLValue]
     ) throws(ConfigurationProblem) {
         if let value = values["labels"] {
             let pairs = try PolicyGrammar.parseStringMapping(value, "labels")

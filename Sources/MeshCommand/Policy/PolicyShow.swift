@@ -32,7 +32,9 @@ struct PolicyShow: Command {
         let others = try Instance.allRunning(in: paths).filter { $0.policyHead != all.first?.head }
         let exitCode: Int32 = others.isEmpty ? 0 : 1
         if options.json {
-            return CommandOutput(text: "\(json(policy, document, others))\n", exitCode: exitCode)
+            return CommandOutput(
+                text: "\(makePolicyJSON(policy, document: document, instances: others))\n", exitCode: exitCode
+            )
         }
         var head = """
             # epoch \(policy.head.epoch), \(policy.head.hash.hex)
@@ -57,7 +59,9 @@ struct PolicyShow: Command {
         return CommandOutput(text: head + PolicyText.fileText(document), exitCode: exitCode)
     }
 
-    private func json(_ policy: SignedPolicy, _ document: PolicyDocument, _ others: [Instance]) -> JSON {
+    private func makePolicyJSON(
+        _ policy: SignedPolicy, document: PolicyDocument, instances others: [Instance]
+    ) -> JSON {
         .object([
             "epoch": .number("\(policy.head.epoch)"), "hash": .text(policy.head.hash.hex),
             "issued_at": .text(WallTime.rfc3339(seconds: Int(policy.document.issuedAt.seconds))),

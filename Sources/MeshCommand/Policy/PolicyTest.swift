@@ -35,15 +35,17 @@ struct PolicyTest: Command {
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let file = try PolicyFileArgument.compile(source.file, paths)
-        let changes = try PolicyChanges(to: file, paths)
-        if let from, let to { return try verdictOutput(from: from, to: to, changes) }
+        let changes = try PolicyChangeSimulation(to: file, paths)
+        if let from, let to { return try evaluatePolicyForFlow(from: from, to: to, changes: changes) }
         let exitCode: Int32 = changes.lost.isEmpty || changes.isAudit ? 0 : 3
         var answer = changes.makeOutput(json: options.json, exitCode: exitCode)
         if !options.json { answer.text = "\(source.file) is valid\n" + answer.text }
         return answer
     }
 
-    private func verdictOutput(from: String, to: String, _ changes: PolicyChanges) throws -> CommandOutput {
+    private func evaluatePolicyForFlow(from: String, to: String, changes: PolicyChangeSimulation) throws
+        -> CommandOutput
+    {
         let caller = try WorkloadName(argument: from)
         guard
             case .workload(let callee, let port) = try ExplainDestination(
@@ -68,11 +70,11 @@ struct PolicyTest: Command {
         guard let verdict = denied ?? allowed else {
             throw CommandError("\"\(from)\" and \(to) match no instances", fix: "see mesh ps", exitCode: 64)
         }
-        return output(verdict, caller, callee, port, isAudit: changes.isAudit)
+        return formatVerdict(verdict, from: caller, to: callee, port: port, isAudit: changes.isAudit)
     }
 
-    private func output(
-        _ verdict: PolicyVerdict, _ from: WorkloadName, _ to: WorkloadName, _ port: ServicePort, isAudit: Bool
+    private func formatVerdict(
+        _ verdict: PolicyVerdict, from: WorkloadName, to: WorkloadName, port: ServicePort, isAudit: Bool
     ) -> CommandOutput {
         let exitCode: Int32 = verdict.isAllowed ? 0 : 3
         let rule = verdict.rule ?? "no rule: both configurations decide"

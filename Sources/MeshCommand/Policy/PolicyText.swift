@@ -21,7 +21,7 @@ enum PolicyText {
                 + (keys.isEmpty ? "" : "freshness: {keys: [\(keys.joined(separator: ", "))]}\n")
                 + yamlList("rules", document.allRules.map(ruleText))
                 + yamlList("revoke", document.revocations.map(revocationText))
-                + yamlList("locks", document.locks.map(lockText))
+                + yamlList("locks", document.locks.map(policyLockText))
                 + document.splits.map { "# mesh policy split \($0.workload) \($0.argumentText)\n" }.joined()
     }
 
@@ -31,8 +31,8 @@ enum PolicyText {
 
     static func ruleText(_ rule: PolicyRule) -> String {
         var conditions: [String] = []
-        if rule.from != .anyone { conditions.append("from: \(partyText(rule.from))") }
-        if rule.to != .anyone { conditions.append("to: \(partyText(rule.to))") }
+        if rule.from != .anyone { conditions.append("from: \(workloadMatcherText(rule.from))") }
+        if rule.to != .anyone { conditions.append("to: \(workloadMatcherText(rule.to))") }
         if let ports = rule.ports {
             conditions.append("ports: [\(ports.map(String.init).joined(separator: ", "))]")
         }
@@ -47,7 +47,7 @@ enum PolicyText {
             + "{\(conditions.joined(separator: ", "))}}"
     }
 
-    private static func partyText(_ party: PolicyRule.WorkloadMatcher) -> String {
+    private static func workloadMatcherText(_ party: PolicyRule.WorkloadMatcher) -> String {
         let names = yamlScalarOrList(party.patterns.map(\.description))
         var conditions: [String] = []
         if !party.labels.isEmpty {
@@ -93,15 +93,15 @@ enum PolicyText {
             case .issuer(let keyID): "issuer: \(ConfigYAMLWriter.scalarText(keyID.hex))"
             case .serial(let serial): "serial: \(serial)"
             }
-        return "{\(subject)\(reasonSuffix(revocation.reason))}"
+        return "{\(subject)\(optionalReasonField(revocation.reason))}"
     }
 
-    private static func lockText(_ lock: PolicyLock) -> String {
+    private static func policyLockText(_ lock: PolicyLock) -> String {
         "{identity: \(ConfigYAMLWriter.scalarText(lock.pattern.description)), until: \(quotedTime(lock.until))"
-            + "\(reasonSuffix(lock.reason))}"
+            + "\(optionalReasonField(lock.reason))}"
     }
 
-    private static func reasonSuffix(_ text: String) -> String {
+    private static func optionalReasonField(_ text: String) -> String {
         text.isEmpty ? "" : ", reason: \(ConfigYAMLWriter.scalarText(text))"
     }
 

@@ -1,9 +1,9 @@
 import ArgumentParser
 import HostSupport
 
-/// A command that reads a project's files. Its arguments only populate a `ProjectRequest`, which can also be sent over ssh.
+/// A command that reads a project's files. Its arguments only populate a `ParsedProjectCommand`, which can also be sent over ssh.
 protocol ProjectCommand: Command {
-    var request: ProjectRequest { get }
+    var request: ParsedProjectCommand { get }
 }
 
 extension ProjectCommand {
@@ -11,11 +11,11 @@ extension ProjectCommand {
 
     func makeOutput() throws -> CommandOutput { try request.runLocally() }
 
-    func run() throws { try request.perform() }
+    func run() throws { try request.runLocallyOrRemotely() }
 }
 
 /// A command that behaves like its docker compose counterpart when certain options are given.
 protocol ServiceCommand: ParsableCommand {
     /// The equivalent docker compose request, or nil if none of the compose-specific options was given.
-    var serviceRequest: ProjectRequest? { get }
+    var serviceRequest: ParsedProjectCommand? { get }
 }

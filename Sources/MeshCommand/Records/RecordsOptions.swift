@@ -16,7 +16,7 @@ struct RecordsOptions: ParsableArguments {
     var directories: [String] = []
 
     /// Returns mesh's own record files and those in the specified directories, without duplicates.
-    func recordFiles(_ paths: MeshPaths) -> [FlowRecordFile] {
+    func flowRecordFiles(_ paths: MeshPaths) -> [FlowRecordFile] {
         FlowRecordFile.all(in: paths, and: directories)
     }
 }

@@ -45,12 +45,13 @@ struct RecordsVerify: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        let written = WrittenLineCounts(in: options.directories.paths)
+        let written = SidecarRecordLineCounts(in: options.directories.paths)
         let bundles = try trustBundles()
         let verdicts = try selectedRecordSeries().map { (series) throws(CommandError) in
-            try SeriesVerdict(
-                FlowRecordSeriesReader(series.base), written: written.count(of: series), bundles: bundles,
-                mustEnd: strict && !written.isRunning(series))
+            try RecordSeriesVerification(
+                FlowRecordSeriesReader(series.base), written: written.linesWritten(to: series),
+                bundles: bundles,
+                mustEnd: strict && !written.isSidecarRunning(for: series))
         }
         let isIntact = verdicts.allSatisfy(\.isIntact)
         let json = JSON.object(["intact": .bool(isIntact), "series": .list(verdicts.map(\.json))])
@@ -94,7 +95,7 @@ struct RecordsVerify: Command {
 
 /// The number of record lines that each running sidecar reports having written. Query this before reading the files, so that they
 /// contain at least that many lines.
-struct WrittenLineCounts {
+struct SidecarRecordLineCounts {
     private var counts: [String: Int] = [:]
     private var running: Set<String> = []
 
@@ -113,15 +114,17 @@ struct WrittenLineCounts {
     }
 
     /// Returns the number of lines that the series' sidecar has written, or nil if no running sidecar reports it.
-    func count(of series: RotatedFlowRecordFiles) -> Int? { counts[String(series.instance.prefix(16))] }
+    func linesWritten(to series: RotatedFlowRecordFiles) -> Int? {
+        counts[String(series.instance.prefix(16))]
+    }
 
-    func isRunning(_ series: RotatedFlowRecordFiles) -> Bool {
+    func isSidecarRunning(for series: RotatedFlowRecordFiles) -> Bool {
         running.contains(String(series.instance.prefix(16)))
     }
 }
 
 /// The result of verifying a series of rotated flow record files.
-struct SeriesVerdict {
+struct RecordSeriesVerification {
     private let series: RotatedFlowRecordFiles
     private let chain: RecordChainVerifier
     private let signatures: RecordSignatureVerifier
@@ -145,8 +148,11 @@ struct SeriesVerdict {
             bundles: bundles, instance: series.instance, mayLackBeginning: series.mayLackBeginning)
         var removals: [String] = []
         try open.forEachNumberedLine { line, end, file, number in
-            if FlowRecordLine.isRecordsRemovedNotice(line), removals.count < SeriesVerdict.removalsMaximum {
-                removals.append(SeriesVerdict.removalNote(JSON(parsing: Array(line)) ?? .null))
+            if FlowRecordLine.isRecordsRemovedNotice(line),
+                removals.count < RecordSeriesVerification.removalsMaximum
+            {
+                removals.append(
+                    RecordSeriesVerification.describeRetentionDeletion(JSON(parsing: Array(line)) ?? .null))
             }
             let before = chain.previous ?? RecordChainVerifier.beginning
             chain.verifyLine(line, end, file: file, number: number)
@@ -168,7 +174,7 @@ struct SeriesVerdict {
 
     private static let removalsMaximum = 16
 
-    private static func removalNote(_ line: JSON) -> String {
+    private static func describeRetentionDeletion(_ line: JSON) -> String {
         "the sidecar removed the records of \(line["instances"].integer ?? 0) ended instances of "
             + "\(line["workload"].text ?? "?"), up to \(line["until"].text ?? "?"): retention limit "
             + "reached (records-kept)"

@@ -14,12 +14,12 @@ import Workloads
 
 struct LegacyRemoteHost {
     private let project: RemoteProjectRequest
-    private var request: ProjectRequest { project.request }
+    private var request: ParsedProjectCommand { project.request }
     private var host: SSHHost { project.host }
 
     init(_ project: RemoteProjectRequest) { self.project = project }
 
-    func sendProject() throws -> Int32 {
+    func sendProjectCommand() throws -> Int32 {
         guard !request.has(.compose) else { throw host.earlierReleaseError }
         if request.installsFiles, !project.sender.unsent.isEmpty {
             throw CommandError(
@@ -33,7 +33,7 @@ struct LegacyRemoteHost {
                     "warning: if \(path) is new on \(host.name), its earlier release gives it mode 0755")
                     + "\n")
         }
-        if request.verb == .down { try stopDependents() }
+        if request.verb == .down { try stopDependentServicesFirst() }
         let code: Int32 = try project.sendLegacyRequest()
         guard code == 0, request.has(.wait) || request.verb == .start else { return code }
         try awaitServices()
@@ -42,7 +42,7 @@ struct LegacyRemoteHost {
 
     /// Runs a command, and returns its first output line that starts with `{` as JSON, together with the following lines. Returns
     /// nil if there is no such line, or if it isn't valid JSON.
-    private func runAndParseJSON(_ words: [String]) -> (value: JSON, rest: [Substring])? {
+    private func runAndParseFirstJSONLine(command words: [String]) -> (value: JSON, rest: [Substring])? {
         let bytes: [UInt8] = ChildProcess(words).runCapturingOutput(upTo: 64 << 20)?.bytes ?? []
         let lines = String(decoding: bytes, as: UTF8.self).split(separator: "\n").drop { !$0.hasPrefix("{") }
         return lines.first.flatMap { JSON(parsing: Array($0.utf8)) }.map { ($0, Array(lines.dropFirst())) }
@@ -50,14 +50,17 @@ struct LegacyRemoteHost {
 
     private func instanceStatuses() throws -> [JSON] {
         let words: [String] = ["ps", "--json"] + request.directories.arguments
-        guard let list = runAndParseJSON(host.commandLine(ofMesh: words, options: ["-T", "-n"]))?.value else {
+        guard
+            let list = runAndParseFirstJSONLine(
+                command: host.commandLine(ofMesh: words, options: ["-T", "-n"]))?.value
+        else {
             throw CommandError("cannot read the state of the services on \(host.name)", fix: "see mesh ps")
         }
         return list["workloads"].list
     }
 
     /// Stops dependent services first, because release 0.3.0 stops all services at the same time.
-    private func stopDependents() throws {
+    private func stopDependentServicesFirst() throws {
         let chosen: [WorkloadSpec] = try project.files.workloads(of: request.services, withNeeds: false).map(
             \.spec)
         let levels: [[WorkloadName]] = StartDependency.shutdownLevels(
@@ -80,7 +83,7 @@ struct LegacyRemoteHost {
     /// Waits for the services on the client side, because release 0.3.0 neither waits for health on a single host, nor starts a
     /// service that has crashed.
     private func awaitServices() throws {
-        let chosen: [AppliedWorkload] = try project.files.workloads(of: request.services, withNeeds: true)
+        let chosen: [WorkloadToApply] = try project.files.workloads(of: request.services, withNeeds: true)
         let names = Set(chosen.map(\.spec.workload.description))
         let servers = Set(
             chosen.filter {
@@ -112,8 +115,8 @@ struct LegacyRemoteHost {
     /// it was last applied.
     ///
     /// - Returns: the workload to run.
-    func requireUnchangedWorkload() throws -> WorkloadName {
-        func refusal(_ reason: String) -> CommandError {
+    func requireFilesMatchAppliedVersion() throws -> WorkloadName {
+        func earlierReleaseRefusal(_ reason: String) -> CommandError {
             CommandError(
                 "\(host.name) has an earlier release, which runs a service as it was last applied, and \(reason)",
                 fix: "apply the file first, or see mesh upgrade", exitCode: ExecSession.ownFailure)
@@ -123,11 +126,13 @@ struct LegacyRemoteHost {
         else {
             throw host.earlierReleaseError
         }
-        guard let service = project.files.service(called: request.services[0]),
+        guard let service = project.files.standaloneService(named: request.services[0]),
             let whole = project.files.workloads.first(where: { $0.spec.workload == service.spec.workload })
-        else { throw refusal("\(request.services[0]) isn't in the file") }
+        else { throw earlierReleaseRefusal("\(request.services[0]) isn't in the file") }
         let name: WorkloadName = service.spec.workload
-        guard whole.compose?.members.isEmpty != false else { throw refusal("\(name) has several programs") }
+        guard whole.compose?.members.isEmpty != false else {
+            throw earlierReleaseRefusal("\(name) has several programs")
+        }
         let script: String = """
             project=$1 list=$HOME/mesh-projects/$2/sent; shift 2; copy=$(mktemp -d) || exit; \
             mesh config export "$@" "$project" "$copy/p" >/dev/null && (cd "$copy/p" && mesh plan --json "$@"); \
@@ -136,24 +141,25 @@ struct LegacyRemoteHost {
         let arguments: [String] =
             [name.namespace, project.sender.project.name] + request.directories.arguments
         guard
-            let (plan, listed) = runAndParseJSON(host.commandLine(script, arguments, options: ["-T", "-n"])),
+            let (plan, listed) = runAndParseFirstJSONLine(
+                command: host.commandLine(script, arguments, options: ["-T", "-n"])),
             let text = plan["workloads"].list.first(where: { $0["workload"].text == name.description })?[
                 "configuration"
             ].text
-        else { throw refusal("\(name) wasn't applied") }
+        else { throw earlierReleaseRefusal("\(name) wasn't applied") }
         let applied: WorkloadConfiguration = try ConfigurationCompiler.compile(
             Array(text.utf8), file: host.name, trustDomain: nil
         )
         .configuration
-        var differences: [String] = service.configuration.runDifferences(
-            from: applied, hasCommand: !request.command.isEmpty)
+        var differences: [String] = service.configuration.settingsThatChangeExecution(
+            comparedTo: applied, overridesCommand: !request.command.isEmpty)
         if !listed.isEmpty,
             try !project.sender.sentFileManifest(of: whole).isSubset(of: listed.map(String.init))
         {
             differences.append("files")
         }
         guard differences.isEmpty else {
-            throw refusal("\(name) differs in its \(differences.joined(separator: " and "))")
+            throw earlierReleaseRefusal("\(name) differs in its \(differences.joined(separator: " and "))")
         }
         return name
     }

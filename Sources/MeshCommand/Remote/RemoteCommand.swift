@@ -26,11 +26,11 @@ struct RemoteCommand {
     /// completion` and `mesh help` do.
     func run(_ command: any ParsableCommand) throws {
         try RemoteCommand.requireUTF8Arguments()
-        if let restart = command as? Restart, let project = try CurrentProjectNames(.current()),
+        if let restart = command as? Restart, let project = try ProjectNameQualifier(.current()),
             restart.names.isEmpty || restart.names.contains(where: { $0.hasPrefix(project.namespace + "/") })
         {
-            let request = ProjectRequest(verb: .restart, directories: restart.options.directories.value)
-            try RemoteProjectRequest.sendEdits(for: request, to: host)
+            let request = ParsedProjectCommand(verb: .restart, directories: restart.options.directories.value)
+            try RemoteProjectRequest.sendEditedFilesBeforeRestart(for: request, to: host)
         }
         switch command {
         case is Completion, is Cp: return
@@ -39,24 +39,27 @@ struct RemoteCommand {
             let port: UInt16 = try page.port ?? RemoteCommand.freePort()
             try execOverSSH(
                 words + ["--port", "\(port)"],
-                options: RemoteCommand.tunnelOptions("127.0.0.1:\(port)", to: port))
+                options: RemoteCommand.sshPortForwardOptions(
+                    localEndpoint: "127.0.0.1:\(port)", remotePort: port))
         case let exec as Exec: try run(exec)
         case let prune as PruneDocker where prune.project == nil:
             try execOverSSH(
-                words + [try ManagedNames.currentProject().identity.writtenName],
+                words + [try ManagedNames.requireCurrentComposeProject().identity.writtenName],
                 options: sshStreamOptions(readsInput: false)
             )
         case is Stop where (command as? Stop)?.names.isEmpty == true,
             is Restart where (command as? Restart)?.names.isEmpty == true:
             try execOverSSH(
-                words + [try ManagedNames.projectPattern()], options: sshStreamOptions(readsInput: false))
+                words + [try ManagedNames.currentProjectWildcardPattern()],
+                options: sshStreamOptions(readsInput: false))
         case is Stop, is Restart, is Rm, is Rollback, is Logs:
             try execOverSSH(
                 try words.prefix(1) + words.dropFirst().flatMap(RemoteCommand.expandedWorkloadNames),
                 options: sshStreamOptions(readsInput: false))
         default:
             // Run commands that aren't mesh's locally, such as ArgumentParser's built-in help command.
-            guard CommandList.allCommands().contains(where: { $0.command == type(of: command) }) else {
+            guard CommandHelpListings.allCommands().contains(where: { $0.command == type(of: command) })
+            else {
                 return
             }
             try execOverSSH(
@@ -93,13 +96,13 @@ struct RemoteCommand {
             return word.contains("i") ? "-i" : nil
         }
         let words: [String] = options + words.suffix(exec.command.count + 1)
-        guard let offer = exec.makeOnDemandInput() else {
+        guard let offer = exec.makeOnDemandStandardInput() else {
             try execOverSSH(
                 words, variables: variables,
                 options: [exec.tty ? "-tt" : "-T"] + (exec.interactive ? [] : ["-n"]))
         }
         var ssh = SSHSessionWithPeekedStdin(offer)
-        let code: Int32 = try SSHHost.withoutLoginOutput {
+        let code: Int32 = try SSHHost.filteringOutLoginScriptOutput {
             SSHHost.exitCode(
                 ofWaitStatus: try ssh.runSSH(
                     sshArguments(words, variables: variables + [ssh.variable], options: ["-T"])))
@@ -120,7 +123,7 @@ struct RemoteCommand {
         let ssh: [String] = sshArguments(words, variables: variables, options: options)
         guard options.contains("-T") else { ChildProcess.execute(ssh, environment: mesh_environment()) }
         exit(
-            try SSHHost.withoutLoginOutput {
+            try SSHHost.filteringOutLoginScriptOutput {
                 let child: pid_t? = ChildProcess.fork(parentDeathSignal: SIGTERM) {
                     ChildProcess.execute(ssh, environment: mesh_environment())
                 }
@@ -150,13 +153,15 @@ struct RemoteCommand {
         else {
             return [word]
         }
-        return try AppliedFiles([word], trustDomain: nil, isForOtherHost: true).workloads.map(
+        return try ApplyInputFiles([word], trustDomain: nil, isForOtherHost: true).workloads.map(
             \.spec.workload.description)
     }
 
     // MARK: Port forwarding
 
-    private static func tunnelOptions(_ place: String, to port: UInt16) -> [String] {
+    private static func sshPortForwardOptions(localEndpoint place: String, remotePort port: UInt16)
+        -> [String]
+    {
         ["-T", "-n", "-o", "ExitOnForwardFailure=yes", "-L", "\(place):127.0.0.1:\(port)"]
     }
 
@@ -183,44 +188,48 @@ struct RemoteCommand {
             let there: UInt16 = first + UInt16(index)
             words += ["--shown", "\(port.forwarded.address) \(port.port)"]
             words.append("\(there):" + text.split(separator: ":").suffix(2).joined(separator: ":"))
-            options += RemoteCommand.tunnelOptions(port.endpointText, to: there)
+            options += RemoteCommand.sshPortForwardOptions(
+                localEndpoint: port.endpointText, remotePort: there)
         }
         try execOverSSH(words, options: options)
     }
 
     // MARK: Projects
 
-    func run(_ request: ProjectRequest) throws {
+    func run(_ request: ParsedProjectCommand) throws {
         try RemoteCommand.requireUTF8Arguments()
         if request.verb == .run { try runOneOffCommand(request) }
         let project = try RemoteProjectRequest(request, to: host, words: words)
-        if request.verb == .apply { DockerImageSync.noteUnsentImages(project.files.workloads, request) }
-        let attachment: AttachedUpSession? =
-            request.followsOutput ? try AttachedUpSession(request, project.files) : nil
+        if request.verb == .apply {
+            DockerImageSync.warnAboutUnsentDockerImages(project.files.workloads, request)
+        }
+        let attachment: ForegroundComposeUp? =
+            request.followsOutput ? try ForegroundComposeUp(request, project.files) : nil
         let (code, output): (Int32, [UInt8]) =
-            try project.sendRequestAndFiles() ?? (LegacyRemoteHost(project).sendProject(), [])
+            try project.sendRequestAndFiles() ?? (LegacyRemoteHost(project).sendProjectCommand(), [])
         try StandardOutput.write(output)
-        guard code == 0 else { throw ExitCode(ExitCodes.composeAdjustedExitCode(code)) }
+        guard code == 0 else { throw ExitCode(ExitCodes.exitCodeAdjustedForCompose(code)) }
         try attachment?.run()
     }
 
-    private func runOneOffCommand(_ given: ProjectRequest) throws -> Never {
+    private func runOneOffCommand(_ given: ParsedProjectCommand) throws -> Never {
         let options: [String] = given.has(.noTerminal) ? ["-T"] : sshStreamOptions(readsInput: true)
-        guard let request = try RunPreparation.project(for: given, nil)?.request else {
+        guard let request = try OneOffRunPreparer.projectDefiningService(for: given, nil)?.request else {
             try execOverSSH(words, options: options)
         }
         let project = try RemoteProjectRequest(request, to: host, words: [])
         guard let (code, output) = try project.sendRequestAndFiles() else {
-            let name: WorkloadName = try LegacyRemoteHost(project).requireUnchangedWorkload()
+            let name: WorkloadName = try LegacyRemoteHost(project).requireFilesMatchAppliedVersion()
             let place: [String] =
                 (request.has(.local) ? ["--local"] : []) + (request.host.map { ["--host", $0] } ?? [])
             try execOverSSH(
                 ["run"] + place + request.directories.arguments + [name.description] + request.command,
                 options: options)
         }
-        guard code == 0 else { exit(ExitCodes.composeAdjustedExitCode(code)) }
+        guard code == 0 else { exit(ExitCodes.exitCodeAdjustedForCompose(code)) }
         try execOverSSH(
-            [PreparedRun.subcommand, String(decoding: output.dropLast(), as: UTF8.self)], options: options)
+            [PreparedOneOffRun.subcommand, String(decoding: output.dropLast(), as: UTF8.self)],
+            options: options)
     }
 
     // MARK: Remote side

@@ -22,7 +22,9 @@ enum RemoteHostQueries {
     nonisolated(unsafe) private static var knownProjects: [KnownProject]??
 
     /// If `MESH_HOST` is set, makes the compose file readers look up the current project among the projects on that remote machine.
-    static func useRemoteProjects(in given: MeshDirectories = MeshDirectories()) throws(CommandError) {
+    static func lookUpProjectsOnRemoteHostIfSet(in given: MeshDirectories = MeshDirectories())
+        throws(CommandError)
+    {
         guard let host = try SSHHost.fromEnvironment() else { return }
         if given.arguments != directories.arguments { (directories, knownProjects) = (given, nil) }
         KnownProjects.ofOtherMachine = { try projects(of: host) }
@@ -47,7 +49,7 @@ enum RemoteHostQueries {
         let question: CBOR = .texts([
             subject.rawValue, directories.runtimeDirectory ?? "", directories.stateDirectory ?? "",
         ])
-        let answer: (exitCode: Int32, output: [UInt8])? = try host.runHiddenSubcommand(subcommand) {
+        let answer: (exitCode: Int32, output: [UInt8])? = try host.runInternalSubcommandRemotely(subcommand) {
             _ = FileBytes.write(LengthPrefix.frame(question.encoded()), to: $0)
         }
         if let code = answer?.exitCode, code != 0 { throw ExitCode(code) }

@@ -13,14 +13,14 @@ import Workloads
 
 struct RemoteProjectRequest {
     let host: SSHHost
-    let request: ProjectRequest
-    @Boxed private(set) var files: AppliedFiles
+    let request: ParsedProjectCommand
+    @Boxed private(set) var files: ApplyInputFiles
     let sender: ProjectSender
 
     /// - Parameter words: the original command-line arguments, which are sent only to a host on release 0.3.0.
-    init(_ request: ProjectRequest, to host: SSHHost, words: [String]) throws {
+    init(_ request: ParsedProjectCommand, to host: SSHHost, words: [String]) throws {
         (self.host, self.request) = (host, request)
-        let files = try AppliedFiles(
+        let files = try ApplyInputFiles(
             request.files, trustDomain: nil, selection: request.selectionWithOverrides, isForOtherHost: true)
         self.files = files
         // Reject unsupported services before sending. The files of such services wouldn't be sent, and a host on release 0.3.0
@@ -29,15 +29,16 @@ struct RemoteProjectRequest {
         var sender = try ProjectSender(
             files.workloads, compose: files.compose,
             otherFiles: (files.manifests?.files ?? []) + [files.alerts?.source].compactMap { $0 },
-            named: try request.namedFiles(of: files.compose), words: words, runs: request.needsSecrets)
-        if request.verb == .restart { sender.omitInitialBindContent() }
+            named: try request.absoluteInputFilePaths(of: files.compose), words: words,
+            runs: request.needsSecrets)
+        if request.verb == .restart { sender.omitWritableBindMountContents() }
         self.sender = sender
         for note in sender.notes { UserNotices.send(Table.sanitized(note) + "\n") }
     }
 
     /// Sends the project's read-only files before a restart, so that the restart picks up local edits as it would on a single machine.
-    static func sendEdits(for given: ProjectRequest, to host: SSHHost) throws {
-        var request = ProjectRequest(
+    static func sendEditedFilesBeforeRestart(for given: ParsedProjectCommand, to host: SSHHost) throws {
+        var request = ParsedProjectCommand(
             verb: .restart, selection: given.selection, directories: given.directories)
         request.services = given.services
         guard let compose = try? request.readCompose(), compose.workloads.contains(where: \.hasReadOnlyFiles)
@@ -50,15 +51,15 @@ struct RemoteProjectRequest {
         }
         let code: Int32 =
             try RemoteProjectRequest(request, to: host, words: []).sendRequestAndFiles()?.exitCode ?? 1
-        guard code == 0 else { throw ExitCode(ExitCodes.composeAdjustedExitCode(code)) }
+        guard code == 0 else { throw ExitCode(ExitCodes.exitCodeAdjustedForCompose(code)) }
     }
 
     /// Sends the request and the project's files, and returns the remote command's exit code and output. Returns nil, without
     /// sending anything, if the host runs release 0.3.0.
     func sendRequestAndFiles() throws -> (exitCode: Int32, output: [UInt8])? {
         var sent: Result<Void, any Error>?
-        let found: (exitCode: Int32, output: [UInt8])? = try host.runHiddenSubcommand(
-            ReceivedCommand.subcommand
+        let found: (exitCode: Int32, output: [UInt8])? = try host.runInternalSubcommandRemotely(
+            RemoteProjectCommandHandler.subcommand
         ) {
             sent = write([request.encoded()], to: $0)
         }
@@ -69,7 +70,7 @@ struct RemoteProjectRequest {
     /// Sends the command's arguments with the project, as release 0.3.0 expects them.
     func sendLegacyRequest() throws -> Int32 {
         let ssh = ChildProcess(
-            host.commandLine(ofMesh: [ReceivedCommand.earlierSubcommand], options: ["-T", "-C"]))
+            host.commandLine(ofMesh: [RemoteProjectCommandHandler.earlierSubcommand], options: ["-T", "-C"]))
         guard let (process, input) = ssh.spawnWithPipe(onStandardStream: STDIN_FILENO) else {
             throw SSHHost.startFailure
         }
@@ -102,13 +103,13 @@ struct RemoteProjectRequest {
     }
 }
 
-extension AppliedWorkload {
+extension WorkloadToApply {
     /// Whether the workload reads files of the project that a user may edit.
     fileprivate var hasReadOnlyFiles: Bool {
         !inputFiles.isEmpty
             || configuration.images.flatMap(\.volumes).contains { volume in
                 guard volume.isReadOnly, case .path(let path) = volume.source else { return false }
-                return !MountRoles.isSystemPath(
+                return !MountRoleAssigner.isSystemPath(
                     path, isReadOnly: true, isInProject: path.isWithin(path: spec.directory))
             }
     }

@@ -22,7 +22,7 @@ extension SSHHost {
     /// Runs a hidden subcommand on the remote host, with the data that `write` sends to the pipe as its input.
     ///
     /// - Returns: the exit code and the output. Nil if the host has release 0.3.0, in which case nothing was sent.
-    func runHiddenSubcommand(
+    func runInternalSubcommandRemotely(
         _ subcommand: String, endsWithConnection: Bool = false, write: (_ pipe: Int32) -> Void
     )
         throws -> (exitCode: Int32, output: [UInt8])?
@@ -32,14 +32,14 @@ extension SSHHost {
         let words: [String] = commandLine(
             ofMesh: [subcommand],
             variables: RemoteCommand.remoteEnvironment(endingWithConnection: endsWithConnection),
-            probe: ReceivedCommand.probeOption, marksOutput: true, options: ["-T", "-C"])
+            probe: RemoteProjectCommandHandler.probeOption, marksOutput: true, options: ["-T", "-C"])
         let started: (process: pid_t, pipe: Int32)? = ChildProcess(
             words, descriptors: [.copy(ends[1], to: STDOUT_FILENO)]
         )
         .spawnWithPipe(onStandardStream: STDIN_FILENO)
         close(ends[1])
         guard let (process, input) = started else { throw SSHHost.startFailure }
-        guard SSHHost.skipToMarker(ends[0]) else {
+        guard SSHHost.divertLoginOutputUntilMarker(from: ends[0]) else {
             close(input)
             let code: Int32 = exitCode(ofProcess: process)
             return code == 64 ? nil : (code == 0 ? 1 : code, [])
@@ -67,12 +67,12 @@ extension SSHHost {
 
     /// Runs `body` with standard output filtered, so that only the bytes after `marker` are passed on. Standard output is closed
     /// afterwards.
-    static func withoutLoginOutput(_ body: () throws -> Int32) throws -> Int32 {
+    static func filteringOutLoginScriptOutput(_ body: () throws -> Int32) throws -> Int32 {
         let ends: [Int32] = try makeBlockingPipe()
         let filter: pid_t? = ChildProcess.fork(parentDeathSignal: SIGKILL) {
             close(ends[1])
             close(STDIN_FILENO)
-            guard skipToMarker(ends[0]) else { return 0 }
+            guard divertLoginOutputUntilMarker(from: ends[0]) else { return 0 }
             var buffer = [UInt8](repeating: 0, count: 1 << 16)
             while true {
                 let count: Int = read(ends[0], &buffer, buffer.count)
@@ -102,7 +102,7 @@ extension SSHHost {
 
     /// Reads up to the end of `marker`, and copies the preceding bytes to standard error. Returns false if the output ends
     /// without the marker.
-    private static func skipToMarker(_ descriptor: Int32) -> Bool {
+    private static func divertLoginOutputUntilMarker(from descriptor: Int32) -> Bool {
         let marker: [UInt8] = Array(marker.utf8)
         var (skipped, byte): ([UInt8], UInt8) = ([], 0)
         defer { _ = FileBytes.write(skipped, to: STDERR_FILENO) }

@@ -17,28 +17,29 @@ struct Run: ProjectCommand {
             cannot be executed; 127 program not found.
             """)
 
-    @Flag(help: RequestOption.deps.help) var deps: Bool = false
-    @Flag(help: RequestOption.build.help) var build: Bool = false
-    @Option(help: RequestOption.policy.help) var pull: String?
+    @Flag(help: ProjectRequestOption.deps.help) var deps: Bool = false
+    @Flag(help: ProjectRequestOption.build.help) var build: Bool = false
+    @Option(help: ProjectRequestOption.policy.help) var pull: String?
     @Flag(help: "With --deps: remove services not defined in the compose file.") var removeOrphans: Bool =
         false
     @Flag(
         name: [.customShort("T"), .customLong("no-tty"), .customLong("no-TTY")],
-        help: RequestOption.noTerminal.help)
+        help: ProjectRequestOption.noTerminal.help)
     var noTerminal: Bool = false
-    @Option(name: .shortAndLong, help: RequestOption.env.help) var env: [String] = []
-    @Option(help: RequestOption.envFromFile.help) var envFromFile: [String] = []
-    @Option(name: .shortAndLong, help: RequestOption.user.help) var user: String?
-    @Option(name: .shortAndLong, help: RequestOption.workdir.help) var workdir: String?
-    @Option(name: .shortAndLong, help: RequestOption.volume.help) var volume: [String] = []
-    @Option(help: RequestOption.entrypoint.help) var entrypoint: String?
-    @Option(help: RequestOption.capDrop.help) var capDrop: [String] = []
+    @Option(name: .shortAndLong, help: ProjectRequestOption.env.help) var env: [String] = []
+    @Option(help: ProjectRequestOption.envFromFile.help) var envFromFile: [String] = []
+    @Option(name: .shortAndLong, help: ProjectRequestOption.user.help) var user: String?
+    @Option(name: .shortAndLong, help: ProjectRequestOption.workdir.help) var workdir: String?
+    @Option(name: .shortAndLong, help: ProjectRequestOption.volume.help) var volume: [String] = []
+    @Option(help: ProjectRequestOption.entrypoint.help) var entrypoint: String?
+    @Option(help: ProjectRequestOption.capDrop.help) var capDrop: [String] = []
     @Flag(
-        name: .ignoredOptionNames(
+        name: .ignoredComposeOptions(
             "rm", "no-deps", "interactive", "i", "tty", "t", "quiet", "q", "quiet-pull", "quiet-build"),
         help: .hidden)
     var ignored: Int
-    @Option(name: .ignoredOptionNames("name", "label", "l"), help: .hidden) var ignoredValues: [String] = []
+    @Option(name: .ignoredComposeOptions("name", "label", "l"), help: .hidden) var ignoredValues: [String] =
+        []
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var directories: DirectoryOptions
@@ -50,15 +51,16 @@ struct Run: ProjectCommand {
         help: "The command and its arguments (default: the service's command).")
     var command: [String] = []
 
-    var request: ProjectRequest {
-        var request = ProjectRequest(verb: .run, selection: compose.value, directories: directories.value)
+    var request: ParsedProjectCommand {
+        var request = ParsedProjectCommand(
+            verb: .run, selection: compose.value, directories: directories.value)
         (request.services, request.host) = ([service], hosts.host)
         request.command = command.first == "--" ? Array(command.dropFirst()) : command
-        request.set([
+        request.addEnabledFlags([
             .local: hosts.local, .deps: deps, .build: build, .removeOrphans: removeOrphans,
             .noTerminal: noTerminal,
         ])
-        request.set([
+        request.setOptionValues([
             .policy: pull.list, .env: env, .envFromFile: envFromFile, .user: user.list,
             .workdir: workdir.list, .volume: volume,
             .entrypoint: entrypoint.list, .capDrop: capDrop,

@@ -14,13 +14,13 @@ struct Up: ProjectCommand {
 
     @Argument(help: "Only these services and their dependencies.") var services: [String] = []
     @Flag(name: .shortAndLong, help: "Return once the services are running.") var detach = false
-    @Flag(help: RequestOption.wait.help) var wait = false
-    @Option(help: RequestOption.waitTimeout.help) var waitTimeout: String?
-    @Flag(help: RequestOption.build.help) var build = false
-    @Flag(help: RequestOption.noBuild.help) var noBuild: Bool = false
-    @Option(help: RequestOption.policy.help) var pull = "missing"
+    @Flag(help: ProjectRequestOption.wait.help) var wait = false
+    @Option(help: ProjectRequestOption.waitTimeout.help) var waitTimeout: String?
+    @Flag(help: ProjectRequestOption.build.help) var build = false
+    @Flag(help: ProjectRequestOption.noBuild.help) var noBuild: Bool = false
+    @Option(help: ProjectRequestOption.policy.help) var pull = "missing"
     @Flag(help: "Remove services not defined in the compose file.") var removeOrphans = false
-    @Option(help: RequestOption.scale.help) var scale: [String] = []
+    @Option(help: ProjectRequestOption.scale.help) var scale: [String] = []
     @OptionGroup var stop: StopOptions
     @OptionGroup var replacement: ReplacementOptions
     @OptionGroup var attachment: AttachOptions
@@ -29,16 +29,17 @@ struct Up: ProjectCommand {
     @OptionGroup var options: ReportOptions
 
     @Flag(
-        name: .ignoredOptionNames("no-color", "quiet-pull", "quiet-build", "menu", "yes", "y"), help: .hidden)
+        name: .ignoredComposeOptions("no-color", "quiet-pull", "quiet-build", "menu", "yes", "y"),
+        help: .hidden)
     var ignored: Int
 
-    var request: ProjectRequest {
-        var request = ProjectRequest(.apply, files: [], compose, options)
+    var request: ParsedProjectCommand {
+        var request = ParsedProjectCommand(.apply, files: [], compose, options)
         request.services = services
-        request.set([
+        request.addEnabledFlags([
             .detach: detach, .wait: wait, .build: build, .noBuild: noBuild, .removeOrphans: removeOrphans,
         ])
-        request.set([
+        request.setOptionValues([
             .policy: [pull], .scale: scale, .waitTimeout: waitTimeout.list, .timeout: stop.timeout.list,
         ])
         replacement.applyOptions(to: &request)
@@ -61,17 +62,17 @@ struct Down: ProjectCommand {
     @Argument(help: "Only these services.") var services: [String] = []
     @Flag(name: .shortAndLong, help: "Also remove the named volumes that aren't external, and their copies.")
     var volumes = false
-    @Option(help: RequestOption.rmi.help) var rmi: String?
+    @Option(help: ProjectRequestOption.rmi.help) var rmi: String?
     @OptionGroup var stop: StopOptions
     @Flag(help: "Remove services not defined in the compose file.") var removeOrphans = false
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var options: ReportOptions
 
-    var request: ProjectRequest {
-        var request = ProjectRequest(.down, files: [], compose, options)
+    var request: ParsedProjectCommand {
+        var request = ParsedProjectCommand(.down, files: [], compose, options)
         request.services = services
-        request.set([.volumes: volumes, .removeOrphans: removeOrphans])
-        request.set([.rmi: rmi.list, .timeout: stop.timeout.list])
+        request.addEnabledFlags([.volumes: volumes, .removeOrphans: removeOrphans])
+        request.setOptionValues([.rmi: rmi.list, .timeout: stop.timeout.list])
         return request
     }
 
@@ -94,15 +95,15 @@ struct Start: ProjectCommand {
     )
 
     @Argument(help: "Only these services and their dependencies.") var services: [String] = []
-    @Flag(help: RequestOption.wait.help) var wait: Bool = false
-    @Option(help: RequestOption.waitTimeout.help) var waitTimeout: String?
+    @Flag(help: ProjectRequestOption.wait.help) var wait: Bool = false
+    @Option(help: ProjectRequestOption.waitTimeout.help) var waitTimeout: String?
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var options: ReportOptions
 
-    var request: ProjectRequest {
-        var request = ProjectRequest(.start, files: [], compose, options)
-        request.set([.wait: wait])
-        request.set([.waitTimeout: waitTimeout.list])
+    var request: ParsedProjectCommand {
+        var request = ParsedProjectCommand(.start, files: [], compose, options)
+        request.addEnabledFlags([.wait: wait])
+        request.setOptionValues([.waitTimeout: waitTimeout.list])
         request.services = services
         return request
     }
@@ -121,21 +122,22 @@ struct Pull: ProjectCommand {
         help: ArgumentHelp(
             "Pull policy; with missing, skip images that are already present.", valueName: "when"))
     var policy: String?
-    @Flag(help: RequestOption.includeDeps.help) var includeDeps: Bool = false
-    @Flag(help: RequestOption.ignorePullFailures.help) var ignorePullFailures: Bool = false
+    @Flag(help: ProjectRequestOption.includeDeps.help) var includeDeps: Bool = false
+    @Flag(help: ProjectRequestOption.ignorePullFailures.help) var ignorePullFailures: Bool = false
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var options: ReportOptions
 
     @Flag(
-        name: .ignoredOptionNames("ignore-buildable", "parallel", "no-parallel", "quiet", "q"), help: .hidden)
+        name: .ignoredComposeOptions("ignore-buildable", "parallel", "no-parallel", "quiet", "q"),
+        help: .hidden)
     var ignored: Int
 
-    var request: ProjectRequest {
-        var request = ProjectRequest(.pull, files: [], compose, options)
-        request.set([
+    var request: ParsedProjectCommand {
+        var request = ParsedProjectCommand(.pull, files: [], compose, options)
+        request.addEnabledFlags([
             .includeDeps: includeDeps, .ignorePullFailures: ignorePullFailures, .ignoreBuildable: true,
         ])
-        request.set([.policy: policy.list])
+        request.setOptionValues([.policy: policy.list])
         request.services = services
         return request
     }
@@ -149,23 +151,26 @@ struct Build: ProjectCommand {
 
     @Argument(help: "Only these services.") var services: [String] = []
     @Flag(help: "Pull the base images again.") var pull = false
-    @Flag(help: RequestOption.noCache.help) var noCache: Bool = false
-    @Option(help: RequestOption.buildArg.help) var buildArg: [String] = []
-    @Option(help: RequestOption.ssh.help) var ssh: [String] = []
-    @Flag(help: RequestOption.withDependencies.help) var withDependencies: Bool = false
+    @Flag(help: ProjectRequestOption.noCache.help) var noCache: Bool = false
+    @Option(help: ProjectRequestOption.buildArg.help) var buildArg: [String] = []
+    @Option(help: ProjectRequestOption.ssh.help) var ssh: [String] = []
+    @Flag(help: ProjectRequestOption.withDependencies.help) var withDependencies: Bool = false
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var options: ReportOptions
 
-    @Flag(name: .ignoredOptionNames("parallel", "compress", "force-rm", "no-rm", "quiet", "q"), help: .hidden)
+    @Flag(
+        name: .ignoredComposeOptions("parallel", "compress", "force-rm", "no-rm", "quiet", "q"), help: .hidden
+    )
     var ignored: Int
-    @Option(name: .ignoredOptionNames("memory", "m", "progress"), help: .hidden) var ignoredValues: [String] =
-        []
+    @Option(name: .ignoredComposeOptions("memory", "m", "progress"), help: .hidden) var ignoredValues:
+        [String] =
+            []
 
-    var request: ProjectRequest {
-        var request = ProjectRequest(.build, files: [], compose, options)
+    var request: ParsedProjectCommand {
+        var request = ParsedProjectCommand(.build, files: [], compose, options)
         request.services = services
-        request.set([.pull: pull, .noCache: noCache, .withDependencies: withDependencies])
-        request.set([.buildArg: buildArg, .ssh: ssh])
+        request.addEnabledFlags([.pull: pull, .noCache: noCache, .withDependencies: withDependencies])
+        request.setOptionValues([.buildArg: buildArg, .ssh: ssh])
         return request
     }
 }

@@ -20,11 +20,12 @@ struct Cp: ParsableCommand {
 
     @Argument(help: "NAME:PATH, or a local path.", completion: .file()) var source: String
     @Argument(help: "A local path, or NAME:PATH.", completion: .file()) var destination: String
-    @Option(help: RequestOption.index.help) var index: UInt32?
+    @Option(help: ProjectRequestOption.index.help) var index: UInt32?
     @Flag(help: "Copy into all replicas of a compose service, instead of the first.") var all: Bool = false
     @Flag(name: .shortAndLong, help: "Preserve numeric file owners in the workload.") var archive: Bool =
         false
-    @Flag(name: [.customShort("L"), .long], help: RequestOption.followLink.help) var followLink: Bool = false
+    @Flag(name: [.customShort("L"), .long], help: ProjectRequestOption.followLink.help) var followLink: Bool =
+        false
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var directories: DirectoryOptions
 
@@ -41,10 +42,10 @@ struct Cp: ParsableCommand {
             return try copy.copyFiles(forInstances: [name + (index.map { ".\($0)" } ?? "")])
         }
         let workload = try WorkloadName(
-            argument: CurrentProjectNames(directories.paths)?.qualifiedWorkloadName(for: name) ?? name)
-        let selection = ServiceRequest(
-            ProjectRequest(verb: .ps, directories: directories.value),
-            ProjectOutline(ComposeProjectIdentity(writtenName: workload.namespace)))
+            argument: ProjectNameQualifier(directories.paths)?.qualifiedWorkloadName(for: name) ?? name)
+        let selection = ComposeServiceRequest(
+            ParsedProjectCommand(verb: .ps, directories: directories.value),
+            ComposeProjectSummary(ComposeProjectIdentity(writtenName: workload.namespace)))
         try copy.copyFiles(
             forInstances: try selection.instanceNames(
                 of: selection.outline.selectedServices([workload.name])[0]))

@@ -99,7 +99,7 @@ struct FileCopy {
         let name: String? = isDirectory ? named.name : to.name
         if !isDirectory || name != from.name { options.newName = name.map { Array($0.utf8) } }
         if to.workload == nil {
-            FileCopy.applySafetyRules(directory, &options)
+            FileCopy.restrictExtraction(into: directory, options: &options)
         } else if isDirectory, FileStatus(from.path, followsLink: from.name == nil)?.isDirectory == true {
             let exists: Bool = try name.map { try self.isDirectory("\(to.path)/\($0)", at: to) } ?? true
             options.hasDirectory = { exists && $0.count == (from.name == nil ? 0 : 1) }
@@ -108,7 +108,7 @@ struct FileCopy {
     }
 
     /// Sets the safety rules for files that are copied from a workload into a local directory.
-    private static func applySafetyRules(_ directory: String, _ options: inout TarFilter.Options) {
+    private static func restrictExtraction(into directory: String, options: inout TarFilter.Options) {
         options.dropsPrivileges = true
         func fileType(of path: TarFilter.Path) -> mode_t? {
             let bytes: [UInt8] = Array(([Array(directory.utf8)] + path).joined(separator: "/".utf8))

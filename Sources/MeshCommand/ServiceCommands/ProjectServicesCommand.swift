@@ -10,14 +10,14 @@ import Primitives
 import Volumes
 import Workloads
 
-final class ProjectServicesCommand: ProjectSource {
-    private let project: RequestedProject
+final class ProjectServicesCommand: ProjectFileProvider {
+    private let project: ParsedProjectFiles
     private let compose: LoadedComposeProject
     private var removedVolumes = CommandOutput(text: "")
 
-    private var request: ProjectRequest { project.request }
+    private var request: ParsedProjectCommand { project.request }
 
-    init(_ project: RequestedProject) throws {
+    init(_ project: ParsedProjectFiles) throws {
         guard let compose = project.files.compose else {
             throw CommandError(
                 "none of the files is a compose file", fix: "use mesh apply, mesh rm and mesh restart",
@@ -32,14 +32,14 @@ final class ProjectServicesCommand: ProjectSource {
     func makeOutput() throws -> CommandOutput {
         if request.verb == .pull { return try pullImages() }
         if request.verb == .build { return try buildImages() }
-        var executor: PlanExecutor = request.executor(source: self)
-        try executor.planAndExecute(try intent())
+        var executor: PlanExecutor = request.makePlanExecutor(source: self)
+        try executor.planAndExecute(try commandIntent())
         var answer: CommandOutput = executor.output(json: request.isJSON)
         answer.warning += removedVolumes.warning
         guard request.verb == .down, answer.exitCode == 0 else { return answer }
-        let services: [ProjectOutline.Service] = try ProjectOutline(compose).selectedServices(
+        let services: [ComposeProjectSummary.Service] = try ComposeProjectSummary(compose).selectedServices(
             request.services)
-        let images: String = try ServiceControl.removeImages(of: services, request)
+        let images: String = try ServiceLifecycleCommands.removeImages(of: services, request)
         if !request.isJSON { answer.text += removedVolumes.text + images }
         let left: [String] =
             services.flatMap(\.anonymousVolumes)
@@ -54,24 +54,25 @@ final class ProjectServicesCommand: ProjectSource {
         return answer
     }
 
-    private func selectedWorkloads(withNeeds: Bool) throws -> [AppliedWorkload] {
+    private func selectedWorkloads(includingDependencies withNeeds: Bool) throws -> [WorkloadToApply] {
         try project.files.workloads(of: request.services, withNeeds: withNeeds)
     }
 
     /// Pulls the services' images. As in docker compose, a service with both `build` and `image` is pulled too, and a failure is
     /// then only a warning.
     private func pullImages() throws -> CommandOutput {
-        let outline = ProjectOutline(compose)
+        let outline = ComposeProjectSummary(compose)
         let built = Set(
             project.files.workloads.compactMap(\.compose).flatMap(\.services).filter { $0.build != nil }.map(
                 \.configuration.image.name))
         let unnamed = Set(outline.services.filter(\.hasUnnamedImage).map(\.image))
         let store = ImageStore(paths: project.paths)
         let wanted = Set(
-            try selectedWorkloads(withNeeds: request.has(.includeDeps)).compactMap(\.compose).flatMap(
-                \.services
-            )
-            .filter { $0.pulling != .never }.map(\.configuration.image.name)
+            try selectedWorkloads(includingDependencies: request.has(.includeDeps)).compactMap(\.compose)
+                .flatMap(
+                    \.services
+                )
+                .filter { $0.pulling != .never }.map(\.configuration.image.name)
         ).subtracting(unnamed.union([""])).filter {
             request.value(.policy) != "missing"
                 || (try? ContainerImageName(parsing: $0)).flatMap(store.image) == nil
@@ -95,14 +96,15 @@ final class ProjectServicesCommand: ProjectSource {
     private func buildImages() throws -> CommandOutput {
         try project.files.rejectSymlinkEscapes(project.paths)
         try compose.validate()
-        let built: [AppliedWorkload] = try selectedWorkloads(withNeeds: request.has(.withDependencies)).filter
-        {
+        let built: [WorkloadToApply] = try selectedWorkloads(
+            includingDependencies: request.has(.withDependencies)
+        ).filter {
             $0.compose?.services.contains { $0.build != nil } == true
         }
         guard !request.has(.diff) else {
             return CommandOutput(text: built.map { "dry run: build \($0.spec.workload)\n" }.joined())
         }
-        var needs = ComposePrerequisites(
+        var needs = ComposeImageAndFilePreparer(
             paths: project.paths, isFresh: request.has(.pull), rebuilds: true, received: project.received)
         needs.refreshBase = DockerImageSync(request, project.files).importBaseImage
         try needs.pullAndBuildImages(built, projectWorkloads: project.files.workloads)
@@ -115,13 +117,13 @@ final class ProjectServicesCommand: ProjectSource {
 
     // MARK: ProjectSource conformance
 
-    func intent() throws -> Intent {
-        let names: [WorkloadName] = try selectedWorkloads(withNeeds: false).map(\.spec.workload)
+    func commandIntent() throws -> PlannerRequest {
+        let names: [WorkloadName] = try selectedWorkloads(includingDependencies: false).map(\.spec.workload)
         var options: LifecycleOptions = request.lifecycle
         guard request.verb == .down else {
             if project.received == nil { options.checkout = FilePath.directory(of: compose.source) }
             return .start(
-                try selectedWorkloads(withNeeds: true).map(\.spec.workload),
+                try selectedWorkloads(includingDependencies: true).map(\.spec.workload),
                 named: request.services.isEmpty ? [] : Set(names), options)
         }
         let volumes: [String] = compose.plan.project.namedVolumes.filter {
@@ -130,11 +132,13 @@ final class ProjectServicesCommand: ProjectSource {
         .map { "\(compose.plan.namespace)/\($0.meshName)" }
         if request.has(.removeOrphans) { options.endsRunsIn = compose.plan.namespace }
         return .down(
-            names + (request.has(.removeOrphans) ? compose.removedServices(in: project.paths) : []),
+            names
+                + (request.has(.removeOrphans)
+                    ? compose.deployedServicesMissingFromFile(in: project.paths) : []),
             volumes: volumes, options)
     }
 
-    func perform(_ operation: ProjectOperation, _ outcomes: inout WorkloadOutcomes) throws {
+    func performProjectOperation(_ operation: ProjectOperation, outcomes: inout WorkloadOutcomes) throws {
         guard case .removeData(let volumes) = operation else {
             preconditionFailure("unexpected operation in mesh \(request.verb)")
         }
@@ -143,5 +147,5 @@ final class ProjectServicesCommand: ProjectSource {
 
     func generatedFiles(of volume: String) throws -> [EmbeddedFile] { try project.generatedFiles(of: volume) }
 
-    func readablePath(for path: String) -> String { project.readablePath(of: path) }
+    func currentContentPath(for path: String) -> String { project.currentlyReadablePath(of: path) }
 }

@@ -35,12 +35,12 @@ struct FoldOptions: ParsableArguments {
     @Flag(name: .shortAndLong, help: "Also show mesh's system workloads, which are hidden in a terminal.")
     var all = false
 
-    func hides(_ workload: String) -> Bool {
+    func hidesSystemWorkload(_ workload: String) -> Bool {
         !all && workload.hasPrefix("mesh/") && isatty(STDOUT_FILENO) == 1
     }
 
     /// Returns the footer that says how many workloads were hidden, or an empty string if none were.
-    func hiddenWorkloadsNote(count: Int) -> String {
+    func hiddenWorkloadsFooter(count: Int) -> String {
         count == 0 ? "" : "system workloads hidden: \(count); use --all to show them\n"
     }
 }
@@ -59,7 +59,7 @@ struct SubjectOptions: ParsableArguments {
     var workload: String? { name ?? option }
 
     /// Returns a warning that the report omits the records of the workload's guests, or an empty string if it has no guests.
-    func guestNote(_ command: String, _ paths: MeshPaths) -> String {
+    func omittedGuestRecordsWarning(command: String, paths: MeshPaths) -> String {
         workload.map {
             GuestInstance.instances(matching: $0, in: paths).runsInGuestMessage(
                 "for its own records, run mesh \(command)")

@@ -23,10 +23,10 @@ enum ExitCodes {
             return 0
         } catch let failure as CommandError {
             printError("mesh: \(failure)")
-            return composeAdjustedExitCode(failure.exitCode)
+            return exitCodeAdjustedForCompose(failure.exitCode)
         } catch let failure as ConfigurationFailure {
             printError("\(failure)")
-            return composeAdjustedExitCode(2)
+            return exitCodeAdjustedForCompose(2)
         } catch {
             guard Mesh.exitCode(for: error) == .validationFailure, !(error is ExitCode) else {
                 Mesh.exit(withError: error)
@@ -35,7 +35,7 @@ enum ExitCodes {
             printError(
                 "mesh: \(message.hasPrefix("Error: ") ? String(message.dropFirst("Error: ".count)) : message)"
             )
-            return composeAdjustedExitCode(64)
+            return exitCodeAdjustedForCompose(64)
         }
     }
 
@@ -48,7 +48,7 @@ enum ExitCodes {
 
     /// Converts one of mesh's exit codes to 1 if `followCompose` is set. 0 is kept, and so are 126 and 127, which concern the
     /// user's program.
-    static func composeAdjustedExitCode(_ code: Int32) -> Int32 {
+    static func exitCodeAdjustedForCompose(_ code: Int32) -> Int32 {
         followCompose && ![0, 126, 127].contains(code) ? 1 : code
     }
 }

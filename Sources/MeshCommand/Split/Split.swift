@@ -32,9 +32,9 @@ struct Split: Command {
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
         let name = try WorkloadName(argument: workload)
-        let given = try SplitGrammar.parseShares(shares)
+        let given = try TrafficShareSyntax.parseShares(shares)
         guard clear || !given.isEmpty else {
-            return try SplitReport(name, paths).makeOutput(json: options.json)
+            return try TrafficSplitReport(name, paths).makeOutput(json: options.json)
         }
         var draft = try PolicyDraft(following: paths)
         if clear, !draft.document.splits.contains(where: { $0.workload == name }) {
@@ -45,18 +45,21 @@ struct Split: Command {
         }
         draft.document.splits.removeAll { $0.workload == name }
         if !clear { draft.document.splits.append(TrafficSplit(name, given, since: draft.document.issuedAt)) }
-        let rollout = try PolicyRollout(try draft.signed(), paths, within: 10)
+        let rollout = try LocalPolicyDistribution(try draft.signed(), paths, within: 10)
         let done =
             clear
             ? "removed the traffic split of \(name)"
-            : "split the traffic to \(name) by version: \(SplitGrammar.percentagesText(given))"
-        var answer = rollout.makeOutput(done, notes: draft.notes, json: options.json)
-        if !clear { answer.warning += try SplitReport(name, paths).versionMismatchWarnings(for: given) }
+            : "split the traffic to \(name) by version: \(TrafficShareSyntax.percentagesText(given))"
+        var answer = rollout.makeCommandOutput(
+            changeDescription: done, notes: draft.notes, json: options.json)
+        if !clear {
+            answer.warning += try TrafficSplitReport(name, paths).versionMismatchWarnings(for: given)
+        }
         return answer
     }
 }
 
-enum SplitGrammar {
+enum TrafficShareSyntax {
     static func parseShares(_ words: [String]) throws(CommandError) -> [TrafficSplit.VersionWeight] {
         var shares: [TrafficSplit.VersionWeight] = []
         for word in words {

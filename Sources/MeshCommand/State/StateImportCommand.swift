@@ -53,8 +53,8 @@ struct StateImportCommand: Command {
         let workload = try StateCommandTarget(subject, in: paths).workload()
         let contents = try StateExportFile.read(file)
         let kind = consistency ?? contents.kind
-        let group = try StateGroupID.expected(of: workload, kind, paths)
-        let home = try StateGroupID.expected(of: workload, contents.kind, paths)
+        let group = try StateGroupID.deriveForWorkload(workload, consistency: kind, paths: paths)
+        let home = try StateGroupID.deriveForWorkload(workload, consistency: contents.kind, paths: paths)
         guard adopt || contents.group == home else {
             throw CommandError(
                 "\(file) is the state of another workload or trust domain, group \(contents.group)",
@@ -70,10 +70,10 @@ struct StateImportCommand: Command {
             "\(directory)/slot-0", StateLogConfiguration(group: group, fsync: .none))
         var taken = contents
         if kind == .strong || contents.kind == .strong || withoutUsers {
-            try InitialReplicaWriter(kind: kind, files: group, hasUsers: !withoutUsers).write(
+            try InitialReplicaContentsWriter(kind: kind, files: group, hasUsers: !withoutUsers).write(
                 contents, to: &log, beneath: directory)
         } else {
-            if writesAsNew { taken = try contentsAsNewWrites(contents, log.directory) }
+            if writesAsNew { taken = try reimportedAsNewWrites(contents, into: log.directory) }
             try log.writeAndClose(taken)
         }
         let json = JSON.object([
@@ -83,8 +83,8 @@ struct StateImportCommand: Command {
         return CommandOutput(text: options.json ? "\(json)\n" : text)
     }
 
-    private func contentsAsNewWrites(
-        _ contents: StateLogContents, _ directory: StateDirectory
+    private func reimportedAsNewWrites(
+        _ contents: StateLogContents, into directory: StateDirectory
     ) throws(CommandError) -> StateLogContents {
         let seed = UInt64.random(in: .min ... .max)
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime.current())

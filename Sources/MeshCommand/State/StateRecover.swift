@@ -36,7 +36,7 @@ struct StateRecover: Command {
         let paths = options.directories.paths
         let text = StateCommandTarget(subject, in: paths)
         let workload = try text.workload()
-        let files = try StateGroupID.expected(of: workload, .strong, paths)
+        let files = try StateGroupID.deriveForWorkload(workload, consistency: .strong, paths: paths)
         let slots = try text.replicaDirectories()
         let (slot, contents, end) = try mostRecentReplica(of: slots, files)
         let location = "entry \(end.index) of term \(end.term)"
@@ -47,7 +47,7 @@ struct StateRecover: Command {
             for old in slots { moved.append(try moveAside(old)) }
             var log = try SynchronousStateLog(
                 "\(directory)/slot-0", StateLogConfiguration(group: files, fsync: .none))
-            try InitialReplicaWriter(kind: .strong, files: files).write(
+            try InitialReplicaContentsWriter(kind: .strong, files: files).write(
                 contents, to: &log, beneath: directory)
             report =
                 "\(workload) was recovered from \(slot), up to \(location); you can start the workload now\n"

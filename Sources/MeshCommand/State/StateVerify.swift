@@ -24,7 +24,7 @@ struct StateVerify: Command {
 
     func makeOutput() throws -> CommandOutput {
         let slots = try StateCommandTarget(subject, in: options.directories.paths).replicaDirectories()
-        let verdicts = try slots.map { (slot) throws(CommandError) in try StateVerdict(slot) }
+        let verdicts = try slots.map { (slot) throws(CommandError) in try ReplicaVerificationResult(slot) }
         guard verdicts.contains(where: \.holdsState) else {
             throw CommandError(
                 "\(subject) holds no state",
@@ -40,7 +40,7 @@ struct StateVerify: Command {
 }
 
 /// The result of verifying a replica's directory.
-struct StateVerdict {
+struct ReplicaVerificationResult {
     private let directory: String
     private let report: StateVerificationReport
 

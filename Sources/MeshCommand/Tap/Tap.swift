@@ -25,7 +25,7 @@ struct Tap: ParsableCommand {
         var turn = try FlowRecordTail(
             workload: workload, paths: options.directories.paths, json: options.json)
         while true {
-            try StandardOutput.write(Array(turn.newLines().utf8))
+            try StandardOutput.write(Array(turn.readNewEventsAsText().utf8))
             usleep(50_000)
         }
     }
@@ -64,7 +64,7 @@ struct FlowRecordTail {
     }
 
     /// Returns the formatted events that were recorded since the last call.
-    mutating func newLines() -> String {
+    mutating func readNewEventsAsText() -> String {
         for file in FlowRecordTail.activeRecordFiles(workload, paths) where followers[file.path] == nil {
             followers[file.path] = (file, FlowRecordFileFollower(path: file.path, fromEnd: false))
         }

@@ -41,7 +41,7 @@ struct Top: Command {
     func run() throws {
         if once || options.json { return try makeOutput().emit() }
         let isTerminal = isatty(STDOUT_FILENO) == 1
-        var view = try makeDomainView()
+        var view = try makeDomainQuerySession()
         var own = TopReportSampler(paths: view.paths, workload: subject.workload)
         let milliseconds = Int(interval * 1_000)
         let query = HostToHostQuery(
@@ -74,12 +74,12 @@ struct Top: Command {
                 + silent.map { "\($0) is not responding\n" }.joined()
             // Move the cursor home, draw, and erase below: clearing the screen would flicker.
             let frame = isTerminal ? "\u{1B}[H" + Top.fittedToTerminal(table) + "\u{1B}[J" : table + "\n"
-            if !isTerminal { view.printWarning() }
+            if !isTerminal { view.printPendingWarning() }
             try StandardOutput.write(Array(frame.utf8))
         }
     }
 
-    private func makeDomainView() throws -> DomainQuerySession {
+    private func makeDomainQuerySession() throws -> DomainQuerySession {
         let paths = options.directories.paths
         return try DomainQuerySession(hosts.value, paths, about: subject.workload) {
             InspectionQueryHandler(paths: paths).knowsWorkload(subject.workload ?? "")
@@ -87,7 +87,7 @@ struct Top: Command {
     }
 
     func makeOutput() throws -> CommandOutput {
-        var view = try makeDomainView()
+        var view = try makeDomainQuerySession()
         let reports: [(host: String?, report: JSON)] = try TopReportSampler.collectReports(
             of: subject.workload, in: &view)
         let list = JSON.list(
@@ -125,7 +125,9 @@ struct Top: Command {
         )
         .joined()
         var table = Table(TopReportSampler.titles + (hasHosts ? ["HOST"] : []))
-        let shown: [JSON] = rows.filter { subject.workload != nil || !fold.hides($0["WORKLOAD"].text ?? "") }
+        let shown: [JSON] = rows.filter {
+            subject.workload != nil || !fold.hidesSystemWorkload($0["WORKLOAD"].text ?? "")
+        }
         for row in shown {
             table.addRow((TopReportSampler.titles + (hasHosts ? ["host"] : [])).map { row[$0].text ?? "-" })
         }
@@ -134,7 +136,7 @@ struct Top: Command {
         }
         return machines + troubles
             + "\(rows.count) instances, \(open) flows open, \(WallTime.rfc3339(seconds: WallTime.currentSeconds()))\n"
-            + table.text + fold.hiddenWorkloadsNote(count: rows.count - shown.count)
+            + table.text + fold.hiddenWorkloadsFooter(count: rows.count - shown.count)
             + RequestsReport.tableText(
                 RequestsReport.mergedRows(fromHostReports: reports), ownHost: hasHosts ? own : nil)
     }

@@ -27,7 +27,7 @@ struct Trace: Command {
             throw CommandError(
                 "\"\(flow)\" is not a valid flow ID", fix: "specify 4 to 32 hexadecimal digits", exitCode: 64)
         }
-        let (search, unread) = try searchFlows()
+        let (search, unread) = try findFlowsMatchingIDPrefix()
         let traces = search.traces.values.sorted { $0.id < $1.id }
         guard let trace = traces.first else {
             throw CommandError(
@@ -52,10 +52,10 @@ struct Trace: Command {
     }
 
     /// Searches for the flows whose id starts with the given prefix. Also returns the files that couldn't be read.
-    private func searchFlows() throws -> (search: FlowSearch, unread: [String]) {
+    private func findFlowsMatchingIDPrefix() throws -> (search: FlowSearch, unread: [String]) {
         var search = FlowSearch(prefix: flow)
         let wanted = Array("\"flow_id\":\"\(flow.lowercased())".utf8)
-        let unread = records.recordFiles(options.directories.paths).forEachLineReturningUnreadablePaths {
+        let unread = records.flowRecordFiles(options.directories.paths).forEachLineReturningUnreadablePaths {
             file, line in
             let isWanted = wanted.withUnsafeBytes { line.index(of: $0) != nil }
             guard isWanted, let json = JSON(parsing: Array(line)) else { return }

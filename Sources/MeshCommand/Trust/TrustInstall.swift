@@ -34,7 +34,7 @@ struct TrustInstall: Command {
                 "\(grant) isn't a trust grant (a host's signed certificate file): \(error)",
                 fix: "create it with mesh trust sign")
         }
-        let secret = try requestedKey(paths)
+        let secret = try readCertificateRequestKey(paths)
         let key = SigningKeyPair(seed: secret)
         if let objection = given.validationError(
             forIssuerKey: key.publicKey, at: KeyFiles.nowInWholeSeconds())
@@ -43,11 +43,13 @@ struct TrustInstall: Command {
         }
         let current = try StoredTrustState(paths)
         let isSameDomain = current?.bundle.id == given.bundle.id
-        if !isSameDomain { try TrustDomainSwitch.requireNoRunningWorkloads(paths) }
-        if isSameDomain { return try renewIssuer(given, secret, paths) }
-        TrustDomainSwitch.stopNode(paths)
-        try TrustDomainSwitch.moveDomainFilesAside(paths, current)
-        try TrustDomainSwitch.installGrant(given, issuerKey: secret, paths)
+        if !isSameDomain { try TrustDomainMigration.requireNoRunningWorkloads(paths) }
+        if isSameDomain {
+            return try installRenewedIssuerCertificate(grant: given, secret: secret, paths: paths)
+        }
+        TrustDomainMigration.stopNode(paths)
+        try TrustDomainMigration.moveDomainFilesAside(paths, current)
+        try TrustDomainMigration.installTrustGrant(given, issuerKey: secret, paths)
         if options.json {
             let facts: JSON = .object([
                 "host": .text(given.issuer.identity?.description ?? ""),
@@ -63,8 +65,8 @@ struct TrustInstall: Command {
     }
 
     /// Installs a new issuer certificate of this host's domain. The node and workloads keep running.
-    private func renewIssuer(
-        _ given: IssuerCertificateGrant, _ secret: SecretBytes, _ paths: MeshPaths
+    private func installRenewedIssuerCertificate(
+        grant given: IssuerCertificateGrant, secret: SecretBytes, paths: MeshPaths
     ) throws(CommandError) -> CommandOutput {
         let current = try StoredTrustState(paths)?.bundle
         let bundle = current.map { $0.sequence > given.bundle.sequence ? $0 : given.bundle } ?? given.bundle
@@ -82,15 +84,16 @@ struct TrustInstall: Command {
         // may contain that root too.
         let since = current.map { $0.roster.founding.count > 1 ? $0.sequence : 0 } ?? 0
         if isKnown,
-            let answer = try rehearsal.preflightReport("install", .issuer(root, bundle: since), instances)
+            let answer = try rehearsal.reportIfDryRunOrRejected(
+                "install", .issuer(root, bundle: since), instances)
         {
             return answer
         }
-        if let answer = try bundlePreflightReport(of: bundle, instances) { return answer }
+        if let answer = try bundleInstallPreflightReport(for: bundle, instances: instances) { return answer }
         let given = IssuerCertificateGrant(
             bundle: bundle, discoveryKey: given.discoveryKey, issuer: given.issuer)
-        try TrustLock.withLock(paths) { () throws(CommandError) in
-            try TrustDomainSwitch.installGrant(given, issuerKey: secret, paths)
+        try TrustFilesLock.withLock(paths) { () throws(CommandError) in
+            try TrustDomainMigration.installTrustGrant(given, issuerKey: secret, paths)
         }
         return try rehearsal.renewCertificatesAndReport(
             instances, stage: "install",
@@ -123,9 +126,9 @@ struct TrustInstall: Command {
                 fix: "renew the issuer first: mesh trust request, sign and install")
         }
         let instances = try Instance.allRunning(in: paths)
-        if let answer = try bundlePreflightReport(of: bundle, instances) { return answer }
-        let left = try signAgain(under: bundle, paths)
-        try TrustLock.withLock(paths) { () throws(CommandError) in
+        if let answer = try bundleInstallPreflightReport(for: bundle, instances: instances) { return answer }
+        let left = try signPolicyAndOrdersAgain(under: bundle, paths: paths)
+        try TrustFilesLock.withLock(paths) { () throws(CommandError) in
             try KeyFiles.writeAtomically(paths.trustBundleFile, bundle.encoded)
         }
         var answer = try rehearsal.renewCertificatesAndReport(
@@ -138,15 +141,17 @@ struct TrustInstall: Command {
     /// remaining root certifies this host's keys.
     ///
     /// - Returns: a note about the workloads that this host couldn't sign again.
-    private func signAgain(under bundle: TrustBundle, _ paths: MeshPaths) throws(CommandError) -> String {
+    private func signPolicyAndOrdersAgain(under bundle: TrustBundle, paths: MeshPaths) throws(CommandError)
+        -> String
+    {
         func isEnding(_ certificate: Certificate) -> Bool {
             bundle.signingRoot(of: certificate) == nil
         }
         do {
             if let key = try? PolicyKey.loadInstalled(paths), !isEnding(key.certificate) {
-                try SignatureRenewal.signPolicyAgain(paths, where: isEnding)
+                try OrderAndPolicyResigner.signPolicyAgainIfKeyIsEnding(paths, where: isEnding)
             }
-            let left = try SignatureRenewal.signOrdersAgain(paths, where: isEnding)
+            let left = try OrderAndPolicyResigner.signDeploymentOrdersAgain(paths, where: isEnding)
             guard !left.isEmpty else { return "" }
             return Table.sanitized(
                 "mesh: \(left.joined(separator: ", ")) depended on a root that was removed: apply it "
@@ -161,15 +166,16 @@ struct TrustInstall: Command {
         }
     }
 
-    private func bundlePreflightReport(of bundle: TrustBundle, _ instances: [Instance]) throws(CommandError)
+    private func bundleInstallPreflightReport(for bundle: TrustBundle, instances: [Instance])
+        throws(CommandError)
         -> CommandOutput?
     {
-        try rehearsal.preflightReport(
+        try rehearsal.reportIfDryRunOrRejected(
             "install", .roots(bundle.roots.map { $0.signingKey.keyID.hex }), instances)
     }
 
     /// Returns the private key of the pending certificate request, or the issuer's existing key for a renewal.
-    private func requestedKey(_ paths: MeshPaths) throws(CommandError) -> SecretBytes {
+    private func readCertificateRequestKey(_ paths: MeshPaths) throws(CommandError) -> SecretBytes {
         for file in [paths.requestedKeyFile, paths.issuerKeyFile] where FileStatus(file) != nil {
             return try KeyFiles.readKey(file)
         }

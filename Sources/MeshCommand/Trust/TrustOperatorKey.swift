@@ -48,7 +48,7 @@ struct TrustOperatorKey: Command {
                     "cannot install \(install): \(objection)", fix: "create and sign a new request")
             }
             try KeyFiles.writeAtomically(paths.placementCertificateFile, certificate.encoded)
-            return output(certificate)
+            return makeSuccessOutput(for: certificate)
         }
         guard files.hasRootKey else {
             try KeyFiles.create(out, KeyFiles.certificateRequest(.placement, key, files.bundle, paths))
@@ -71,10 +71,10 @@ struct TrustOperatorKey: Command {
         let made = try OperatorKey.create(
             paths, files.bundle, by: root,
             for: patterns.isEmpty ? [.everything] : patterns, days: 365)
-        return output(made.certificate)
+        return makeSuccessOutput(for: made.certificate)
     }
 
-    private func output(_ certificate: Certificate) -> CommandOutput {
+    private func makeSuccessOutput(for certificate: Certificate) -> CommandOutput {
         let names = certificate.contents.names.map(\.description)
         let end = WallTime.rfc3339(seconds: Int(certificate.notAfter.seconds))
         return options.json

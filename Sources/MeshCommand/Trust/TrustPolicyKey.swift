@@ -43,17 +43,19 @@ struct TrustPolicyKey: Command {
         }
         if let install { return try installCertificate(install, files.bundle, paths) }
         let key = try PolicyKey.loadOrCreateKeyPair(paths)
-        guard let root = try rootKey(files, paths) else { return try writeRequest(key, files.bundle, paths) }
+        guard let root = try rootKey(files, paths) else {
+            return try writeSigningRequest(key, files.bundle, paths)
+        }
         let certificate = try KeyFiles.issueCertificate(
             kind: .policy, key: key.publicKey, bundle: files.bundle, signedBy: root,
             host: files.issuer?.signingKey.keyID, days: days
         )
-        return try saveCertificate(certificate, files.bundle, paths)
+        return try savePolicyKeyCertificate(certificate, files.bundle, paths)
     }
 
     /// Signs a certificate for this host's policy key, valid for 365 days, with the root key on this host. A new policy key is
     /// created if the old one is missing or was revoked.
-    static func certifyAgain(_ files: StoredTrustState, _ paths: MeshPaths) throws {
+    static func renewPolicyKeyCertificate(_ files: StoredTrustState, _ paths: MeshPaths) throws {
         let root = SigningKeyPair(seed: try KeyFiles.readKey(paths.rootKeyFile))
         let certificate = try KeyFiles.issueCertificate(
             kind: .policy, key: try PolicyKey.loadOrCreateKeyPair(paths).publicKey, bundle: files.bundle,
@@ -83,7 +85,7 @@ struct TrustPolicyKey: Command {
         return key
     }
 
-    private func writeRequest(_ key: SigningKeyPair, _ bundle: TrustBundle, _ paths: MeshPaths) throws
+    private func writeSigningRequest(_ key: SigningKeyPair, _ bundle: TrustBundle, _ paths: MeshPaths) throws
         -> CommandOutput
     {
         try KeyFiles.create(out, KeyFiles.certificateRequest(.policy, key, bundle, paths))
@@ -115,10 +117,10 @@ struct TrustPolicyKey: Command {
         if let objection = PolicyKey.validationError(certificate, key.publicKey, bundle, revoked) {
             throw CommandError("cannot install \(file): \(objection)", fix: "create and sign a new request")
         }
-        return try saveCertificate(certificate, bundle, paths)
+        return try savePolicyKeyCertificate(certificate, bundle, paths)
     }
 
-    private func saveCertificate(
+    private func savePolicyKeyCertificate(
         _ certificate: Certificate, _ bundle: TrustBundle, _ paths: MeshPaths
     ) throws(CommandError) -> CommandOutput {
         try KeyFiles.writeAtomically(paths.policyCertificateFile, certificate.encoded)

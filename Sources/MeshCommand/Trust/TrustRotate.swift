@@ -47,13 +47,16 @@ struct RotationOptions: ParsableArguments {
 
     /// Checks a stage of a root key rotation against this host's workloads. With `--root DIRECTORY`, no workload is checked,
     /// because the stage then changes only the files in that directory.
-    func dryRun(_ stage: String, _ change: RotationDryRun.Change) throws(CommandError) -> CommandOutput? {
-        try rehearsal.preflightReport(stage, change, isLocal ? try Instance.allRunning(in: paths) : [])
+    func preflightRotationStage(_ stage: String, _ change: RootRotationDryRun.RootRotation)
+        throws(CommandError) -> CommandOutput?
+    {
+        try rehearsal.reportIfDryRunOrRejected(
+            stage, change, isLocal ? try Instance.allRunning(in: paths) : [])
     }
 
     /// Signs the policy and the deployment orders again if their signing keys aren't certified by one of `roots`. All other root
     /// certificates will be removed.
-    func signAgain(under roots: [Certificate]) throws {
+    func reSignPolicyAndOrders(underRoots roots: [Certificate]) throws {
         guard let files = try StoredTrustState(paths) else { return }
         func isEnding(_ certificate: Certificate) -> Bool {
             !roots.contains { certificate.isSigned(by: $0.signingKey) }
@@ -65,15 +68,15 @@ struct RotationOptions: ParsableArguments {
                 paths, files.bundle, by: root, for: key.certificate.contents.names, days: 365)
         }
         if let key = try? PolicyKey.loadInstalled(paths), isEnding(key.certificate) {
-            try TrustPolicyKey.certifyAgain(files, paths)
+            try TrustPolicyKey.renewPolicyKeyCertificate(files, paths)
         }
-        try SignatureRenewal.signOrdersAgain(paths, where: isEnding)
+        try OrderAndPolicyResigner.signDeploymentOrdersAgain(paths, where: isEnding)
         if try StoredPolicyReader.allPolicies(paths).contains(where: { isEnding($0.certificate) }),
             FileStatus(paths.policyCertificateFile) == nil
         {
-            try TrustPolicyKey.certifyAgain(files, paths)
+            try TrustPolicyKey.renewPolicyKeyCertificate(files, paths)
         }
-        try SignatureRenewal.signPolicyAgain(paths, where: isEnding)
+        try OrderAndPolicyResigner.signPolicyAgainIfKeyIsEnding(paths, where: isEnding)
     }
 
     func finishStage(_ stage: String, _ what: String, _ bundle: TrustBundle) throws(CommandError)
@@ -97,10 +100,10 @@ struct DryRunOptions: ParsableArguments {
 
     /// Checks whether a change would disconnect workloads. Returns the report for a dry run or a rejected stage, or nil if the
     /// stage may proceed.
-    func preflightReport(
-        _ stage: String, _ change: RotationDryRun.Change, _ instances: [Instance]
+    func reportIfDryRunOrRejected(
+        _ stage: String, _ change: RootRotationDryRun.RootRotation, _ instances: [Instance]
     ) throws(CommandError) -> CommandOutput? {
-        let rehearsal = RotationDryRun(change, SidecarCertificateReport.fetch(instances))
+        let rehearsal = RootRotationDryRun(change, SidecarCertificateReport.fetch(instances))
         let isRefused = !rehearsal.problems.isEmpty && !force
         guard isRehearsal || isRefused else { return nil }
         let exitCode: Int32 = rehearsal.problems.isEmpty ? 0 : 1
@@ -130,7 +133,7 @@ struct DryRunOptions: ParsableArguments {
             _ = node.receive(within: 5)
         }
         var outcomes = InstanceCommandResults(json: report.json)
-        for (instance, result) in zip(instances, CertificateRenewalRequest.renewAndWait(instances)) {
+        for (instance, result) in zip(instances, SidecarCertificateRenewal.renewAndWait(instances)) {
             switch result {
             case .success(let json):
                 let version: Int = json["bundle"].integer ?? 0

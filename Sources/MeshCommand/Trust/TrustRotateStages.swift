@@ -28,7 +28,9 @@ struct TrustRotateAdd: Command {
                 "the bundle has \(bundle.roster.founding.count) roots: a rotation is in progress",
                 fix: "finish the rotation; mesh trust show prints its stage")
         }
-        if let answer = try options.dryRun("add", .roots(bundle.roots.map { $0.signingKey.keyID.hex })) {
+        if let answer = try options.preflightRotationStage(
+            "add", .roots(bundle.roots.map { $0.signingKey.keyID.hex }))
+        {
             return answer
         }
         let secret = try KeyFiles.randomKey()
@@ -45,16 +47,18 @@ struct TrustRotateAdd: Command {
         } catch { throw CommandError("cannot create a root certificate: \(error)", fix: "check the clock") }
         // Write the key before the trust bundle, because the rotation couldn't continue if the bundle had a root whose key was lost.
         try KeyFiles.writeAtomically(root.nextKeyFile, secret.withUnsafeBytes { Array($0) })
-        try replaceTrustBundle(following, root)
+        try replaceTrustBundle(with: following, inRootDirectory: root)
         return try options.finishStage(
             "add",
             "added the new root key \(key.publicKey.keyID.hex) to \(bundle.trustDomain); next: mesh trust rotate sign"
                 + (options.isLocal ? "" : "\nOn each host first: mesh trust install \(out)"), following)
     }
 
-    private func replaceTrustBundle(_ bundle: TrustBundle, _ root: RootKeyDirectory) throws(CommandError) {
+    private func replaceTrustBundle(with bundle: TrustBundle, inRootDirectory root: RootKeyDirectory)
+        throws(CommandError)
+    {
         guard options.isLocal else { return try root.replaceBundle(bundle, exportingTo: out) }
-        try TrustLock.withLock(options.paths) { () throws(CommandError) in
+        try TrustFilesLock.withLock(options.paths) { () throws(CommandError) in
             try root.replaceBundle(bundle, exportingTo: nil)
         }
     }
@@ -76,7 +80,7 @@ struct TrustRotateSign: Command {
                 "no rotation is in progress: the trust bundle has only one root certificate",
                 fix: "run mesh trust rotate add first")
         }
-        if let answer = try options.dryRun(
+        if let answer = try options.preflightRotationStage(
             "sign", .issuer(newest.signingKey.keyID.hex, bundle: bundle.sequence))
         {
             return answer
@@ -90,13 +94,13 @@ struct TrustRotateSign: Command {
                 fix: "restore the directory from a backup")
         }
         let change = { () throws(CommandError) in
-            if options.isLocal { try signIssuer(key) }
+            if options.isLocal { try reissueHostIssuerCertificate(signedBy: key) }
             guard !isSwapped else { return }
             try KeyFiles.move(root.rootKeyFile, root.oldKeyFile)
             try KeyFiles.move(root.nextKeyFile, root.rootKeyFile)
         }
-        if options.isLocal { try TrustLock.withLock(options.paths, change) } else { try change() }
-        if options.isLocal { try options.signAgain(under: [newest]) }
+        if options.isLocal { try TrustFilesLock.withLock(options.paths, change) } else { try change() }
+        if options.isLocal { try options.reSignPolicyAndOrders(underRoots: [newest]) }
         return try options.finishStage(
             "sign",
             options.isLocal
@@ -105,7 +109,7 @@ struct TrustRotateSign: Command {
                     + " then here: mesh trust rotate remove", bundle)
     }
 
-    private func signIssuer(_ key: SigningKeyPair) throws(CommandError) {
+    private func reissueHostIssuerCertificate(signedBy key: SigningKeyPair) throws(CommandError) {
         guard var contents = try StoredTrustState(options.paths)?.issuer?.contents else {
             throw CommandError("this host has no issuer certificate", fix: "the next launch creates one")
         }
@@ -146,19 +150,21 @@ struct TrustRotateRemove: Command {
         }
         // Keep this rotation's new root certificate, and the roots of other managers.
         let staying = bundle.roots.filter { $0 == newest || !bundle.roster.founding.contains($0) }
-        if let answer = try options.dryRun("remove", .roots(staying.map { $0.signingKey.keyID.hex })) {
+        if let answer = try options.preflightRotationStage(
+            "remove", .roots(staying.map { $0.signingKey.keyID.hex }))
+        {
             return answer
         }
         // Sign the policy and the deployment orders again, because other operators may have signed some under the old root since
         // the rotation's previous stage.
-        if options.isLocal { try options.signAgain(under: staying) }
+        if options.isLocal { try options.reSignPolicyAndOrders(underRoots: staying) }
         let following: TrustBundle
         do { following = try bundle.nextBundle(replacingFoundingRootsWith: [newest]) } catch {
             throw CommandError(
                 "cannot create the new trust bundle: \(error)", fix: "restore the directory from a backup")
         }
         if options.isLocal {
-            try TrustLock.withLock(options.paths) { () throws(CommandError) in
+            try TrustFilesLock.withLock(options.paths) { () throws(CommandError) in
                 try root.replaceBundle(following, exportingTo: nil)
             }
         } else {

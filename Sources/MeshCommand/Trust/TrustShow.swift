@@ -26,10 +26,11 @@ struct TrustShow: Command {
                         + "a local one.\n",
                 exitCode: 1)
         }
-        return CommandOutput(text: options.json ? "\(TrustShow.json(files))\n" : TrustShow.text(files))
+        return CommandOutput(
+            text: options.json ? "\(TrustShow.formatAsJSON(files))\n" : TrustShow.formatAsText(files))
     }
 
-    private static func text(_ files: StoredTrustState) -> String {
+    private static func formatAsText(_ files: StoredTrustState) -> String {
         var facts = Table(["", ""])
         facts.addRow(["trust domain", files.bundle.trustDomain])
         facts.addRow(["id", files.bundle.id.description])
@@ -65,7 +66,7 @@ struct TrustShow: Command {
         return String(facts.text.dropFirst())
     }
 
-    private static func json(_ files: StoredTrustState) -> JSON {
+    private static func formatAsJSON(_ files: StoredTrustState) -> JSON {
         func certificate(_ certificate: Certificate) -> JSON {
             .object([
                 "identity": certificate.identity.map { .text($0.description) } ?? .null,

@@ -140,14 +140,16 @@ final class DomainUpgrade {
         return try CommandError.withHostPrefix(host) {
             if !files.isEmpty { try sendRequest(host, request.replacingStep(with: .receive)) { _ in } }
             try sendRequest(host, request.replacingStep(with: .start)) { _ in }
-            let end = try followProgress(host, request.replacingStep(with: .follow))
+            let end = try followUpgradeUntilDone(on: host, firstRequest: request.replacingStep(with: .follow))
             if let what = end["what"].text { throw CommandError(what, fix: end["fix"].text ?? "") }
             return end["leaders"].integer ?? 0
         }
     }
 
     /// Prints a host's upgrade progress until it finishes, and returns its final report.
-    private func followProgress(_ host: String, _ first: UpgradeStepRequest) throws -> JSON {
+    private func followUpgradeUntilDone(on host: String, firstRequest first: UpgradeStepRequest) throws
+        -> JSON
+    {
         var (request, heardAt) = (first, MonotonicTime.millisecondsExcludingSuspend())
         var end: JSON?
         while true {

@@ -17,5 +17,5 @@ struct ViewOptions: ParsableArguments {
 
 extension DomainQuerySession {
     /// Prints the pending warning to standard error immediately, for long-running commands.
-    mutating func printWarning() { StandardError.write(takeAccumulatedWarnings()) }
+    mutating func printPendingWarning() { StandardError.write(takeAccumulatedWarnings()) }
 }

@@ -50,7 +50,7 @@ struct VolumeAccept: Command {
                     + "by missing or outdated data, so there is nothing to accept", fix: "see mesh ps")
         }
         try VolumeRecovery.unblockVolumesWithCurrentData(of: group, hosts)
-        return VolumeOutcome(
+        return VolumeCommandResult(
             ManagedVolume(held.volume, in: options.directories.paths),
             OutcomeText("accepted with its current contents", json: "is accepted as it is")
         ).makeOutput(json: options.json)
@@ -63,12 +63,13 @@ struct VolumeAccept: Command {
         var outcomes = WorkloadOutcomes()
         for member in try VolumeSplitResolution.groupOfServicesSharingVolumes(split, hosts).members
         where !member.isStopped {
-            outcomes.add(member.spec.workload, try hosts.waitUntilPlaced(member.spec.workload), hosts)
+            outcomes.addDeploymentOutcome(
+                of: member.spec.workload, try hosts.waitUntilPlaced(member.spec.workload), hosts: hosts)
         }
         let started: CommandOutput = outcomes.output(json: options.json)
         guard started.exitCode == 0 else { return started }
         let others: String = split.hosts.filter { $0 != host }.joined(separator: ", ")
-        return VolumeOutcome(
+        return VolumeCommandResult(
             ManagedVolume(split.volume, in: options.directories.paths),
             OutcomeText(
                 "now stored on \(host); the conflicting data on \(others) will be set aside under another name",

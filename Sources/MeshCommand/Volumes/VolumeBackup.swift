@@ -68,7 +68,7 @@ struct VolumeBackup: Command {
             doubt = "some files changed during the backup"
         }
         let size: String = HumanReadable.bytes(FileStatus(file)?.size)
-        var outcome = VolumeOutcome(
+        var outcome = VolumeCommandResult(
             volume, OutcomeText("backed up to \(file), \(size)", json: "is in \(file), \(size)"))
         if !doubt.isEmpty {
             outcome.warning =
@@ -93,7 +93,7 @@ struct VolumeBackup: Command {
                 fix: "specify a file, or add backup: to the service's file", exitCode: 64)
         }
         try backup.run(isForced: true, acceptsNewRepository: newRepository)
-        return VolumeOutcome(volume, OutcomeText("backed up", json: "is backed up")).makeOutput(
+        return VolumeCommandResult(volume, OutcomeText("backed up", json: "is backed up")).makeOutput(
             json: options.json)
     }
 

@@ -17,7 +17,7 @@ struct VolumeCommand: ParsableCommand {
 }
 
 /// The result of a command for a volume.
-struct VolumeOutcome {
+struct VolumeCommandResult {
     private let volume: ManagedVolume
     private let outcome: OutcomeText
     var warning = ""

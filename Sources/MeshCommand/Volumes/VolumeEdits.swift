@@ -52,17 +52,18 @@ struct VolumeEdits: Command {
         let paths: MeshPaths = options.directories.paths
         let target = try BindMountEditTarget(volume, paths)
         let bind: BindMountWithDataElsewhere = target.relocatedBindMount(
-            forDirectory: try editedDirectory(of: target, paths))
+            forDirectory: try directoryContainingEdits(of: target, paths))
         let edits = BindMountEditSender(bind, paths)
         if discard {
-            return output(try edits.resolveConflictsInFavorOfService().map { ($0, "discarded") }, bind)
+            return formatEditedFiles(
+                try edits.resolveConflictsInFavorOfService().map { ($0, "discarded") }, of: bind)
         }
         let chosen: [String] = try files.map { try relativePath($0, in: bind) }
         let found: BindMountWithDataElsewhere.LocalEdits = edits.previewEditsAndConflicts(
             treatingAsEdited: chosen)
-        let advice = BlockedEditAdvice(
+        let advice = BlockedBindMountEditAdvice(
             bind, target.mount, here: ImageServerWorkload.localHostName(paths) ?? "")
-        guard found.obstacle.isEmpty else { throw advice.error(of: found) }
+        guard found.obstacle.isEmpty else { throw advice.blockedEditsError(for: found) }
         guard !found.isTooLarge else {
             throw CommandError(
                 "\(bind.directory) has more than \(BindMountWithDataElsewhere.LocalEdits.filesMaximum) files",
@@ -72,9 +73,9 @@ struct VolumeEdits: Command {
         for file in found.conflicts { states[file] = deliver ? "delivered" : "conflict" }
         for file in found.openFiles { states[file] = "in use" }
         for file in found.databases { states[file] = "database" }
-        var result: CommandOutput = output(
+        var result: CommandOutput = formatEditedFiles(
             found.files.map { ($0, states[$0] ?? (deliver ? "delivered" : "pending")) }
-                + found.differing.map { ($0, "differs") }, bind)
+                + found.differing.map { ($0, "differs") }, of: bind)
         if !found.differing.isEmpty {
             result.warning =
                 "note: a file that differs without an edit is replaced only with --deliver --file PATH\n"
@@ -82,10 +83,10 @@ struct VolumeEdits: Command {
         guard deliver else { return result }
         var rest: BindMountWithDataElsewhere.LocalEdits = found
         (rest.conflicts, rest.reverted, rest.databases) = ([], [], [])
-        guard rest.openFiles.isEmpty else { throw advice.error(of: rest) }
+        guard rest.openFiles.isEmpty else { throw advice.blockedEditsError(for: rest) }
         try edits.deliverEditsOverwritingConflicts(treatingAsEdited: chosen)
         rest.databases = found.databases
-        if !rest.databases.isEmpty, case (let what, let fix) = advice.blockingProblem(with: rest) {
+        if !rest.databases.isEmpty, case (let what, let fix) = advice.mostSeriousProblem(with: rest) {
             result.warning += Table.sanitized("mesh: \(CommandError(what, fix: fix))") + "\n"
             result.exitCode = 1
         }
@@ -95,7 +96,7 @@ struct VolumeEdits: Command {
     private func relativePath(_ file: String, in bind: BindMountWithDataElsewhere) throws(CommandError)
         -> String
     {
-        let typed: String = MountRoles.absolutePath(file, in: FilePath.resolvingSymlinks("."))
+        let typed: String = MountRoleAssigner.absolutePath(file, in: FilePath.resolvingSymlinks("."))
         // Resolve only the parent directory, because the file itself may be a symbolic link, which is delivered as a link.
         let path: String =
             FilePath.resolvingSymlinks(FilePath.directory(of: typed)) + "/"
@@ -108,11 +109,16 @@ struct VolumeEdits: Command {
         return String(path.dropFirst(root.count + 1))
     }
 
-    private func editedDirectory(of target: BindMountEditTarget, _ paths: MeshPaths) throws -> String {
-        if let directory { return MountRoles.absolutePath(directory, in: FilePath.resolvingSymlinks(".")) }
-        if let project = try CurrentProjectNames(paths), volume.hasPrefix(project.namespace + "/"),
+    private func directoryContainingEdits(of target: BindMountEditTarget, _ paths: MeshPaths) throws -> String
+    {
+        if let directory {
+            return MountRoleAssigner.absolutePath(directory, in: FilePath.resolvingSymlinks("."))
+        }
+        if let project = try ProjectNameQualifier(paths), volume.hasPrefix(project.namespace + "/"),
             let checkout = project.checkout,
-            let found = target.mount.map({ MountRoles.directory(ofBind: $0, in: checkout) })
+            let found = target.mount.map({
+                MountRoleAssigner.bindMountDirectory(of: $0, inCheckout: checkout)
+            })
                 ?? project.bindDirectory(forVolume: volume)
         {
             return found
@@ -127,7 +133,9 @@ struct VolumeEdits: Command {
         return origin.path
     }
 
-    private func output(_ files: [(path: String, state: String)], _ bind: BindMountWithDataElsewhere)
+    private func formatEditedFiles(
+        _ files: [(path: String, state: String)], of bind: BindMountWithDataElsewhere
+    )
         -> CommandOutput
     {
         guard !options.json else {

@@ -86,8 +86,11 @@ struct VolumeList: Command {
             where !note.isEmpty {
                 notes += Table.sanitized("\(row.volume): \(note)") + "\n"
             }
-            let facts = VolumeList.json(row, copies, trouble, takeover, record?.takeover)
-                .addingMembers(["path": binds[row.volume].map(JSON.text) ?? .null])
+            let facts = VolumeList.volumeJSON(
+                row, copies: copies, problem: trouble, takeoverReport: takeover,
+                lastTakeover: record?.takeover
+            )
+            .addingMembers(["path": binds[row.volume].map(JSON.text) ?? .null])
             if row.directory == nil { elsewhere.append(facts) } else { here.append(facts) }
         }
         guard !options.json else {
@@ -145,9 +148,9 @@ struct VolumeList: Command {
         return rows
     }
 
-    private static func json(
-        _ row: Row, _ copies: [(host: String, record: VolumeRecord)], _ trouble: String,
-        _ takeover: TakeoverReport?, _ last: VolumeRecord.TakeoverRecord?
+    private static func volumeJSON(
+        _ row: Row, copies: [(host: String, record: VolumeRecord)], problem trouble: String,
+        takeoverReport takeover: TakeoverReport?, lastTakeover last: VolumeRecord.TakeoverRecord?
     )
         -> JSON
     {

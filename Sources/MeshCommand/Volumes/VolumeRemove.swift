@@ -23,7 +23,9 @@ struct VolumeRemove: Command {
 
 extension VolumeRemover {
     func makeOutput(json: Bool) -> CommandOutput {
-        let lines: [String] = outcomes.map { VolumeOutcome($0.volume, $0.text).makeOutput(json: json).text }
+        let lines: [String] = outcomes.map {
+            VolumeCommandResult($0.volume, $0.text).makeOutput(json: json).text
+        }
         return CommandOutput(text: lines.joined(), warning: warning)
     }
 }

@@ -43,26 +43,26 @@ struct VolumeRestore: Command {
 
     func validate() throws {
         guard backup || at == nil else { throw ValidationError("--at requires --backup") }
-        _ = try backupChoice()
+        _ = try selectedBackup()
     }
 
     func makeOutput() throws -> CommandOutput {
         let source: VolumeRestoration.RestoreSource =
-            backup ? .backup(place: file, try backupChoice()) : file.map { .file($0) } ?? .copy
+            backup ? .backup(place: file, try selectedBackup()) : file.map { .file($0) } ?? .copy
         if source == .copy, let loss = try VolumeRollbackWarning(volume, options.directories.paths) {
-            try Confirmation.ask(loss.text, isConfirmed: yes)
+            try ConfirmationPrompt.ask(loss.text, isConfirmed: yes)
         }
         let done = try VolumeRestoration(of: volume, from: source, options.directories.value)
         return CommandOutput(
             text: done.restored.map {
-                VolumeOutcome($0.volume, $0.outcome).makeOutput(json: options.json).text
+                VolumeCommandResult($0.volume, $0.outcome).makeOutput(json: options.json).text
             }
             .joined(),
             exitCode: done.isInEffect ? 0 : 1,
             warning: done.remarks.map { Table.sanitized("mesh: \($0)") + "\n" }.joined())
     }
 
-    private func backupChoice() throws -> BackupCatalog.BackupSelector {
+    private func selectedBackup() throws -> BackupCatalog.BackupSelector {
         guard let at else { return .newest }
         let isUnixTime: Bool = at.count == 10 && at.allSatisfy(\.isNumber)
         if at.count >= 6, at.allSatisfy(\.isHexDigit), !isUnixTime { return .id(at.lowercased()) }

@@ -39,7 +39,7 @@ struct Why: Command {
         let paths = options.directories.paths
         var report = try RefusedConnectionsReport(about: workload, hosts: hosts.value, paths)
         if let workload, !report.knowsWorkload {
-            report.view.printWarning()
+            report.view.printPendingWarning()
             throw CommandError(
                 "the name \"\(workload)\" is unknown on this host",
                 fix: KnownWorkloadNames(paths, try Instance.allRunning(in: paths)).suggestion(for: workload)

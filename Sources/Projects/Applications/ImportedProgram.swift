@@ -1,5 +1,5 @@
 // A program read from another tool's file, such as a systemd unit or Procfile, described in mesh's terms. The parsers do no I/O
-// themselves, and receive `HostFacts` instead.
+// themselves, and receive `ImportHostEnvironment` instead.
 
 import Identity
 import Primitives
@@ -20,7 +20,7 @@ package struct ImportedProgram: Hashable, Sendable {
     /// The mesh config settings (keys and values) for the program, in the order of the source file.
     package var settings: [MeshConfigSetting] = []
     /// Notes about the lines that mesh can't apply as written.
-    package var notes: [FileNote] = []
+    package var notes: [FileLineDiagnostic] = []
 
     package init(name: String, command: [String]) {
         self.name = name
@@ -40,7 +40,8 @@ package struct ImportedProgram: Hashable, Sendable {
 
         /// Returns default settings that let programs reach each other as they could on a shared host. Omits the keys that
         /// `others` sets.
-        static func permissiveDefaults(unlessSetIn others: [MeshConfigSetting]) -> [MeshConfigSetting] {
+        static func settingsAllowingAllCallers(unlessSetIn others: [MeshConfigSetting]) -> [MeshConfigSetting]
+        {
             [("serves", "any"), ("accepts", "*")].filter { setting in !others.contains { $0.key == setting.0 }
             }
             .map { MeshConfigSetting(key: $0.0, value: $0.1, line: 1) }
@@ -49,7 +50,7 @@ package struct ImportedProgram: Hashable, Sendable {
 }
 
 /// An error or remark about one line of a file.
-package struct FileNote: Error, Hashable, Sendable {
+package struct FileLineDiagnostic: Error, Hashable, Sendable {
     /// The file's path, or nil for the file that the user specified.
     package let file: String?
     /// The line number, starting at 1.
@@ -68,7 +69,7 @@ package struct FileNote: Error, Hashable, Sendable {
 }
 
 /// The information about the host that the file parsers need.
-package struct HostFacts {
+package struct ImportHostEnvironment {
     package var hostName: String
     package var userName: String
     package var userID: UInt32
@@ -91,7 +92,7 @@ package struct HostFacts {
     }
 }
 
-extension HostFacts {
+extension ImportHostEnvironment {
     /// Looks up a user's group id and home directory in /etc/passwd.
     func passwdEntry(forUser name: String) -> (group: String, home: String)? {
         guard let file = read("/etc/passwd") else { return nil }

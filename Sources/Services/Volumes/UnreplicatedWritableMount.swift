@@ -1,6 +1,6 @@
 // A writable mount that mesh doesn't copy, move or back up, although the config doesn't exclude it. This happens if each instance
 // has its own mount. It also happens if the workload's deployment order, or a host's release, predates mount roles (see
-// `MountRoles`).
+// `MountRoleAssigner`).
 
 import Applications
 import HostClient
@@ -21,7 +21,7 @@ package enum UnreplicatedWritableMount: Hashable {
             let binds = image.volumes.compactMap { volume -> UnreplicatedWritableMount? in
                 guard case .path(let path) = volume.source, !volume.isReadOnly,
                     !stated.contains(volume.target),
-                    !MountRoles.isSystemPath(path, isReadOnly: false)
+                    !MountRoleAssigner.isSystemPath(path, isReadOnly: false)
                 else { return nil }
                 return .bind(path: path)
             }

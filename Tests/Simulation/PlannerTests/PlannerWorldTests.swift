@@ -22,7 +22,7 @@ struct PlannerWorldTests {
     }
 
     /// Each reverted fix with the invariant that it breaks, and a seed that shows it.
-    private static let planted: [(PlannerDefect, PlannerViolation.Invariant, UInt64)] = [
+    private static let planted: [(InjectedPlannerBug, PlannerViolation.Invariant, UInt64)] = [
         (.choosesHomesByMember, .oneHome, 3),
         (.ignoresSelection, .staysInSelection, 1),
         (.refusesLate, .refusalChangesNothing, 23),
@@ -49,7 +49,7 @@ struct PlannerWorldTests {
     }
 
     @Test("each invariant fails if its fix is reverted", arguments: planted)
-    func reverted(_ defect: PlannerDefect, _ invariant: PlannerViolation.Invariant, _ seed: UInt64) {
+    func reverted(_ defect: InjectedPlannerBug, _ invariant: PlannerViolation.Invariant, _ seed: UInt64) {
         var world = PlannerWorld()
         world.planner.defect = defect
         #expect(firstSeed(breaking: invariant, from: seed, world) == seed)
@@ -64,7 +64,7 @@ struct PlannerWorldTests {
 
     @Test("every defect and every invariant has its case")
     func isComplete() {
-        #expect(Set(Self.planted.map(\.0) + [.none]) == Set(PlannerDefect.allCases))
+        #expect(Set(Self.planted.map(\.0) + [.none]) == Set(InjectedPlannerBug.allCases))
         #expect(
             Set(Self.planted.map(\.1) + [.seesWhatItReplaces]) == Set(PlannerViolation.Invariant.allCases))
     }

@@ -12,7 +12,7 @@ struct PlannerCommand: CustomStringConvertible {
     enum Verb: Equatable {
         case up(waits: Bool, removesOrphans: Bool)
         case moveFromDocker
-        case change(LifecycleChange)
+        case change(LifecycleAction)
         case start
         case down(removesVolumes: Bool)
         case run
@@ -22,7 +22,7 @@ struct PlannerCommand: CustomStringConvertible {
     let file: ProjectFile
     /// Empty for the whole project.
     let names: [WorkloadName]
-    var docker: DockerImportProject?
+    var docker: ComposeProjectToImport?
 
     var description: String { "\(file.namespace): \(verb) \(names)" }
 
@@ -40,8 +40,8 @@ struct PlannerCommand: CustomStringConvertible {
         }
     }
 
-    func intent(in domain: PlannerDomain, isStaged: Bool, hasMoved: Bool) -> Intent {
-        var project = Project(file.services.map(file.workload))
+    func intent(in domain: PlannerDomain, isStaged: Bool, hasMoved: Bool) -> PlannerRequest {
+        var project = ResolvedProject(file.services.map(file.workload))
         (project.isStaged, project.departed) = (isStaged, departed(in: domain))
         var options = ApplyOptions()
         options.selection = Set(selection)
@@ -57,7 +57,7 @@ struct PlannerCommand: CustomStringConvertible {
         case .down(let removesVolumes): return .down(selection, volumes: removesVolumes ? file.volumes : [])
         case .run:
             let index: Int = file.services.firstIndex { $0.name == names[0] } ?? 0
-            return .run(RunIntent(project.workloads[index], of: project))
+            return .run(OneOffRunRequest(project.workloads[index], of: project))
         }
     }
 }
@@ -82,7 +82,7 @@ struct CommandRun {
     /// The lines that `--diff` would have printed for the first plan.
     private(set) var previews: [WorkloadName: String] = [:]
     private(set) var batches: Int = 0
-    private(set) var move: DockerImportPlan?
+    private(set) var move: DockerMigrationPlan?
     /// The orders as this command last saw or wrote them.
     private var seen: [WorkloadName: PlacementOrder.DeploymentAction] = [:]
 
@@ -116,8 +116,8 @@ struct CommandRun {
 
     /// Nil for a refusal.
     func plan(_ domain: PlannerDomain) -> ChangePlan? {
-        let intent: Intent = command.intent(in: domain, isStaged: isStaged, hasMoved: move != nil)
-        var facts: DomainFacts = domain.facts(on: manager)
+        let intent: PlannerRequest = command.intent(in: domain, isStaged: isStaged, hasMoved: move != nil)
+        var facts: PlannerInputFacts = domain.facts(on: manager)
         while true {
             switch world.planner.plan(intent, facts) {
             case .operations(let plan): return plan
@@ -157,7 +157,7 @@ struct CommandRun {
         return .next
     }
 
-    private mutating func place(_ batch: [PlannedOrder], _ domain: inout PlannerDomain)
+    private mutating func place(_ batch: [PlannedDeploymentOrder], _ domain: inout PlannerDomain)
         throws(PlannerViolation) -> Bool
     {
         let before: PlannerDomain = domain

@@ -40,7 +40,7 @@ struct PlannerDomain: Equatable {
     // MARK: The runner
 
     /// - Returns: false if another order holds than the planner saw.
-    mutating func place(_ batch: [PlannedOrder], checksExpectations: Bool) -> Bool {
+    mutating func place(_ batch: [PlannedDeploymentOrder], checksExpectations: Bool) -> Bool {
         clock += 10
         let new: [PlacementOrder] = batch.map {
             PlacementOrder(domain: nil, issuedAt: WallTime(milliseconds: clock), subject: $0.subject)
@@ -100,17 +100,17 @@ struct PlannerDomain: Equatable {
         }
     }
 
-    func facts(on manager: String) -> DomainFacts {
+    func facts(on manager: String) -> PlannerInputFacts {
         var list = DeployedWorkloadList()
         (list.host, list.isHeard, list.works) = (manager, true, works)
         let hosts: [HostStatusAndLiveness] = (scope == .host ? ["a"] : PlannerDomain.hosts).map {
             HostStatusAndLiveness(hostStatus: status(of: $0), isAlive: true)
         }
-        let known = ScopeFacts(
+        let known = DeploymentScopeFacts(
             scope, VolumePlacementView(list, hosts: hosts, seen: [:], now: 1),
             orders: orders.filter { $0.value.spec != nil })
-        var facts = DomainFacts(
-            own: scope == .host ? known : .empty(on: manager), domain: scope == .host ? nil : known,
+        var facts = PlannerInputFacts(
+            own: scope == .host ? known : .empty(forHost: manager), domain: scope == .host ? nil : known,
             now: WallTime(milliseconds: clock), entropy: Array("\(manager) \(clock)".utf8))
         facts.operatorNames = [.everything]
         return facts
@@ -144,7 +144,7 @@ struct PlannerDomain: Equatable {
         return placer.hostStatus.assignments[Slot(.domainStore)]
     }()
 
-    func answer(_ question: PlanQuestion, on manager: String) -> PlanAnswer {
+    func answer(_ question: PlannerQuery, on manager: String) -> PlannerQueryResult {
         switch question {
         case .hasVolume(let title): .flag(volumes[title]?.contains(manager) == true)
         case .formerOrder(let name, _): .order(formerOrders[name])

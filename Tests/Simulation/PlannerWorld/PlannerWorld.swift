@@ -34,7 +34,7 @@ package struct PlannerWorld {
         case success, refusal, kill, race, crash, moveFromDocker
     }
 
-    package var planner = Planner()
+    package var planner = OperationPlanner()
     /// False imitates release 0.3.0, whose runner took an order whichever one it replaced.
     package var checksExpectations: Bool = true
     package private(set) var counts: [Event: Int] = [:]
@@ -68,7 +68,7 @@ package struct PlannerWorld {
         let up = PlannerCommand.Verb.up(waits: numbers.below(2) == 0, removesOrphans: numbers.below(2) == 0)
         let later: [PlannerCommand.Verb] =
             [up, up, up, .start, .run, .down(removesVolumes: false), .down(removesVolumes: true)]
-            + LifecycleChange.allCases.map { .change($0) }
+            + LifecycleAction.allCases.map { .change($0) }
         let verb: PlannerCommand.Verb =
             isFirst ? (numbers.below(5) == 0 ? .moveFromDocker : up) : later[numbers.below(later.count)]
         let isNamed: Bool = verb == .run || verb != .down(removesVolumes: true) && numbers.below(2) == 0

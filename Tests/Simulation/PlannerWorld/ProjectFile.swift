@@ -62,7 +62,7 @@ struct ProjectFile {
 
     var volumes: [String] { Set(services.flatMap(\.volumes)).sorted().map { "\(namespace)/\($0)" } }
 
-    func workload(_ service: Service) -> AppliedWorkload {
+    func workload(_ service: Service) -> WorkloadToApply {
         var configuration = WorkloadConfiguration(workload: service.name)
         configuration.image.name = "app"
         configuration.image.environment = ["TAG=\(service.tag)"]
@@ -74,7 +74,7 @@ struct ProjectFile {
         configuration.placement.conditions = service.barredHosts.map {
             PlacementSettings.HostConstraint(label: "host", value: $0, isWanted: false)
         }
-        var workload = AppliedWorkload(
+        var workload = WorkloadToApply(
             configuration, source: "/\(namespace)/compose.yaml", directory: "/\(namespace)")
         // A compose service without the key `restart` is no job.
         workload.spec.job.isDeclared = false
@@ -83,22 +83,22 @@ struct ProjectFile {
     }
 
     /// The same project in docker, possibly with containers that the file doesn't explain.
-    func inDocker(_ numbers: inout SeededNumbers) -> DockerImportProject {
-        var project = DockerImportProject(namespace: namespace)
+    func inDocker(_ numbers: inout SeededNumbers) -> ComposeProjectToImport {
+        var project = ComposeProjectToImport(namespace: namespace)
         for service in services {
             let mounts: [Mount] = service.volumes.map { Mount(.named($0), at: "/" + $0) }
             project.services.append(
-                DockerImportProject.Service(
+                ComposeProjectToImport.Service(
                     name: service.name.name, workload: service.name, targets: mounts.map(\.target),
                     mounts: mounts))
-            var container = ComposeContainer(
+            var container = DockerComposeContainer(
                 id: service.name.name, name: service.name.name, service: service.name.name)
             container.isRunning = numbers.below(4) > 0
             container.isOneOff = numbers.below(10) == 0
             // Another file may have given the container a further volume.
             let volumes: [String] = service.volumes + (numbers.below(10) == 0 ? ["extra"] : [])
             container.mounts = volumes.map {
-                ComposeContainer.Mount(
+                DockerComposeContainer.Mount(
                     isVolume: true, source: "docker_" + $0, target: "/" + $0, isWritable: true)
             }
             project.containers.append(container)

@@ -38,8 +38,10 @@ import Testing
             programs[0].settings.map { "\($0.key) \($0.value)" } == [
                 "serves any", "accepts *", "publish 127.0.0.1:5000:5000", "calls job-worker",
             ])
-        #expect(throws: FileNote.self) { try Procfile.parsePrograms("web: a\nnothing\n", variables: []) }
-        #expect(throws: FileNote.self) { try Procfile.parsePrograms("# nothing\n", variables: []) }
+        #expect(throws: FileLineDiagnostic.self) {
+            try Procfile.parsePrograms("web: a\nnothing\n", variables: [])
+        }
+        #expect(throws: FileLineDiagnostic.self) { try Procfile.parsePrograms("# nothing\n", variables: []) }
     }
 
     @Test("a quote of a variable may span lines", arguments: ["\n", "\r\n"])

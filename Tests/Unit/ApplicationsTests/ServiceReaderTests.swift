@@ -5,8 +5,8 @@ import Workloads
 @testable import Applications
 
 @Suite struct ServiceReaderTests {
-    static func host(user: UInt32 = 0, _ files: [String: String] = [:]) -> HostFacts {
-        HostFacts(
+    static func host(user: UInt32 = 0, _ files: [String: String] = [:]) -> ImportHostEnvironment {
+        ImportHostEnvironment(
             hostName: "box.example", userName: user == 0 ? "root" : "ann", userID: user,
             home: user == 0 ? "/root" : "/srv/ann", read: { files[$0].map { Array($0.utf8) } },
             list: { directory in
@@ -17,8 +17,8 @@ import Workloads
     }
 
     static func read(
-        _ service: String, unit: String = "demo.service", host: HostFacts = host()
-    ) throws(FileNote) -> ImportedProgram {
+        _ service: String, unit: String = "demo.service", host: ImportHostEnvironment = host()
+    ) throws(FileLineDiagnostic) -> ImportedProgram {
         try SystemdServiceReader.parseUnit(
             "[Service]\n" + service, unit: unit, directory: "/etc/systemd/system", host: host,
             supervisorCommand: ["hold", "--"])
@@ -135,7 +135,7 @@ import Workloads
         #expect(program.settings.map(\.value) == ["80", "*"])
 
         let wrong = ["/etc/systemd/system/demo.service.d/override.conf": "[Service]\n\nUMask=many"]
-        let note = #expect(throws: FileNote.self) {
+        let note = #expect(throws: FileLineDiagnostic.self) {
             try ServiceReaderTests.read("ExecStart=/bin/a", host: ServiceReaderTests.host(wrong))
         }
         #expect(note?.file == wrong.keys.first && note?.line == 3)
@@ -223,7 +223,7 @@ import Workloads
             ("ExecStart=/bin/a\nWorkingDirectory=sub", 3),
         ])
     func wrong(_ text: String, _ line: Int) {
-        let note = #expect(throws: FileNote.self) { try ServiceReaderTests.read(text) }
+        let note = #expect(throws: FileLineDiagnostic.self) { try ServiceReaderTests.read(text) }
         #expect(note?.line == line)
     }
 }

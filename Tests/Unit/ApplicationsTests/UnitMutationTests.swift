@@ -37,7 +37,7 @@ import Testing
             precondition(
                 (SystemdEnvironmentFile.parseVariables(text) + ProcfileEnvFile.parseVariables(text))
                     .allSatisfy { $0.utf8.contains(61) })
-            do throws(FileNote) {
+            do throws(FileLineDiagnostic) {
                 if SystemdServiceReader.isServiceUnit(text) {
                     let program = try SystemdServiceReader.parseUnit(
                         text, unit: "demo@1.service", directory: "/tmp", host: ServiceReaderTests.host(),

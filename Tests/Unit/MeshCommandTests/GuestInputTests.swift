@@ -57,7 +57,9 @@ struct GuestInputTests {
             return host
         }
         func chosen(managers: Set<String>) -> [JoinToken.Address] {
-            GuestToken.addresses(own: [.name("own", port: 1)], others: hosts) { managers.contains($0.name) }
+            GuestToken.addressesForNewToken(own: [.name("own", port: 1)], others: hosts) {
+                managers.contains($0.name)
+            }
         }
         #expect(chosen(managers: ["h4"]).map(\.description) == ["own:1", "10.0.0.4:7400", "10.0.0.2:7400"])
         let all = chosen(managers: Set(hosts.map(\.name)))

@@ -23,9 +23,9 @@ struct FrozenOrderTests {
         let text = "mesh: 1\nworkload: web\nimage: a\nvolumes: ['\(mount)', 'secrets.key:/key:ro']\n"
         let configuration = try ConfigurationCompiler.compile(Array(text.utf8), file: "web.yaml")
             .configuration
-        var workload = AppliedWorkload(configuration, source: "/web.yaml", directory: "/")
+        var workload = WorkloadToApply(configuration, source: "/web.yaml", directory: "/")
         workload.spec.files = [file("secrets.key"), file("data/rows")]
-        return workload.spec(continuing: nil)
+        return workload.specWithEmbeddedConfig(runningSpec: nil)
     }
 
     private func work(_ name: String, _ volumes: [String], on home: String) throws

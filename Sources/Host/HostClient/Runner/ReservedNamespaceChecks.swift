@@ -11,7 +11,7 @@ package enum ReservedNamespaceChecks {
     private static let risk = "every host may run its workloads, and read their secrets and data"
 
     /// Returns a problem for each file that uses the reserved namespace.
-    package static func namespaceViolations(in workloads: [AppliedWorkload]) -> [ConfigurationProblem] {
+    package static func namespaceViolations(in workloads: [WorkloadToApply]) -> [ConfigurationProblem] {
         var files: Set<String> = []
         return workloads.map(\.spec).filter {
             IdentityPattern.meshOwn.matches($0.workload) && files.insert($0.source).inserted

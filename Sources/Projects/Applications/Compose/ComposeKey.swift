@@ -39,7 +39,7 @@ package struct ComposeKey: Sendable {
     }
 
     /// The content allowed below a key.
-    package indirect enum Content: Sendable {
+    package indirect enum NestedContent: Sendable {
         /// A plain value: the key table describes no keys below it.
         case value
         /// A mapping with these keys, or a list of such mappings.
@@ -48,19 +48,20 @@ package struct ComposeKey: Sendable {
         case named([ComposeKey])
     }
 
-    package typealias Reader = @Sendable (inout ComposeServiceParser, ComposeValue) throws(FileNote) -> Void
+    package typealias Reader =
+        @Sendable (inout ComposeServiceParser, ComposeValue) throws(FileLineDiagnostic) -> Void
 
     package let name: String
     package let fate: Handling
     /// How the key is implemented, if that needs explaining.
     package let explanation: String
-    package let content: Content
+    package let content: NestedContent
     /// Reads the key's value into a service.
     let read: Reader?
 
     init(
         _ name: String, _ fate: Handling = .asWritten, _ explanation: String = "",
-        _ content: Content = .value,
+        _ content: NestedContent = .value,
         read: Reader? = nil
     ) {
         self.name = name
@@ -143,7 +144,7 @@ struct ComposeKeyInspector {
         guard value.items.contains(where: { !$0.entries.isEmpty }) else { return }
         let names = Set(keys.map(\.name))
         // Skip items such as `- 8080: 80` that YAML misreads as mappings, because the key's parser reports that mistake.
-        for item in value.items where !(isList && item.isAccidentalMapping(knownKeys: names)) {
+        for item in value.items where !(isList && item.isStringMisparsedAsMapping(knownKeys: names)) {
             inspectEntries(item.entries, allowedKeys: keys, at: path)
         }
     }

@@ -22,7 +22,7 @@ enum ComposeMerge {
     /// - Parameter path: the components of the values' key path, such as `services.web.ports`.
     static func merged(
         _ base: ComposeValue, _ over: ComposeValue, at path: [String] = []
-    ) throws(FileNote) -> ComposeValue {
+    ) throws(FileLineDiagnostic) -> ComposeValue {
         guard over.joining == .usual else { return over }
         let isService = path.first == "services" && path.count > 2
         let key = path.dropFirst(2).joined(separator: ".")
@@ -66,7 +66,7 @@ enum ComposeMerge {
     ///   empty.
     private static func mergedMappings(
         _ base: ComposeValue, _ over: ComposeValue, _ path: [String], isDeep: Bool = true
-    ) throws(FileNote) -> ComposeValue {
+    ) throws(FileLineDiagnostic) -> ComposeValue {
         var entries = base.entries
         var positions = Dictionary(zip(entries.map(\.key), 0...)) { _, last in last }
         for entry in over.entries {
@@ -85,7 +85,7 @@ enum ComposeMerge {
     /// Converts a list of pairs to its mapping form. A bare name in `depends_on` gets the default condition.
     private static func longFormMapping(
         _ value: ComposeValue, _ key: String, _ separators: String
-    ) throws(FileNote) -> ComposeValue {
+    ) throws(FileLineDiagnostic) -> ComposeValue {
         var entries = try value.keyValueEntries(separators: separators)
         if key == "depends_on", case .list = value.content {
             entries = entries.map { entry in
@@ -101,7 +101,9 @@ enum ComposeMerge {
     }
 
     /// Normalizes `extra_hosts` to a list of `NAME=ADDRESS`.
-    private static func normalizedExtraHosts(_ value: ComposeValue) throws(FileNote) -> [ComposeValue] {
+    private static func normalizedExtraHosts(_ value: ComposeValue) throws(FileLineDiagnostic)
+        -> [ComposeValue]
+    {
         var found: [ComposeValue] = []
         for entry in try value.keyValueEntries(separators: "=:") where entry.value.joining != .reset {
             for item in entry.value.items {
@@ -113,18 +115,19 @@ enum ComposeMerge {
     }
 
     /// Merges an included project into the previously included ones, which take precedence where both define the same key.
-    static func mergingIncluded(_ part: ComposeValue, in whole: ComposeValue) throws(FileNote) -> ComposeValue
+    static func mergingIncludedProject(_ part: ComposeValue, into whole: ComposeValue)
+        throws(FileLineDiagnostic) -> ComposeValue
     {
         var whole = whole
         for section in part.entries {
             guard let known = whole[section.key], !known.isNull else {
-                whole = whole.setting(section.key, to: section.value)
+                whole = whole.settingEntry(section.key, to: section.value)
                 continue
             }
             guard case .mapping = known.content else { continue }
             let joined = try merged(section.value, known, at: [section.key])
             let order = known.entries + section.value.entries.filter { known[$0.key] == nil }
-            whole = whole.setting(
+            whole = whole.settingEntry(
                 section.key,
                 to: joined.withContent(.mapping(order.compactMap { joined.entry(named: $0.key) })))
         }
@@ -133,7 +136,7 @@ enum ComposeMerge {
 
     /// Returns `value` with its `!reset` values removed and all merge tags stripped.
     static func strippingMergeTags(_ value: ComposeValue) -> ComposeValue {
-        guard hasTags(value) else { return value }
+        guard containsMergeTags(value) else { return value }
         let content: ComposeValue.Content =
             switch value.content {
             case .null, .text: value.content
@@ -147,10 +150,10 @@ enum ComposeMerge {
         return ComposeValue(content, source: value.source, line: value.line)
     }
 
-    private static func hasTags(_ value: ComposeValue) -> Bool {
+    private static func containsMergeTags(_ value: ComposeValue) -> Bool {
         if value.joining != .usual { return true }
-        if case .list(let items) = value.content { return items.contains(where: hasTags) }
-        return value.entries.contains { hasTags($0.value) }
+        if case .list(let items) = value.content { return items.contains(where: containsMergeTags) }
+        return value.entries.contains { containsMergeTags($0.value) }
     }
 
     /// Expands the short form `build: DIRECTORY` to `build: {context: DIRECTORY}`.

@@ -39,7 +39,9 @@ package struct ComposeOverrides: Sendable {
         namedServices.flatMap { root["services"]?[$0]?["profiles"]?.items.compactMap(\.text) ?? [] }
     }
 
-    func applied(to root: ComposeValue, of project: ComposeProjectIdentity) throws(FileNote) -> ComposeValue {
+    func applied(to root: ComposeValue, of project: ComposeProjectIdentity) throws(FileLineDiagnostic)
+        -> ComposeValue
+    {
         guard let services = root["services"], case .mapping(let entries) = services.content else {
             return root
         }
@@ -53,7 +55,7 @@ package struct ComposeOverrides: Sendable {
                 entry.value.entries.isEmpty ? entry.value : try applied(to: entry, project)
             changed.append(ComposeValue.Entry(key: entry.key, line: entry.line, value: value))
         }
-        var whole: ComposeValue = root.setting("services", to: services.withContent(.mapping(changed)))
+        var whole: ComposeValue = root.settingEntry("services", to: services.withContent(.mapping(changed)))
         // `run -v NAME:/DIR` creates a volume that the file doesn't declare.
         for text in run?.volumes ?? []
         where text.contains(":") && !["/", ".", "~"].contains(where: text.hasPrefix) {
@@ -63,16 +65,17 @@ package struct ComposeOverrides: Sendable {
             let prefix: String? = [project.name + "_", project.writtenName + "_"].first(where: name.hasPrefix)
             let key = String(name.dropFirst(prefix?.count ?? 0))
             if !isDeclared {
-                whole = whole.setting(
+                whole = whole.settingEntry(
                     "volumes",
-                    to: declared.setting(
+                    to: declared.settingEntry(
                         name, to: root.mappingAtSameLocation(["name": root.stringAtSameLocation(key)])))
             }
         }
         return whole
     }
 
-    private func applied(to entry: ComposeValue.Entry, _ project: ComposeProjectIdentity) throws(FileNote)
+    private func applied(to entry: ComposeValue.Entry, _ project: ComposeProjectIdentity)
+        throws(FileLineDiagnostic)
         -> ComposeValue
     {
         var service: ComposeValue = entry.value
@@ -82,35 +85,35 @@ package struct ComposeOverrides: Sendable {
         }
         func textValue(_ value: String?) -> ComposeValue? { value.map(entry.value.stringAtSameLocation) }
         if let count = counts[entry.key] {
-            service = service.setting("scale", to: nil)
-            over = over.setting(
+            service = service.settingEntry("scale", to: nil)
+            over = over.settingEntry(
                 "deploy",
                 to: service.mappingAtSameLocation(["replicas": service.stringAtSameLocation("\(count)")]))
         }
-        if forbidsPulls { over = over.setting("pull_policy", to: textValue("never")) }
+        if forbidsPulls { over = over.settingEntry("pull_policy", to: textValue("never")) }
         if service["build"] != nil, forbidsBuilds {
             let built: String = "\(project.namespace)-\(ProgramName.sanitized(entry.key)):latest"
-            service = service.setting("build", to: nil).setting(
+            service = service.settingEntry("build", to: nil).settingEntry(
                 "image", to: service["image"] ?? textValue(built))
         } else if service["build"] != nil {
-            let build: ComposeValue = service.withContent(.mapping([])).setting(
+            let build: ComposeValue = service.withContent(.mapping([])).settingEntry(
                 "args", to: listValue(buildArguments)
             )
-            .setting("ssh", to: listValue(buildAgents)).setting(
+            .settingEntry("ssh", to: listValue(buildAgents)).settingEntry(
                 "no_cache", to: textValue(ignoresBuildCache ? "true" : nil))
-            if !build.entries.isEmpty { over = over.setting("build", to: build) }
+            if !build.entries.isEmpty { over = over.settingEntry("build", to: build) }
         }
         if let run, run.service == entry.key {
-            over = over.setting("environment", to: listValue(run.environment)).setting(
+            over = over.settingEntry("environment", to: listValue(run.environment)).settingEntry(
                 "user", to: textValue(run.user)
             )
-            .setting("working_dir", to: textValue(run.directory)).setting(
+            .settingEntry("working_dir", to: textValue(run.directory)).settingEntry(
                 "entrypoint", to: textValue(run.entrypoint)
             )
-            .setting("volumes", to: listValue(run.volumes)).setting(
+            .settingEntry("volumes", to: listValue(run.volumes)).settingEntry(
                 "cap_drop", to: listValue(run.droppedCapabilities))
             // As in docker compose, overriding the entrypoint also clears the service's command.
-            if run.entrypoint != nil { service = service.setting("command", to: nil) }
+            if run.entrypoint != nil { service = service.settingEntry("command", to: nil) }
         }
         return over.entries.isEmpty
             ? service : try ComposeMerge.merged(service, over, at: ["services", entry.key])

@@ -11,7 +11,7 @@ extension ComposeWorkload {
 }
 
 extension ComposePlan {
-    static func networkOwner(of service: ComposeValue) -> String? {
+    static func serviceNamedInNetworkMode(of service: ComposeValue) -> String? {
         guard let text = service["network_mode"]?.text, text.hasPrefix("service:") else { return nil }
         return String(text.dropFirst("service:".count))
     }
@@ -20,17 +20,18 @@ extension ComposePlan {
         var moved: [WorkloadName: WorkloadName] = [:]
         var gone: Set<String> = []
         for entry in project.services {
-            guard let mode = entry.value["network_mode"], ComposePlan.networkOwner(of: entry.value) != nil,
+            guard let mode = entry.value["network_mode"],
+                ComposePlan.serviceNamedInNetworkMode(of: entry.value) != nil,
                 let guest = workloads.first(where: { $0.service == entry.key })
             else { continue }
             gone.insert(entry.key)
             var fate: ComposeKey.Handling
             do throws(ConfigurationError) {
-                let service = try validatedNetworkOwner(of: entry, guest)
+                let service = try resolveAndValidateNetworkOwner(of: entry, joiningWorkload: guest)
                 // Skip the service if the network's owner was itself rejected, and so has no workload.
                 guard let index = workloads.firstIndex(where: { $0.service == service }) else { continue }
                 if project.hasZeroReplicas(entry.key) { continue }
-                fate = try ComposePlan.mergeService(guest, into: &workloads[index])
+                fate = try ComposePlan.mergeAsAdditionalProgram(guest, into: &workloads[index])
                 moved[guest.configuration.workload] = workloads[index].configuration.workload
             } catch { fate = .refused(error.what, fix: error.fix) }
             let finding = ComposeFinding(
@@ -44,17 +45,21 @@ extension ComposePlan {
         }
         guard !gone.isEmpty else { return }
         workloads.removeAll { gone.contains($0.service) }
-        for index in workloads.indices { ComposePlan.redirectDependencies(&workloads[index], moved) }
+        for index in workloads.indices {
+            ComposePlan.redirectMergedServiceDependencies(of: &workloads[index], mergedInto: moved)
+        }
     }
 
     /// Follows `network_mode` references to the service that owns the network. Throws if `guest` can't become one of that
     /// service's programs.
-    private func validatedNetworkOwner(of entry: ComposeValue.Entry, _ guest: ComposeWorkload)
+    private func resolveAndValidateNetworkOwner(
+        of entry: ComposeValue.Entry, joiningWorkload guest: ComposeWorkload
+    )
         throws(ConfigurationError)
         -> String
     {
         var (owner, seen) = (entry, Set([entry.key]))
-        while let name = ComposePlan.networkOwner(of: owner.value) {
+        while let name = ComposePlan.serviceNamedInNetworkMode(of: owner.value) {
             guard let next = project.services.first(where: { $0.key == name }) else {
                 throw ConfigurationError(
                     "there is no service \(name), or its profiles aren't enabled",
@@ -83,7 +88,7 @@ extension ComposePlan {
         let awaited = StartDependency(workload: guest.configuration.workload, condition: .completed)
         for other in workloads where other.services[0].configuration.needs.contains(awaited) {
             let value = project.root["services"]?[other.service]
-            guard value.flatMap(ComposePlan.networkOwner) != owner.key else { continue }
+            guard value.flatMap(ComposePlan.serviceNamedInNetworkMode) != owner.key else { continue }
             throw ConfigurationError(
                 "\(other.service) waits for \(entry.key) to exit, but that service would be part "
                     + "of \(owner.key)",
@@ -92,7 +97,7 @@ extension ComposePlan {
         return owner.key
     }
 
-    private static func mergeService(_ guest: ComposeWorkload, into owner: inout ComposeWorkload)
+    private static func mergeAsAdditionalProgram(_ guest: ComposeWorkload, into owner: inout ComposeWorkload)
         throws(ConfigurationError) -> ComposeKey.Handling
     {
         let image = owner.services[0].configuration.image
@@ -184,8 +189,8 @@ extension ComposePlan {
 
     /// Redirects dependencies on a merged service to the workload that now contains it. Dependencies within a workload become the
     /// start order of its programs.
-    private static func redirectDependencies(
-        _ workload: inout ComposeWorkload, _ moved: [WorkloadName: WorkloadName]
+    private static func redirectMergedServiceDependencies(
+        of workload: inout ComposeWorkload, mergedInto moved: [WorkloadName: WorkloadName]
     ) {
         var configuration = workload.configuration
         defer { workload.configuration = configuration }
@@ -225,8 +230,9 @@ extension ComposeValue {
                 })
             else { continue }
             let named: ComposeValue = mode.withContent(.text("service:" + owner.key, isPlain: false))
-            services = services.setting(entry.key, to: entry.value.setting("network_mode", to: named))
+            services = services.settingEntry(
+                entry.key, to: entry.value.settingEntry("network_mode", to: named))
         }
-        return setting("services", to: services)
+        return settingEntry("services", to: services)
     }
 }

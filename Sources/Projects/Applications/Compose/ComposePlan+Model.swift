@@ -8,7 +8,9 @@ extension ComposePlan {
     /// Returns the project in the form that `docker compose config` prints.
     ///
     /// - Parameter names: the services to include, along with their dependencies. If empty, includes all enabled services.
-    package func normalizedConfig(ofServices names: [String]) throws(FileNote) -> NormalizedComposeValue {
+    package func normalizedConfig(ofServices names: [String]) throws(FileLineDiagnostic)
+        -> NormalizedComposeValue
+    {
         let services: [String: ComposeWorkload] = Dictionary(
             workloads.flatMap(\.services).map { ($0.service, $0) }
         ) { $1 }
@@ -56,7 +58,8 @@ extension ComposePlan {
         return Set(services.flatMap { $0.value["profiles"]?.items.compactMap(\.text) ?? [] }).sorted()
     }
 
-    private func normalizedResources(inSection section: String, usedNames used: [String]) throws(FileNote)
+    private func normalizedResources(inSection section: String, usedNames used: [String])
+        throws(FileLineDiagnostic)
         -> NormalizedComposeValue?
     {
         var members: [NormalizedComposeValue.Member] = []
@@ -95,14 +98,14 @@ private struct ComposeServiceNormalizer {
         self.workload = workload
     }
 
-    func normalizedService() throws(FileNote) -> NormalizedComposeValue {
+    func normalizedService() throws(FileLineDiagnostic) -> NormalizedComposeValue {
         var model: NormalizedComposeValue = try NormalizedComposeValue(value, key: "") ?? .mapping([])
         func setList(_ key: String, _ items: [NormalizedComposeValue]) {
             model = model.replacing(key, by: items.isEmpty ? nil : .list(items))
         }
         func transformItems(
-            _ key: String, _ body: (ComposeValue) throws(FileNote) -> [NormalizedComposeValue]
-        ) throws(FileNote) {
+            _ key: String, _ body: (ComposeValue) throws(FileLineDiagnostic) -> [NormalizedComposeValue]
+        ) throws(FileLineDiagnostic) {
             setList(key, Array(try (value[key]?.items ?? []).map(body).joined()))
         }
         for key in ["command", "entrypoint"] {
@@ -120,7 +123,7 @@ private struct ComposeServiceNormalizer {
                 .text("\($0.key)=\($0.value.text ?? "")")
             })
         try transformItems("ports", normalizedPorts)
-        try transformItems("volumes") { (item) throws(FileNote) in [try normalizedVolume(item)] }
+        try transformItems("volumes") { (item) throws(FileLineDiagnostic) in [try normalizedVolume(item)] }
         // A later mount replaces an earlier one at the same target.
         let mounts: [NormalizedComposeValue] = model["volumes"]?.items ?? []
         var targets: Set<String?> = []
@@ -132,7 +135,7 @@ private struct ComposeServiceNormalizer {
             mounts.map { $0["target"]?.text }.filter { targets.insert($0).inserted }.compactMap {
                 lastMounts[$0]
             })
-        try transformItems("devices") { (item) throws(FileNote) in [try normalizedDevice(item)] }
+        try transformItems("devices") { (item) throws(FileLineDiagnostic) in [try normalizedDevice(item)] }
         if let deploy = model["deploy"] {
             model = model.replacing(
                 "deploy",
@@ -140,7 +143,7 @@ private struct ComposeServiceNormalizer {
             )
         }
         for key in ["secrets", "configs"] {
-            try transformItems(key) { (item) throws(FileNote) in
+            try transformItems(key) { (item) throws(FileLineDiagnostic) in
                 let long: NormalizedComposeValue =
                     if let name = item.text { .makeMapping(["source": .text(name)]) } else {
                         try normalizedMapping(item)
@@ -164,11 +167,12 @@ private struct ComposeServiceNormalizer {
             .sorted
     }
 
-    private func normalizedMapping(_ item: ComposeValue) throws(FileNote) -> NormalizedComposeValue {
+    private func normalizedMapping(_ item: ComposeValue) throws(FileLineDiagnostic) -> NormalizedComposeValue
+    {
         try NormalizedComposeValue(item, key: "") ?? .mapping([])
     }
 
-    private func normalizedDevice(_ item: ComposeValue) throws(FileNote) -> NormalizedComposeValue {
+    private func normalizedDevice(_ item: ComposeValue) throws(FileLineDiagnostic) -> NormalizedComposeValue {
         guard let parts = item.text?.split(separator: ":").map(String.init), let source = parts.first else {
             return try normalizedMapping(item)
         }
@@ -178,7 +182,7 @@ private struct ComposeServiceNormalizer {
         ])
     }
 
-    private func normalizedEnvironment() throws(FileNote) -> NormalizedComposeValue? {
+    private func normalizedEnvironment() throws(FileLineDiagnostic) -> NormalizedComposeValue? {
         var members: [NormalizedComposeValue.Member] = try (value["environment"]?.keyValueEntries() ?? []).map
         {
             ($0.key, $0.value.text.map(NormalizedComposeValue.text) ?? .null)
@@ -198,7 +202,7 @@ private struct ComposeServiceNormalizer {
         return members.isEmpty ? nil : NormalizedComposeValue.mapping(members).sorted
     }
 
-    private func normalizedBuild() throws(FileNote) -> NormalizedComposeValue? {
+    private func normalizedBuild() throws(FileLineDiagnostic) -> NormalizedComposeValue? {
         guard let given = value["build"], let build = workload?.build else {
             return try value["build"].map(normalizedMapping)
         }
@@ -211,17 +215,17 @@ private struct ComposeServiceNormalizer {
         .sorted
     }
 
-    private func normalizedNetworks() throws(FileNote) -> NormalizedComposeValue? {
+    private func normalizedNetworks() throws(FileLineDiagnostic) -> NormalizedComposeValue? {
         guard value["network_mode"] == nil else { return nil }
         let members: [NormalizedComposeValue.Member] = try
             (value["networks"]?.keyValueEntries(separators: "") ?? []).map {
-                (entry) throws(FileNote) in
+                (entry) throws(FileLineDiagnostic) in
                 (entry.key, try NormalizedComposeValue(entry.value, key: "") ?? .null)
             }
         return NormalizedComposeValue.mapping(members.isEmpty ? [("default", .null)] : members).sorted
     }
 
-    private func normalizedDependencies() throws(FileNote) -> NormalizedComposeValue? {
+    private func normalizedDependencies() throws(FileLineDiagnostic) -> NormalizedComposeValue? {
         var all: NormalizedComposeValue = .mapping([])
         func addDependency(_ name: String, _ entry: ComposeValue?, restarts: Bool) {
             all = all.addingIfAbsent(
@@ -242,11 +246,14 @@ private struct ComposeServiceNormalizer {
                 addDependency(String(text.prefix { $0 != ":" }), nil, restarts: key == "links")
             }
         }
-        if let owner = ComposePlan.networkOwner(of: value) { addDependency(owner, nil, restarts: true) }
+        if let owner = ComposePlan.serviceNamedInNetworkMode(of: value) {
+            addDependency(owner, nil, restarts: true)
+        }
         return all.members.isEmpty ? nil : all.sorted
     }
 
-    private func normalizedPorts(_ item: ComposeValue) throws(FileNote) -> [NormalizedComposeValue] {
+    private func normalizedPorts(_ item: ComposeValue) throws(FileLineDiagnostic) -> [NormalizedComposeValue]
+    {
         let entry: PortEntry =
             if let text = item.text { try PortEntry(short: text, item) } else { try PortEntry(long: item) }
         let address: String? = entry.address?.description
@@ -265,7 +272,7 @@ private struct ComposeServiceNormalizer {
         }
     }
 
-    private func normalizedVolume(_ item: ComposeValue) throws(FileNote) -> NormalizedComposeValue {
+    private func normalizedVolume(_ item: ComposeValue) throws(FileLineDiagnostic) -> NormalizedComposeValue {
         func absolutePathValue(_ path: String) -> NormalizedComposeValue {
             .text(item.source.absolutePath(path, home: project.home))
         }
@@ -288,7 +295,7 @@ private struct ComposeServiceNormalizer {
         return .makeMapping([
             "type": .text(isBind ? "bind" : "volume"),
             "source": isBind ? absolutePathValue(parts[0]) : parts.count > 1 ? .text(parts[0]) : nil,
-            "target": .text(MountRoles.absolutePath(target, in: "/")),
+            "target": .text(MountRoleAssigner.absolutePath(target, in: "/")),
             "read_only": options.contains("ro") ? .literal("true") : nil,
             "bind": isBind ? bind : nil,
             "volume": isBind

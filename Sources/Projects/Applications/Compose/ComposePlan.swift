@@ -12,12 +12,13 @@ package struct ComposePlan {
     /// The findings about the project's keys, sorted by file and line.
     package internal(set) var findings: [ComposeFinding] = []
     /// Suggestions for the user that require no action.
-    package private(set) var offers: [FileNote] = []
+    package private(set) var offers: [FileLineDiagnostic] = []
     /// A Caddyfile equivalent to the project's Traefik labels, or empty if there are none.
     package private(set) var caddyfile = ""
 
     package init(
-        _ project: ComposeProject, _ readerContext: ComposeProject.ReaderContext, host: ComposeHostFacilities
+        _ project: ComposeProject, _ readerContext: ComposeProject.LoadingInputs,
+        host: ComposeConversionContext
     ) {
         self.project = project
         namespace = project.identity.namespace
@@ -28,12 +29,12 @@ package struct ComposePlan {
         if services.isEmpty {
             inspection.addFinding(
                 .init(key: "services", line: root.line, value: root), "services",
-                ComposePlan.noServicesRejection(root))
+                ComposePlan.missingServicesError(root))
         }
         let names = ComposeServiceNames(project, namespace: namespace)
-        let host = host.excludingPorts(ComposeServiceParser.explicitHostPorts(of: project))
+        let host = host.excludingFromFreePorts(ComposeServiceParser.explicitHostPorts(of: project))
         var proxy = TraefikLabels()
-        let openMiddlewares = TraefikLabels.unrestrictedMiddlewares(of: services)
+        let openMiddlewares = TraefikLabels.middlewaresNotRestrictingAccess(of: services)
         var matchedExceptions: Set<String> = []
         for entry in services {
             let location = "services.\(entry.key)"
@@ -57,7 +58,7 @@ package struct ComposePlan {
             service.readAllKeys()
             var own = ComposeKeyInspector()
             own.inspectEntries(entry.value.entries, allowedKeys: ComposeKey.service, at: location)
-            own.addOverridingDefaults(service.findings)
+            own.replaceDefaultFindings(with: service.findings)
             // For a `pre_start` step, keep only the errors, because the step's other findings are reported with its parent service.
             if project.steps.contains(entry.key) { own.removeFindings { !$0.isRefusal } }
             inspection.append(own.findings)
@@ -66,28 +67,30 @@ package struct ComposePlan {
             matchedExceptions.formUnion(service.matchedExceptions)
             if !own.findings.contains(where: \.isRefusal) { workloads.append(service.workload) }
         }
-        inspection.addOverridingDefaults(MisplacedMeshSettingsFinder(project).findings)
-        inspection.addOverridingDefaults(ComposePlan.renamedProjectFindings(of: project))
+        inspection.replaceDefaultFindings(with: MisplacedMeshSettingsFinder(project).findings)
+        inspection.replaceDefaultFindings(with: ComposePlan.findingsForNonASCIIProjectName(of: project))
         inspection.append(
-            ComposePlan.unmatchedMountExceptionFindings(of: project, matched: matchedExceptions))
+            ComposePlan.findingsForUnusedMountExceptions(of: project, matched: matchedExceptions))
         findings = inspection.findings.enumerated().sorted {
             ($0.element.file, $0.element.line, $0.offset) < ($1.element.file, $1.element.line, $1.offset)
         }.map(\.element)
         caddyfile = proxy.caddyfile
-        markAwaitedServicesAsJobs()
-        if workloads.contains(where: \.configuration.hasDockerSocket) { exposeLabels(of: services) }
+        markRunToCompletionServicesAsJobs()
+        if workloads.contains(where: \.configuration.hasDockerSocket) { keepLabelsForDockerAPI(of: services) }
         assignNetworkMemberships()
         mergeSharedNetworkServices()
     }
 
     /// Preserves the services' labels, and reports that the labels take effect. The project uses mesh's Docker API, which exposes
     /// the labels.
-    private mutating func exposeLabels(of services: [ComposeValue.Entry]) {
+    private mutating func keepLabelsForDockerAPI(of services: [ComposeValue.Entry]) {
         let hasTraefik = workloads.contains(where: \.followsTraefikLabels)
         if hasTraefik { caddyfile = "" }
         let values = Dictionary(services.map { ($0.key, $0.value) }) { first, _ in first }
         for index in workloads.indices {
-            if let value = values[workloads[index].service] { workloads[index].storeLabels(of: value) }
+            if let value = values[workloads[index].service] {
+                workloads[index].storeDockerAPILabels(of: value)
+            }
         }
         let keys = Set(workloads.map { "services.\($0.service).labels" })
         findings = findings.map { finding in
@@ -100,7 +103,7 @@ package struct ComposePlan {
 
     /// Returns a finding if the project's name has non-ASCII letters. Such a name can't be used unchanged as the namespace, which
     /// allows only Latin letters, digits and hyphens.
-    private static func renamedProjectFindings(of project: ComposeProject) -> [ComposeFinding] {
+    private static func findingsForNonASCIIProjectName(of project: ComposeProject) -> [ComposeFinding] {
         guard let value = project.root["name"], value.text == project.name,
             !project.identity.nonASCIILetters.isEmpty
         else { return [] }
@@ -110,7 +113,7 @@ package struct ComposePlan {
         return [ComposeFinding(file: value.source.path, line: value.line, key: "name", fate: fate)]
     }
 
-    private static func noServicesRejection(_ root: ComposeValue) -> ComposeKey.Handling {
+    private static func missingServicesError(_ root: ComposeValue) -> ComposeKey.Handling {
         let isFirstVersion = root.entries.contains { $0.value["image"] != nil || $0.value["build"] != nil }
         return .refused(
             "the file has no services",
@@ -120,7 +123,7 @@ package struct ComposePlan {
     }
 
     /// Marks services whose completion others wait for as jobs, and changes their restart policy from `always` to `onFailure`.
-    private mutating func markAwaitedServicesAsJobs() {
+    private mutating func markRunToCompletionServicesAsJobs() {
         let positions = Dictionary(zip(workloads.map(\.configuration.workload), 0...)) { first, _ in first }
         for need in workloads.flatMap(\.configuration.needs) where need.condition == .completed {
             guard let index = positions[need.workload] else { continue }
@@ -140,7 +143,7 @@ package struct ComposePlan {
 extension ComposeKeyInspector {
     /// Adds the findings that the parser of a compose key has produced. These findings replace the default findings for the same
     /// keys, but existing rejections are kept.
-    mutating func addOverridingDefaults(_ told: [ComposeFinding]) {
+    mutating func replaceDefaultFindings(with told: [ComposeFinding]) {
         let keys = Set(told.map(\.key))
         removeFindings { !$0.isRefusal && keys.contains($0.key) }
         for finding in told { append(finding) }

@@ -6,7 +6,7 @@ extension ComposeProject {
                 let source = mount["source"]?.text ?? mount.text.map({ String($0.prefix { $0 != ":" }) }),
                 source.hasPrefix(".") || source.hasPrefix("/")
             else { return nil }
-            return MountRoles.absolutePath(source, in: directory)
+            return MountRoleAssigner.absolutePath(source, in: directory)
         }
     }
 }

@@ -5,11 +5,11 @@ import Workloads
 
 package struct ComposeProject: Sendable {
     /// The external inputs needed to load a compose project.
-    package struct ReaderContext {
+    package struct LoadingInputs {
         /// The variables of the shell and of `.env`; the shell's take precedence.
         package var variables: [String: String]
         /// Notes about the variables that `.env` refers to but that aren't set.
-        package var missing: [FileNote] = []
+        package var missing: [FileLineDiagnostic] = []
         /// The enabled profiles. `*` enables all.
         package var profiles: Set<String>
         /// The project name that the user gave, which overrides the files'.
@@ -18,9 +18,9 @@ package struct ComposeProject: Sendable {
         @Boxed package var identity: ComposeProjectIdentity?
         package var home: String
         /// Parses a file into one tree per YAML document. Later documents override earlier ones.
-        package var tree: (ComposeSourceFile) throws(FileNote) -> [ComposeValue]
+        package var tree: (ComposeSourceFile) throws(FileLineDiagnostic) -> [ComposeValue]
         /// Returns a file's text, or nil if the file doesn't exist.
-        package var read: (String) throws(FileNote) -> String?
+        package var read: (String) throws(FileLineDiagnostic) -> String?
         /// Returns the command that decrypts a file, or nil if the file isn't encrypted.
         package var decryption: (String) -> SecretCommand? = { _ in nil }
 
@@ -31,8 +31,9 @@ package struct ComposeProject: Sendable {
 
         package init(
             variables: [String: String] = [:], profiles: Set<String> = [], name: String? = nil,
-            home: String = "/", tree: @escaping (ComposeSourceFile) throws(FileNote) -> [ComposeValue],
-            read: @escaping (String) throws(FileNote) -> String?
+            home: String = "/",
+            tree: @escaping (ComposeSourceFile) throws(FileLineDiagnostic) -> [ComposeValue],
+            read: @escaping (String) throws(FileLineDiagnostic) -> String?
         ) {
             self.variables = variables
             self.profiles = profiles
@@ -43,7 +44,7 @@ package struct ComposeProject: Sendable {
         }
     }
 
-    package struct ProjectNameChoice {
+    package struct ResolvedProjectName {
         package let text: String
         /// Whether the name was specified, as opposed to taken from the project's directory.
         package let isExplicit: Bool
@@ -60,7 +61,7 @@ package struct ComposeProject: Sendable {
     /// The merged contents of all files.
     package let root: ComposeValue
     /// Notes about the variables that are referenced but not set, each at its first reference.
-    package let missing: [FileNote]
+    package let missing: [FileLineDiagnostic]
     let profiles: Set<String>
     let variables: [String: String]
     private let noteUse: @Sendable (String) -> Void
@@ -74,7 +75,9 @@ package struct ComposeProject: Sendable {
     /// - Parameters:
     ///   - paths: the absolute paths of the compose files. Later files override earlier ones.
     ///   - directory: the project's directory, against which relative paths in all these files are resolved.
-    package init(_ paths: [String], directory: String, _ readerContext: ReaderContext) throws(FileNote) {
+    package init(_ paths: [String], directory: String, _ readerContext: LoadingInputs)
+        throws(FileLineDiagnostic)
+    {
         var loader = ComposeFileLoader(readerContext)
         let trees = try loader.parseFiles(paths, directory: directory)
         let identity: ComposeProjectIdentity =
@@ -87,8 +90,8 @@ package struct ComposeProject: Sendable {
         loader.variables["COMPOSE_PROJECT_NAME"] = ComposeProjectIdentity.normalized(named)
         let joined: ComposeValue = try readerContext.overrides.applied(
             to: try loader.mergedTree(trees), of: identity)
-        let (root, steps) = try PreStartSteps.expandingStepsIntoServices(
-            joined.resolvingContainerNames(ofProject: ComposeProjectIdentity.normalized(named)))
+        let (root, steps) = try PreStartStepExpander.addingPreStartStepsAsServices(
+            to: joined.resolvingContainerNames(ofProject: ComposeProjectIdentity.normalized(named)))
         // Validate `profiles` now. An invalid value would leave its service without profiles, and the service would then always start.
         for service in root["services"]?.entries ?? [] {
             _ = try service.value["profiles"]?.requireStrings("profiles")
@@ -110,9 +113,9 @@ package struct ComposeProject: Sendable {
 
     /// Determines the project's name without loading the rest of the project.
     package static func projectName(
-        ofFiles paths: [String], directory: String, _ readerContext: ReaderContext
+        ofFiles paths: [String], directory: String, _ readerContext: LoadingInputs
     )
-        throws(FileNote) -> ProjectNameChoice
+        throws(FileLineDiagnostic) -> ResolvedProjectName
     {
         var loader = ComposeFileLoader(readerContext)
         return try loader.projectName(
@@ -120,7 +123,7 @@ package struct ComposeProject: Sendable {
     }
 
     /// Looks up a variable that `value` refers to by bare name. For a file of an included project, also consults that project's `.env`.
-    func variable(_ name: String, for value: ComposeValue) -> String? {
+    func variable(_ name: String, referencedBy value: ComposeValue) -> String? {
         variable(name) ?? includedVariables[value.source.path]?[name]
     }
 
@@ -147,9 +150,9 @@ package struct ComposeProject: Sendable {
 // MARK: - Loading
 
 private struct ComposeFileLoader {
-    let readerContext: ComposeProject.ReaderContext
+    let readerContext: ComposeProject.LoadingInputs
     var variables: [String: String]
-    var missing: [String: FileNote] = [:]
+    var missing: [String: FileLineDiagnostic] = [:]
     var includedVariables: [String: [String: String]] = [:]
     /// The project's name before it was normalized.
     var writtenName = ""
@@ -158,22 +161,26 @@ private struct ComposeFileLoader {
     private var bases: [String: ComposeValue] = [:]
     private var inclusions = 0
 
-    init(_ readerContext: ComposeProject.ReaderContext) {
+    init(_ readerContext: ComposeProject.LoadingInputs) {
         self.readerContext = readerContext
         variables = readerContext.variables
     }
 
-    mutating func parseFiles(_ paths: [String], directory: String) throws(FileNote) -> [ComposeValue] {
+    mutating func parseFiles(_ paths: [String], directory: String) throws(FileLineDiagnostic)
+        -> [ComposeValue]
+    {
         var trees: [ComposeValue] = []
         for path in paths { trees += try parseDocuments(ComposeSourceFile(path: path, directory: directory)) }
         return trees
     }
 
-    private mutating func parseDocuments(_ source: ComposeSourceFile) throws(FileNote) -> [ComposeValue] {
+    private mutating func parseDocuments(_ source: ComposeSourceFile) throws(FileLineDiagnostic)
+        -> [ComposeValue]
+    {
         let key = "\(source.path) \(source.directory)"
         if let trees = known[key] { return trees }
         guard known.count < Limits.composeFilesMaximum else {
-            throw FileNote(
+            throw FileLineDiagnostic(
                 1,
                 ConfigurationError(
                     "the project has more than \(Limits.composeFilesMaximum) files",
@@ -193,11 +200,11 @@ private struct ComposeFileLoader {
 
     /// Returns the project's name by compose's precedence: the user's option, `COMPOSE_PROJECT_NAME`, the last file with a
     /// `name`, the directory's name.
-    func projectName(in trees: [ComposeValue], directory: String) throws(FileNote)
-        -> ComposeProject.ProjectNameChoice
+    func projectName(in trees: [ComposeValue], directory: String) throws(FileLineDiagnostic)
+        -> ComposeProject.ResolvedProjectName
     {
         if let name = readerContext.name ?? variables["COMPOSE_PROJECT_NAME"], !name.isEmpty {
-            return ComposeProject.ProjectNameChoice(name, isExplicit: true)
+            return ComposeProject.ResolvedProjectName(name, isExplicit: true)
         }
         for tree in trees.reversed() {
             guard let value = tree["name"], let text = value.text, !text.isEmpty else { continue }
@@ -205,16 +212,16 @@ private struct ComposeFileLoader {
             let name = try value.withSourceLocation { () throws(ConfigurationError) in
                 try interpolation.expand(text)
             }
-            if !name.isEmpty { return ComposeProject.ProjectNameChoice(name, isExplicit: true) }
+            if !name.isEmpty { return ComposeProject.ResolvedProjectName(name, isExplicit: true) }
         }
-        return ComposeProject.ProjectNameChoice(
+        return ComposeProject.ResolvedProjectName(
             directory.split(separator: "/").last.map(String.init) ?? "default", isExplicit: false)
     }
 
     /// Resolves and merges `trees` into one tree.
     ///
     /// - Parameter including: the chain of files that included these trees, for detecting cycles.
-    mutating func mergedTree(_ trees: [ComposeValue], including: [String] = []) throws(FileNote)
+    mutating func mergedTree(_ trees: [ComposeValue], including: [String] = []) throws(FileLineDiagnostic)
         -> ComposeValue
     {
         var whole: ComposeValue?
@@ -228,7 +235,9 @@ private struct ComposeFileLoader {
             if let base = whole { value = try ComposeMerge.merged(base, value) }
             whole = ComposeMerge.strippingMergeTags(value)
         }
-        guard let whole else { throw FileNote(1, "no compose file was given", fix: "specify a file") }
+        guard let whole else {
+            throw FileLineDiagnostic(1, "no compose file was given", fix: "specify a file")
+        }
         return whole
     }
 
@@ -244,16 +253,16 @@ private struct ComposeFileLoader {
 
     /// Substitutes the variables in a file. Under `volumes:`, `COMPOSE_PROJECT_NAME` expands to the project's name as written
     /// instead of the normalized name, because the volumes' data is stored under that spelling.
-    private mutating func interpolated(file tree: ComposeValue) throws(FileNote) -> ComposeValue {
+    private mutating func interpolated(file tree: ComposeValue) throws(FileLineDiagnostic) -> ComposeValue {
         let value = try interpolated(tree)
         let name = variables["COMPOSE_PROJECT_NAME"]
         guard name != writtenName, let volumes = tree["volumes"] else { return value }
         variables["COMPOSE_PROJECT_NAME"] = writtenName
         defer { variables["COMPOSE_PROJECT_NAME"] = name }
-        return value.setting("volumes", to: try interpolated(volumes))
+        return value.settingEntry("volumes", to: try interpolated(volumes))
     }
 
-    private mutating func interpolated(_ value: ComposeValue) throws(FileNote) -> ComposeValue {
+    private mutating func interpolated(_ value: ComposeValue) throws(FileLineDiagnostic) -> ComposeValue {
         switch value.content {
         case .null: return value
         case .text(let text, let isPlain):
@@ -288,7 +297,7 @@ private struct ComposeFileLoader {
     /// Returns `tree` with each service merged with the service that it extends.
     private mutating func resolvingExtends(
         _ tree: ComposeValue, earlierFiles earlier: ComposeValue?
-    ) throws(FileNote) -> ComposeValue {
+    ) throws(FileLineDiagnostic) -> ComposeValue {
         guard let services = tree["services"], case .mapping(let entries) = services.content,
             entries.contains(where: { $0.value["extends"] != nil })
         else { return tree }
@@ -299,21 +308,21 @@ private struct ComposeFileLoader {
                     key: entry.key, line: entry.line,
                     value: try resolvingExtends(entry, in: tree, earlierFiles: earlier, chain: [])))
         }
-        return tree.setting("services", to: services.withContent(.mapping(found)))
+        return tree.settingEntry("services", to: services.withContent(.mapping(found)))
     }
 
     /// Loads a file that `extends` refers to, and merges all its YAML documents.
-    private mutating func loadExtendedFile(at path: String, _ file: ComposeValue) throws(FileNote)
+    private mutating func loadExtendedFile(at path: String, _ file: ComposeValue) throws(FileLineDiagnostic)
         -> ComposeValue
     {
         if let tree = bases[path] { return tree }
         let directory = String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)])
         let trees: [ComposeValue]
-        do throws(FileNote) {
+        do throws(FileLineDiagnostic) {
             trees = try parseDocuments(
                 ComposeSourceFile(path: path, directory: directory.isEmpty ? "/" : directory))
         } catch {
-            throw error.file == path ? error : file.errorAtLocation(error.error)
+            throw error.file == path ? error : file.attachingSourceLocation(to: error.error)
         }
         var whole = file.withContent(.null)
         for tree in trees {
@@ -329,7 +338,7 @@ private struct ComposeFileLoader {
     private mutating func resolvingExtends(
         _ service: ComposeValue.Entry, in tree: ComposeValue, earlierFiles earlier: ComposeValue?,
         chain way: [String]
-    ) throws(FileNote) -> ComposeValue {
+    ) throws(FileLineDiagnostic) -> ComposeValue {
         guard let order = service.value["extends"], order.joining != .reset else { return service.value }
         let base = try (order["service"] ?? order).requireString("extends")
         var other = tree
@@ -353,7 +362,7 @@ private struct ComposeFileLoader {
         }
         let whole = try resolvingExtends(found, in: other, earlierFiles: earlier, chain: way + [step])
         // `extends` is resolved now, so drop the key.
-        let own = service.value.setting("extends", to: nil)
+        let own = service.value.settingEntry("extends", to: nil)
         return try ComposeMerge.merged(
             ComposeMerge.strippingMergeTags(whole), own, at: ["services", service.key])
     }
@@ -362,7 +371,7 @@ private struct ComposeFileLoader {
 
     private mutating func loadIncludes(
         _ value: ComposeValue, _ including: [String]
-    ) throws(FileNote) -> ComposeValue {
+    ) throws(FileLineDiagnostic) -> ComposeValue {
         var whole = value.withContent(.mapping([]))
         for item in value.items {
             let paths = try (item["path"] ?? item).requireStrings("include")
@@ -391,13 +400,15 @@ private struct ComposeFileLoader {
             try readIncludedEnvFiles(of: item, directory: directory)
             for file in files { includedVariables[file] = variables }
             let part = try mergedTree(try parseFiles(files, directory: directory), including: including)
-            whole = try ComposeMerge.mergingIncluded(part, in: whole)
+            whole = try ComposeMerge.mergingIncludedProject(part, into: whole)
         }
         return whole
     }
 
     /// Reads an included project's `.env`; existing variables take precedence.
-    private mutating func readIncludedEnvFiles(of item: ComposeValue, directory: String) throws(FileNote) {
+    private mutating func readIncludedEnvFiles(of item: ComposeValue, directory: String)
+        throws(FileLineDiagnostic)
+    {
         var files = [directory + "/.env"]
         if let given = item["env_file"] {
             let names = try given.requireStrings("env_file")
@@ -412,11 +423,11 @@ private struct ComposeFileLoader {
                 throw item.errorAtLocation(
                     "cannot read env_file \(path)", fix: "create it, or correct the path")
             }
-            do throws(FileNote) {
+            do throws(FileLineDiagnostic) {
                 for variable in try DotEnv.parse(text, outer: lookup, earlier: own) {
                     own[variable.name] = variable.value ?? own[variable.name]
                 }
-            } catch { throw FileNote(error.line, error.error, file: path) }
+            } catch { throw FileLineDiagnostic(error.line, error.error, file: path) }
         }
         variables.merge(own) { outer, _ in outer }
     }

@@ -75,8 +75,10 @@ struct ComposeServiceNames {
         }
     }
 
-    static func networks(of service: ComposeValue) throws(FileNote) -> [String] {
-        if service["network_mode"]?.text == "none" || ComposePlan.networkOwner(of: service) != nil {
+    static func networks(of service: ComposeValue) throws(FileLineDiagnostic) -> [String] {
+        if service["network_mode"]?.text == "none"
+            || ComposePlan.serviceNamedInNetworkMode(of: service) != nil
+        {
             return []
         }
         let named = try service["networks"]?.keyValueEntries(separators: "").map(\.key) ?? []

@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 extension ComposeServiceParser {
-    mutating func readBuild(_ value: ComposeValue) throws(FileNote) {
+    mutating func readBuild(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let given = value.entries.isEmpty && value.text != nil ? value : value["context"]
         if case .list = value.content { _ = try value.requireString("build") }
         let context = try given?.requireString("context") ?? "."
@@ -39,7 +39,7 @@ extension ComposeServiceParser {
             ? text : source.absolutePath(text, home: readerContext.home)
     }
 
-    private func buildOptions(_ value: ComposeValue) throws(FileNote) -> [String] {
+    private func buildOptions(_ value: ComposeValue) throws(FileLineDiagnostic) -> [String] {
         var options: [String] = []
         for (key, option) in [("network", "--network"), ("shm_size", "--shm-size")] {
             if let text = try value[key]?.requireString(key), text != "default" { options += [option, text] }
@@ -66,7 +66,9 @@ extension ComposeServiceParser {
         return options
     }
 
-    private func readBuildContexts(_ value: ComposeValue, _ build: inout ComposeBuild) throws(FileNote) {
+    private func readBuildContexts(_ value: ComposeValue, _ build: inout ComposeBuild)
+        throws(FileLineDiagnostic)
+    {
         for entry in try value["additional_contexts"]?.keyValueEntries() ?? [] {
             let text = try entry.value.requireString(entry.key)
             if text.hasPrefix("docker-image://") {
@@ -85,7 +87,9 @@ extension ComposeServiceParser {
         }
     }
 
-    private func readBuildSecrets(_ value: ComposeValue, _ build: inout ComposeBuild) throws(FileNote) {
+    private func readBuildSecrets(_ value: ComposeValue, _ build: inout ComposeBuild)
+        throws(FileLineDiagnostic)
+    {
         for item in value["secrets"]?.items ?? [] {
             let name = try (item["source"] ?? item).requireString("secrets")
             guard let entry = project.root["secrets"]?.entries.first(where: { $0.key == name }) else {

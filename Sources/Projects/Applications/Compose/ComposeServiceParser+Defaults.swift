@@ -10,10 +10,13 @@ extension ComposeServiceParser {
     /// Applies the data protection defaults to this service.
     ///
     /// - Parameter outer: the file's top-level `x-mesh`.
-    mutating func applyProtectionDefaults(_ outer: ComposeValue?) throws(FileNote) {
+    mutating func applyDataProtectionDefaults(topLevelSettings outer: ComposeValue?)
+        throws(FileLineDiagnostic)
+    {
         let sources: [Volume.Source] = configuration.image.volumes.map(\.source)
         let ofVolumes: [ComposeValue] = (project.root["volumes"]?.entries ?? []).compactMap { entry in
-            (try? namedVolumeSource(entry.key, entry.value)).map(sources.contains) == true
+            (try? resolveDeclaredVolume(named: entry.key, referencedAt: entry.value)).map(sources.contains)
+                == true
                 ? entry.value["x-mesh"] : nil
         }
         for key in ConfigurationKey.all where ComposeServiceParser.protectionKeys.contains(key.name) {
@@ -41,7 +44,7 @@ extension ComposeServiceParser {
 
 extension ComposePlan {
     /// Returns an error for each top-level `scratch:`, `shared:` or `local:` entry that no service mounts.
-    static func unmatchedMountExceptionFindings(of project: ComposeProject, matched: Set<String>)
+    static func findingsForUnusedMountExceptions(of project: ComposeProject, matched: Set<String>)
         -> [ComposeFinding]
     {
         // Report nothing if any service is disabled, because that service may mount the entry.

@@ -4,7 +4,7 @@ import Workloads
 
 extension ComposeServiceParser {
     /// Reads `devices` entries such as `/dev/dri`, `/dev/ttyUSB0:/dev/modem`, `/dev/fuse:/dev/fuse:rwm` or `nvidia.com/gpu=all`.
-    mutating func readDevices(_ value: ComposeValue) throws(FileNote) {
+    mutating func readDevices(_ value: ComposeValue) throws(FileLineDiagnostic) {
         for item in value.items {
             var text = try (item["source"] ?? item).requireString("devices")
             if text.hasPrefix("/") {
@@ -31,7 +31,7 @@ extension ComposeServiceParser {
     }
 
     /// Reads `gpus: all`, or the entries of `gpus` or `deploy.resources.reservations.devices`.
-    mutating func readDeviceRequests(_ value: ComposeValue) throws(FileNote) {
+    mutating func readDeviceRequests(_ value: ComposeValue) throws(FileLineDiagnostic) {
         for item in value.items {
             let driver = try item["driver"]?.requireString("driver") ?? ""
             let kind = ["", "cdi"].contains(driver) ? "gpu" : "\(driver).com/gpu"
@@ -59,7 +59,7 @@ extension ComposeServiceParser {
     }
 
     /// Adds the GPUs that `NVIDIA_VISIBLE_DEVICES` selects, as NVIDIA's runtime does, unless another key already requests GPUs.
-    mutating func addNvidiaRuntimeDevices(_ value: ComposeValue) throws(FileNote) {
+    mutating func addNvidiaRuntimeDevices(_ value: ComposeValue) throws(FileLineDiagnostic) {
         guard !configuration.image.devices.contains(where: { !$0.hostDeviceName.hasPrefix("/") })
         else { return }
         let start = "NVIDIA_VISIBLE_DEVICES="

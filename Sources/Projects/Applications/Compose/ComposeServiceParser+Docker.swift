@@ -8,7 +8,7 @@ extension ComposeServiceParser {
 
     static func isDockerSocket(_ path: String) -> Bool { dockerSockets.contains { path.hasSuffix("/" + $0) } }
 
-    mutating func mountDockerSocket(at target: String, _ item: ComposeValue) throws(FileNote) {
+    mutating func mountDockerSocket(at target: String, _ item: ComposeValue) throws(FileLineDiagnostic) {
         let location = try item.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.parseMountTarget(target)
         }
@@ -20,7 +20,7 @@ extension ComposeServiceParser {
             at: item.line)
     }
 
-    mutating func readAPISocket(_ value: ComposeValue) throws(FileNote) {
+    mutating func readAPISocket(_ value: ComposeValue) throws(FileLineDiagnostic) {
         if try value.requireBoolean("use_api_socket") {
             try mountDockerSocket(at: "/var/run/docker.sock", value)
         }
@@ -36,7 +36,7 @@ extension ComposeWorkload {
     /// Stores the service's labels for the Docker API.
     ///
     /// - Parameter value: the service's definition, which has already been parsed without errors.
-    mutating func storeLabels(of value: ComposeValue) {
+    mutating func storeDockerAPILabels(of value: ComposeValue) {
         let own = (try? value["labels"]?.keyValueEntries()) ?? []
         let ports = (value["expose"]?.items ?? []).compactMap(\.text).joined(separator: " ")
         let notes = [

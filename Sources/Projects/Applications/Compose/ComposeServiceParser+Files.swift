@@ -21,13 +21,13 @@ extension ComposeServiceParser {
 
     // MARK: Volumes
 
-    mutating func readVolumes(_ value: ComposeValue) throws(FileNote) {
+    mutating func readVolumes(_ value: ComposeValue) throws(FileLineDiagnostic) {
         for item in value.items {
             if let text = item.text {
                 try readShortSyntaxMount(text, item)
             } else {
-                if item.isAccidentalMapping(knownKeys: ["target", "type", "source"]) {
-                    _ = try item.stringListItem(separator: ":")
+                if item.isStringMisparsedAsMapping(knownKeys: ["target", "type", "source"]) {
+                    _ = try item.requireStringListItem(separator: ":")
                 }
                 try readLongSyntaxMount(item)
             }
@@ -35,7 +35,9 @@ extension ComposeServiceParser {
     }
 
     /// Reads a mount in the short syntax: `SOURCE:TARGET:OPTIONS`, or only a target.
-    private mutating func readShortSyntaxMount(_ text: String, _ item: ComposeValue) throws(FileNote) {
+    private mutating func readShortSyntaxMount(_ text: String, _ item: ComposeValue)
+        throws(FileLineDiagnostic)
+    {
         let parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
         guard parts.count <= 3, parts.allSatisfy({ !$0.isEmpty }) else {
             throw item.errorAtLocation(
@@ -60,7 +62,7 @@ extension ComposeServiceParser {
         try addMount(
             try parseMountSource(parts[0], item), at: parts[1], isReadOnly: isReadOnly,
             createsMissingSource: ComposeServiceParser.isHostPath(parts[0])
-                && !ComposeServiceParser.looksLikeFile(parts[0], at: parts[1]),
+                && !ComposeServiceParser.bothLookLikeFileNames(source: parts[0], target: parts[1]),
             propagation: propagation, item)
     }
 
@@ -69,13 +71,13 @@ extension ComposeServiceParser {
     }
 
     /// Parses a mount's source, which is either a host path or the name of a volume.
-    func parseMountSource(_ text: String, _ item: ComposeValue) throws(FileNote) -> Volume.Source {
+    func parseMountSource(_ text: String, _ item: ComposeValue) throws(FileLineDiagnostic) -> Volume.Source {
         ComposeServiceParser.isHostPath(text)
             ? .path(item.source.absolutePath(text, home: readerContext.home))
-            : try namedVolumeSource(text, item)
+            : try resolveDeclaredVolume(named: text, referencedAt: item)
     }
 
-    private mutating func readLongSyntaxMount(_ item: ComposeValue) throws(FileNote) {
+    private mutating func readLongSyntaxMount(_ item: ComposeValue) throws(FileLineDiagnostic) {
         guard let target = try item["target"]?.requireString("target") else {
             throw item.errorAtLocation("a volume has no target", fix: "add target: /DIR")
         }
@@ -83,7 +85,9 @@ extension ComposeServiceParser {
         let source = try item["source"]?.requireString("source")
         switch try item["type"]?.requireString("type") ?? "volume" {
         case "volume":
-            let location = try source.map { (name) throws(FileNote) in try namedVolumeSource(name, item) }
+            let location = try source.map { (name) throws(FileLineDiagnostic) in
+                try resolveDeclaredVolume(named: name, referencedAt: item)
+            }
             try addMount(
                 location ?? .named(anonymousVolumeName(target)), at: target, isReadOnly: isReadOnly, item)
         case "bind":
@@ -93,8 +97,8 @@ extension ComposeServiceParser {
             let path = item.source.absolutePath(source, home: readerContext.home)
             let isMade =
                 try item["bind"]?["create_host_path"]?.requireBoolean("create_host_path")
-                ?? !ComposeServiceParser.looksLikeFile(
-                    source, at: target)
+                ?? !ComposeServiceParser.bothLookLikeFileNames(
+                    source: source, target: target)
             let word: String = try item["bind"]?["propagation"]?.requireString("propagation") ?? ""
             // Tolerate an unknown propagation mode, because earlier releases accepted any value.
             try addMount(
@@ -109,7 +113,7 @@ extension ComposeServiceParser {
 
     /// Returns whether both the source and the target look like file names. A missing source is then not created as a directory,
     /// because that would hide the mistake.
-    private static func looksLikeFile(_ source: String, at target: String) -> Bool {
+    private static func bothLookLikeFileNames(source: String, target: String) -> Bool {
         [source, target].allSatisfy { path in
             let name = (path.split(separator: "/", omittingEmptySubsequences: false).last ?? "")
             guard let dot = name.lastIndex(of: ".") else { return false }
@@ -125,7 +129,9 @@ extension ComposeServiceParser {
     }
 
     /// Resolves a volume that the top-level `volumes:` declares.
-    func namedVolumeSource(_ name: String, _ item: ComposeValue) throws(FileNote) -> Volume.Source {
+    func resolveDeclaredVolume(named name: String, referencedAt item: ComposeValue) throws(FileLineDiagnostic)
+        -> Volume.Source
+    {
         guard let entry = project.root["volumes"]?.entry(named: name) else {
             throw item.errorAtLocation(
                 "the volume \(name) isn't defined in the top-level volumes",
@@ -183,7 +189,7 @@ extension ComposeServiceParser {
         _ source: Volume.Source, at target: String, isReadOnly: Bool = false,
         createsMissingSource isMade: Bool = false,
         propagation: MountPropagation = .none, _ item: ComposeValue
-    ) throws(FileNote) {
+    ) throws(FileLineDiagnostic) {
         if case .path(let path) = source, ComposeServiceParser.isDockerSocket(path) {
             return try mountDockerSocket(at: target, item)
         }
@@ -200,7 +206,7 @@ extension ComposeServiceParser {
         if case .path(let path) = source {
             workload.hostPaths.append(
                 .init(path: path, isMade: isMade, file: item.source.path, line: item.line))
-            if let difference = propagation.deviation(at: location, isReadOnly: isReadOnly) {
+            if let difference = propagation.deviationFromRequestedMode(at: location, isReadOnly: isReadOnly) {
                 addFinding(difference, at: item.line)
             }
         }
@@ -212,7 +218,7 @@ extension ComposeServiceParser {
                 source, at: location, isReadOnly: isReadOnly && !isMemory, followsHost: propagation != .none))
     }
 
-    mutating func readVolumesFrom(_ value: ComposeValue) throws(FileNote) {
+    mutating func readVolumesFrom(_ value: ComposeValue) throws(FileLineDiagnostic) {
         var seen: Set<String> = [entry.key]
         try inheritVolumes(value, isReadOnly: false, &seen)
         // Start after the source service, because that service populates new volumes from its image. A `pre_start` step is
@@ -228,7 +234,7 @@ extension ComposeServiceParser {
     /// - Parameter seen: the services whose volumes were already added.
     private mutating func inheritVolumes(
         _ value: ComposeValue, isReadOnly: Bool, _ seen: inout Set<String>
-    ) throws(FileNote) {
+    ) throws(FileLineDiagnostic) {
         for item in value.items {
             let parts = try item.requireString("volumes_from").split(separator: ":").map(String.init)
             let isReadOnly = isReadOnly || parts.count > 1 && parts.last == "ro"
@@ -262,7 +268,7 @@ extension ComposeServiceParser {
     }
 
     /// Reads `tmpfs` entries such as `/run:size=64m`.
-    mutating func readTmpfs(_ value: ComposeValue) throws(FileNote) {
+    mutating func readTmpfs(_ value: ComposeValue) throws(FileLineDiagnostic) {
         for item in value.items {
             let parts = try item.requireString("tmpfs").split(separator: ":", maxSplits: 1).map(String.init)
             guard let target = parts.first else { continue }
@@ -276,27 +282,27 @@ extension ComposeServiceParser {
         }
     }
 
-    mutating func readSharedMemorySize(_ value: ComposeValue) throws(FileNote) {
+    mutating func readSharedMemorySize(_ value: ComposeValue) throws(FileLineDiagnostic) {
         try addMount(.memory(try value.requireByteSize("shm_size")), at: "/dev/shm", value)
     }
 
-    mutating func readReadOnly(_ value: ComposeValue) throws(FileNote) {
+    mutating func readReadOnly(_ value: ComposeValue) throws(FileLineDiagnostic) {
         configuration.image.isReadOnly = try value.requireBoolean("read_only")
     }
 
     // MARK: Secrets and configs
 
-    mutating func readSecrets(_ value: ComposeValue) throws(FileNote) {
+    mutating func readSecrets(_ value: ComposeValue) throws(FileLineDiagnostic) {
         try readSecretsOrConfigs(value, "secrets", directory: "/run/secrets/")
     }
 
-    mutating func readConfigs(_ value: ComposeValue) throws(FileNote) {
+    mutating func readConfigs(_ value: ComposeValue) throws(FileLineDiagnostic) {
         try readSecretsOrConfigs(value, "configs", directory: "/")
     }
 
     private mutating func readSecretsOrConfigs(
         _ value: ComposeValue, _ section: String, directory: String
-    ) throws(FileNote) {
+    ) throws(FileLineDiagnostic) {
         for item in value.items {
             let name = try (item["source"] ?? item).requireString(section)
             guard let entry = project.root[section]?.entry(named: name) else {
@@ -332,7 +338,7 @@ extension ComposeServiceParser {
     }
 
     /// Parses a file mode such as `0440`, which YAML may already have converted to the decimal 288.
-    private static func parseFileMode(_ value: ComposeValue) throws(FileNote) -> UInt32 {
+    private static func parseFileMode(_ value: ComposeValue) throws(FileLineDiagnostic) -> UInt32 {
         let text = try value.requireString("mode")
         let digits = text.hasPrefix("0o") ? String(text.dropFirst(2)) : text
         guard let mode = UInt32(digits, radix: 8) ?? UInt32(digits), mode <= 0o777 else {
@@ -341,12 +347,12 @@ extension ComposeServiceParser {
         return mode
     }
 
-    func inlineOrVariableContent(of entry: ComposeValue.Entry) throws(FileNote) -> String {
+    func secretOrConfigContent(of entry: ComposeValue.Entry) throws(FileLineDiagnostic) -> String {
         if let content = entry.value["content"] { return try content.requireString("content") }
         guard let name = try entry.value["environment"]?.requireString("environment") else {
             throw entry.value.errorAtLocation("\(entry.key) has no content", fix: "add file: PATH")
         }
-        guard let text = project.variable(name, for: entry.value) else {
+        guard let text = project.variable(name, referencedBy: entry.value) else {
             throw entry.value.errorAtLocation(
                 "the variable \(name) isn't set, but \(entry.key) requires it",
                 fix: "set \(name)=… in .env next to the file")

@@ -12,7 +12,7 @@ extension ComposeServiceParser {
         configuration.needs.append(StartDependency(workload: workload, condition: condition))
     }
 
-    mutating func readDependsOn(_ value: ComposeValue) throws(FileNote) {
+    mutating func readDependsOn(_ value: ComposeValue) throws(FileLineDiagnostic) {
         for entry in try value.keyValueEntries(separators: "") {
             let isRequired = try entry.value["required"]?.requireBoolean("required") ?? true
             guard let workload = names.workloads[entry.key] else {
@@ -40,7 +40,7 @@ extension ComposeServiceParser {
 
     // MARK: Health
 
-    mutating func readHealthCheck(_ value: ComposeValue) throws(FileNote) {
+    mutating func readHealthCheck(_ value: ComposeValue) throws(FileLineDiagnostic) {
         if try value["disable"]?.requireBoolean("disable") == true {
             workload.isUnchecked = true
             return
@@ -80,11 +80,13 @@ extension ComposeServiceParser {
             // As in Docker, a zero duration selects the default, except for `start_period`.
             if duration.milliseconds > 0 || key == "start_period" { check[keyPath: location] = duration }
         }
-        if let contradiction = check.validationError { throw value.errorAtLocation(contradiction) }
+        if let contradiction = check.validationError {
+            throw value.attachingSourceLocation(to: contradiction)
+        }
         configuration.health = check
     }
 
-    private func parseDuration(_ value: ComposeValue?, _ key: String) throws(FileNote)
+    private func parseDuration(_ value: ComposeValue?, _ key: String) throws(FileLineDiagnostic)
         -> MonotonicTime.Duration?
     {
         guard let value, !value.isNull else { return nil }
@@ -96,7 +98,7 @@ extension ComposeServiceParser {
 
     // MARK: Restarting and stopping
 
-    mutating func readRestart(_ value: ComposeValue) throws(FileNote) {
+    mutating func readRestart(_ value: ComposeValue) throws(FileLineDiagnostic) {
         // Read the value as text, because some YAML writers treat an unquoted `no` as a boolean.
         var text = try value.requireString("restart")
         if text.lowercased().hasPrefix("on-failure:") {
@@ -110,22 +112,22 @@ extension ComposeServiceParser {
         workload.forbidsRestart = configuration.restart == .never
     }
 
-    mutating func readStopSignal(_ value: ComposeValue) throws(FileNote) {
+    mutating func readStopSignal(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let text = try value.requireString("stop_signal")
         configuration.image.stopSignal = try value.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.parseStopSignal(text)
         }
     }
 
-    mutating func readInit(_ value: ComposeValue) throws(FileNote) {
+    mutating func readInit(_ value: ComposeValue) throws(FileLineDiagnostic) {
         configuration.hasInit = try value.requireBoolean("init")
     }
 
-    mutating func readStopGracePeriod(_ value: ComposeValue) throws(FileNote) {
+    mutating func readStopGracePeriod(_ value: ComposeValue) throws(FileLineDiagnostic) {
         workload.stopTimeout = try parseDuration(value, "stop_grace_period")
     }
 
-    mutating func readLogging(_ value: ComposeValue) throws(FileNote) {
+    mutating func readLogging(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let driver = try value["driver"]?.requireString("driver") ?? "json-file"
         guard ["json-file", "local", "journald", ""].contains(driver) else {
             return addFinding(.otherwise("output goes to mesh logs, not to \(driver)"))
@@ -139,14 +141,14 @@ extension ComposeServiceParser {
 
     // MARK: Instance count and placement
 
-    mutating func readReplicaCount(_ value: ComposeValue) throws(FileNote) {
+    mutating func readReplicaCount(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let text = try value.requireString("scale")
         configuration.placement.count = try value.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.parseInstanceCount(text)
         }
     }
 
-    mutating func readDeploy(_ value: ComposeValue) throws(FileNote) {
+    mutating func readDeploy(_ value: ComposeValue) throws(FileLineDiagnostic) {
         if let replicas = value["replicas"] { try readReplicaCount(replicas) }
         switch try value["mode"]?.requireString("mode") ?? "replicated" {
         case "replicated": break
@@ -175,7 +177,7 @@ extension ComposeServiceParser {
             workload.listNames = [InstanceAddressAndDNSInfo.anyName]
         }
         configuration.placement.endsFirst = value["update_config"]?["order"]?.text == "stop-first"
-        if let limits = value["resources"]?["limits"] { try readDeployResourceLimits(limits) }
+        if let limits = value["resources"]?["limits"] { try readLimitsOfDeploySection(limits) }
         let reserved = value["resources"]?["reservations"]
         if let devices = reserved?["devices"] { try readDeviceRequests(devices) }
         if let memory = reserved?["memory"] { try readReservedMemory(memory) }
@@ -185,11 +187,13 @@ extension ComposeServiceParser {
         for item in value["placement"]?["constraints"]?.items ?? [] { try readPlacementConstraint(item) }
     }
 
-    mutating func readReservedMemory(_ value: ComposeValue) throws(FileNote) {
+    mutating func readReservedMemory(_ value: ComposeValue) throws(FileLineDiagnostic) {
         try addResourceReservation("memory=\(try value.requireString("memory"))", value)
     }
 
-    private mutating func addResourceReservation(_ text: String, _ value: ComposeValue) throws(FileNote) {
+    private mutating func addResourceReservation(_ text: String, _ value: ComposeValue)
+        throws(FileLineDiagnostic)
+    {
         var reserve = configuration.placement.reserve
         try value.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.parseResourceRequest(text, into: &reserve)
@@ -198,7 +202,7 @@ extension ComposeServiceParser {
     }
 
     /// Reads a placement constraint such as `node.labels.disk == ssd`.
-    private mutating func readPlacementConstraint(_ value: ComposeValue) throws(FileNote) {
+    private mutating func readPlacementConstraint(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let text = try value.requireString("constraints").filter { $0 != " " }
         let subjects = [("node.hostname", "host"), ("node.labels.", ""), ("engine.labels.", "")]
         guard let (subject, label) = subjects.first(where: { text.hasPrefix($0.0) }) else {
@@ -220,7 +224,7 @@ extension ComposeServiceParser {
         "as": 9, "locks": 10, "sigpending": 11, "msgqueue": 12, "nice": 13, "rtprio": 14, "rttime": 15,
     ]
 
-    mutating func readUlimits(_ value: ComposeValue) throws(FileNote) {
+    mutating func readUlimits(_ value: ComposeValue) throws(FileLineDiagnostic) {
         for entry in value.entries {
             guard let resource = ComposeServiceParser.limitNumbers[entry.key] else {
                 throw entry.value.errorAtLocation(
@@ -234,7 +238,7 @@ extension ComposeServiceParser {
         }
     }
 
-    private static func ulimitValue(_ value: ComposeValue) throws(FileNote) -> UInt64 {
+    private static func ulimitValue(_ value: ComposeValue) throws(FileLineDiagnostic) -> UInt64 {
         let text = try value.requireString("ulimits")
         if text == "-1" || text == "unlimited" { return .max }
         guard let number = UInt64(text) else {
@@ -244,14 +248,14 @@ extension ComposeServiceParser {
         return number
     }
 
-    mutating func readRuntime(_ value: ComposeValue) throws(FileNote) {
+    mutating func readRuntime(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let text = try value.requireString("runtime")
         guard !["runc", "crun", "io.containerd.runc.v2", "nvidia", ""].contains(text) else { return }
         throw value.errorAtLocation("unsupported runtime \(text)", fix: "remove it")
     }
 
     /// Rejects a setting that would share a service's private resource, such as its processes. `what` names that resource.
-    mutating func rejectSharedNamespace(_ value: ComposeValue, _ what: String) throws(FileNote) {
+    mutating func rejectSharedNamespace(_ value: ComposeValue, _ what: String) throws(FileLineDiagnostic) {
         let text = try value.requireString(what)
         guard !["", "private", "shareable", "none"].contains(text) else { return }
         throw value.errorAtLocation("a service can't share its \(what) with \(text)", fix: "remove the key")

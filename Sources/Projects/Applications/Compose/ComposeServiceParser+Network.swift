@@ -6,7 +6,7 @@ import Workloads
 
 extension ComposeServiceParser {
     /// Allows connections between services that share a network, and allows egress unless all the service's networks are `internal`.
-    mutating func readNetworks() throws(FileNote) {
+    mutating func readNetworks() throws(FileLineDiagnostic) {
         for network in value["networks"]?.entries ?? [] {
             _ = try network.value["aliases"]?.requireStrings("aliases")
         }
@@ -51,7 +51,7 @@ extension ComposeServiceParser {
         configuration.names.append(name)
     }
 
-    mutating func readNetworkMode(_ value: ComposeValue) throws(FileNote) {
+    mutating func readNetworkMode(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let text = try value.requireString("network_mode")
         switch text.split(separator: ":").first.map(String.init) ?? "" {
         case "", "bridge", "default", "none", "service": break
@@ -73,7 +73,7 @@ extension ComposeServiceParser {
     }
 
     /// Reads `links`. An entry such as `db:database` defines an alias that only this service sees.
-    mutating func readLinks(_ value: ComposeValue) throws(FileNote) {
+    mutating func readLinks(_ value: ComposeValue) throws(FileLineDiagnostic) {
         for item in value.items {
             let parts = try item.requireString("links").split(separator: ":").map(String.init)
             guard let service = parts.first, let workload = names.workloads[service] else {
@@ -89,7 +89,7 @@ extension ComposeServiceParser {
         }
     }
 
-    mutating func readExtraHosts(_ value: ComposeValue) throws(FileNote) {
+    mutating func readExtraHosts(_ value: ComposeValue) throws(FileLineDiagnostic) {
         var addresses: [String: String] = [:]
         for entry in try value.keyValueEntries(separators: "=:") {
             for item in entry.value.items {
@@ -126,7 +126,7 @@ extension ComposeServiceParser {
 
     // MARK: Ports
 
-    mutating func readPorts(_ value: ComposeValue) throws(FileNote) {
+    mutating func readPorts(_ value: ComposeValue) throws(FileLineDiagnostic) {
         var seen: Set<PortEntry> = []
         for item in value.items {
             let entry = try PortEntry(item)
@@ -147,7 +147,7 @@ extension ComposeServiceParser {
         return ports
     }
 
-    private mutating func publishPorts(_ entry: PortEntry, _ item: ComposeValue) throws(FileNote) {
+    private mutating func publishPorts(_ entry: PortEntry, _ item: ComposeValue) throws(FileLineDiagnostic) {
         guard entry.targets.count <= Limits.composePortsMaximum else {
             throw item.errorAtLocation(
                 "the entry has \(entry.targets.count) ports, and the maximum is "
@@ -189,11 +189,13 @@ struct PortEntry: Hashable {
     var flowProtocol = FlowProtocol.tcp
     var isOnOwnHost = false
 
-    init(_ item: ComposeValue) throws(FileNote) {
+    init(_ item: ComposeValue) throws(FileLineDiagnostic) {
         if let text = item.text {
             try self.init(short: text, item)
         } else {
-            if item.isAccidentalMapping(knownKeys: ["target"]) { _ = try item.stringListItem(separator: ":") }
+            if item.isStringMisparsedAsMapping(knownKeys: ["target"]) {
+                _ = try item.requireStringListItem(separator: ":")
+            }
             try self.init(long: item)
         }
         // Treat either wildcard address as all addresses, both IPv4 and IPv6.
@@ -201,7 +203,7 @@ struct PortEntry: Hashable {
     }
 
     /// Parses the short syntax, `[ADDRESS:][PORTS:]PORTS[/PROTOCOL]`.
-    init(short text: String, _ item: ComposeValue) throws(FileNote) {
+    init(short text: String, _ item: ComposeValue) throws(FileLineDiagnostic) {
         var rest = text
         if let slash = text.lastIndex(of: "/") {
             flowProtocol = try PortEntry.parseProtocol(String(text[text.index(after: slash)...]), item)
@@ -216,7 +218,7 @@ struct PortEntry: Hashable {
         if !host.isEmpty { address = try PortEntry.parseAddress(host, item) }
     }
 
-    init(long item: ComposeValue) throws(FileNote) {
+    init(long item: ComposeValue) throws(FileLineDiagnostic) {
         guard let target = item["target"] else {
             throw item.errorAtLocation(
                 "a port has no target", fix: "add the container port, such as target: 80")
@@ -234,7 +236,9 @@ struct PortEntry: Hashable {
         }
     }
 
-    private static func parseAddress(_ text: String, _ item: ComposeValue) throws(FileNote) -> IPAddress {
+    private static func parseAddress(_ text: String, _ item: ComposeValue) throws(FileLineDiagnostic)
+        -> IPAddress
+    {
         let plain = text.hasPrefix("[") && text.hasSuffix("]") ? String(text.dropFirst().dropLast()) : text
         guard let address = IPAddress(literal: plain == "localhost" ? "127.0.0.1" : plain) else {
             throw item.errorAtLocation("\"\(text)\" is not an address", fix: "write 127.0.0.1:8080:80")
@@ -242,15 +246,19 @@ struct PortEntry: Hashable {
         return address
     }
 
-    private static func parseProtocol(_ text: String, _ item: ComposeValue) throws(FileNote) -> FlowProtocol {
+    private static func parseProtocol(_ text: String, _ item: ComposeValue) throws(FileLineDiagnostic)
+        -> FlowProtocol
+    {
         try item.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.parseFlowProtocol(text)
         }
     }
 
-    private static func parsePortRange(_ text: String, _ item: ComposeValue) throws(FileNote) -> ClosedRange<
-        UInt16
-    > {
+    private static func parsePortRange(_ text: String, _ item: ComposeValue) throws(FileLineDiagnostic)
+        -> ClosedRange<
+            UInt16
+        >
+    {
         let ends = text.split(separator: "-", omittingEmptySubsequences: false).map(String.init)
         let ports = try item.withSourceLocation { () throws(ConfigurationError) in
             var ports: [UInt16] = []

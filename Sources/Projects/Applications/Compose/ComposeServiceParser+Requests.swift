@@ -3,7 +3,8 @@
 import Workloads
 
 extension ComposeServiceParser {
-    static func flagSyntaxEntries(_ value: ComposeValue, of key: ConfigurationKey) throws(FileNote)
+    static func entriesInCommandLineSyntax(_ value: ComposeValue, of key: ConfigurationKey)
+        throws(FileLineDiagnostic)
         -> [String]
     {
         let known: [String] =
@@ -36,12 +37,13 @@ extension ComposeServiceParser {
                 throw item.errorAtLocation(
                     "an entry of \(key.name) has no \(known[0])", fix: "add \(known[0]): to it")
             }
-            texts.append(first + (try key.form == .ports ? portSuffix(fields) : callerSuffix(fields)))
+            texts.append(
+                first + (try key.form == .ports ? portSuffix(fields) : portsAndRequestRulesSuffix(fields)))
         }
         return texts
     }
 
-    private static func portSuffix(_ fields: [String: ComposeValue]) throws(FileNote) -> String {
+    private static func portSuffix(_ fields: [String: ComposeValue]) throws(FileLineDiagnostic) -> String {
         var text: String = ""
         if let target = try fields["to"]?.requireString("to") { text += ":" + target }
         if let name = try fields["protocol"]?.requireString("protocol") { text += "/" + name }
@@ -49,7 +51,9 @@ extension ComposeServiceParser {
         return text
     }
 
-    private static func callerSuffix(_ fields: [String: ComposeValue]) throws(FileNote) -> String {
+    private static func portsAndRequestRulesSuffix(_ fields: [String: ComposeValue])
+        throws(FileLineDiagnostic) -> String
+    {
         var text: String = ""
         if let ports = try fields["ports"]?.requireStrings("ports") {
             text += ":" + ports.joined(separator: ",")

@@ -4,7 +4,7 @@ import Workloads
 
 extension ComposeServiceParser {
     /// - Parameter isSecret: whether the entry is a secret. A config's file is decrypted only if its `x-mesh` sets `decrypt`.
-    func contentSource(of entry: ComposeValue.Entry, isSecret: Bool) throws(FileNote)
+    func contentSource(of entry: ComposeValue.Entry, isSecret: Bool) throws(FileLineDiagnostic)
         -> ComposeWorkload.SecretOrConfigFile.Content
     {
         let own = entry.value["x-mesh"]
@@ -19,7 +19,7 @@ extension ComposeServiceParser {
             let words = try ComposeServiceParser.parseSecretCommand(command)
             return .output(SecretCommand(words, in: command.source.directory, for: entry.key))
         }
-        guard let file = entry.value["file"] else { return .text(try inlineOrVariableContent(of: entry)) }
+        guard let file = entry.value["file"] else { return .text(try secretOrConfigContent(of: entry)) }
         let path = file.source.absolutePath(try file.requireString("file"), home: readerContext.home)
         guard try own?["decrypt"]?.requireBoolean("decrypt") ?? isSecret,
             let command = readerContext.decryption(path)
@@ -28,7 +28,7 @@ extension ComposeServiceParser {
     }
 
     /// Parses the command that prints a secret. No shell runs it, so that a variable's value can't inject a command.
-    private static func parseSecretCommand(_ value: ComposeValue) throws(FileNote) -> [String] {
+    private static func parseSecretCommand(_ value: ComposeValue) throws(FileLineDiagnostic) -> [String] {
         let words: [String]
         if let text = value.text {
             guard let split = ComposeCommandSplitter(text) else {

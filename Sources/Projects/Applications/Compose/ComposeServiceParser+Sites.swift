@@ -4,7 +4,7 @@ import Workloads
 
 extension ComposeServiceParser {
     /// Converts each `site:` entry to the string form that `ConfigurationKey` parses.
-    static func siteEntryStrings(_ value: ComposeValue) throws(FileNote) -> [String] {
+    static func siteEntryStrings(_ value: ComposeValue) throws(FileLineDiagnostic) -> [String] {
         var texts: [String] = []
         for item in value.items {
             guard case .mapping(let entries) = item.content else {
@@ -40,7 +40,7 @@ extension ComposeServiceParser {
 
     /// A suggested `site:` setting equivalent to the service's proxy labels or `VIRTUAL_HOST`. Nil if these yield no valid site,
     /// or the service already has a site.
-    var siteSuggestion: FileNote? {
+    var siteSuggestion: FileLineDiagnostic? {
         guard configuration.placement.sites.isEmpty else { return nil }
         let variables = (try? value["environment"]?.keyValueEntries()) ?? []
         func environmentValue(_ name: String) -> String? { variables.last { $0.key == name }?.value.text }
@@ -67,7 +67,7 @@ extension ComposeServiceParser {
         }
         guard let first = entries.first else { return nil }
         let line = entries.count == 1 ? first : "[\(entries.joined(separator: ", "))]"
-        return FileNote(
+        return FileLineDiagnostic(
             entry.line,
             ConfigurationError(
                 "mesh itself can serve \(entry.key) over HTTPS on every host (docs/guides/https.md)",

@@ -7,7 +7,7 @@ import Workloads
 extension ComposeServiceParser {
     /// Reads a setting such as `state: eventual`. With that setting, mesh's state store serves the requests instead of the
     /// service's own program.
-    mutating func readStateStoreSetting(_ value: ComposeValue) throws(FileNote) {
+    mutating func readStateStoreSetting(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let text = try value.requireString("state")
         let consistency = try value.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.parseConsistency(text)
@@ -35,14 +35,14 @@ extension ComposeServiceParser {
             ))
     }
 
-    mutating func suggestStateStore() {
+    mutating func suggestStateStoreIfRedisImage() {
         let name =
             configuration.image.name.split(separator: "/").last?.prefix { $0 != ":" && $0 != "@" } ?? ""
         guard ["redis", "valkey", "keydb"].contains(name), configuration.consistency == .none,
             redisSettings.access.isEmpty
         else { return }
         offers.append(
-            FileNote(
+            FileLineDiagnostic(
                 entry.line,
                 ConfigurationError(
                     "\(entry.key) could be replaced by mesh's state store, which several hosts share",
@@ -55,7 +55,7 @@ extension ComposeServiceParser {
 
     /// Warns about the Redis settings that `state:` drops. Throws if any restricts access, because the state store starts without
     /// a password.
-    private mutating func reportDroppedRedisSettings(at location: ComposeValue) throws(FileNote) {
+    private mutating func reportDroppedRedisSettings(at location: ComposeValue) throws(FileLineDiagnostic) {
         let settings: RedisSettings = redisSettings
         guard settings.access.isEmpty else {
             throw location.errorAtLocation(

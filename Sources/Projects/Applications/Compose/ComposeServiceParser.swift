@@ -12,13 +12,13 @@ package struct ComposeServiceParser {
     let entry: ComposeValue.Entry
     let names: ComposeServiceNames
     let project: ComposeProject
-    @Boxed private(set) var readerContext: ComposeProject.ReaderContext
-    let host: ComposeHostFacilities
+    @Boxed private(set) var readerContext: ComposeProject.LoadingInputs
+    let host: ComposeConversionContext
     @Boxed package var workload: ComposeWorkload
     private(set) var findings: [ComposeFinding] = []
-    var offers: [FileNote] = []
+    var offers: [FileLineDiagnostic] = []
     var routes: [TraefikLabels.Route] = []
-    /// The names of the Traefik middlewares that don't restrict access. See `TraefikLabels.unrestrictedMiddlewares`.
+    /// The names of the Traefik middlewares that don't restrict access. See `TraefikLabels.middlewaresNotRestrictingAccess`.
     var openMiddlewares: Set<String> = []
     /// The line, key path and file of the key that is being read.
     private var location = (line: 1, key: "", file: "")
@@ -29,7 +29,7 @@ package struct ComposeServiceParser {
     init(
         _ entry: ComposeValue.Entry, _ name: WorkloadName, names: ComposeServiceNames,
         project: ComposeProject,
-        readerContext: ComposeProject.ReaderContext, host: ComposeHostFacilities
+        readerContext: ComposeProject.LoadingInputs, host: ComposeConversionContext
     ) {
         self.entry = entry
         self.names = names
@@ -50,30 +50,30 @@ package struct ComposeServiceParser {
         workload.configuration.restart = .never
         workload.configuration.serves = [.any]
         workload.sharesVolumes = project.volumeSources.contains(entry.key)
-        readKey(entry) { (service) throws(FileNote) in try service.readNetworks() }
+        readKey(entry) { (service) throws(FileLineDiagnostic) in try service.readNetworks() }
         for row in ComposeKey.service {
             guard let reader = row.read, let found = value.entry(named: row.name) else { continue }
             // Skip `x-mesh` here, because it is read last.
             if row.name == "x-mesh" { continue }
-            readKey(found) { (service) throws(FileNote) in try reader(&service, found.value) }
+            readKey(found) { (service) throws(FileLineDiagnostic) in try reader(&service, found.value) }
         }
         if value["image"] == nil, value["build"] == nil, value["x-mesh"]?["state"] == nil {
-            readKey(entry) { (service) throws(FileNote) in
+            readKey(entry) { (service) throws(FileLineDiagnostic) in
                 throw service.value.errorAtLocation(
                     "the service has neither image nor build", fix: "add image: NAME")
             }
         }
         if let runtime = value.entries.first(where: { $0.key == "runtime" }), runtime.value.text == "nvidia" {
-            readKey(runtime) { (service) throws(FileNote) in
+            readKey(runtime) { (service) throws(FileLineDiagnostic) in
                 try service.addNvidiaRuntimeDevices(runtime.value)
             }
         }
         if let own = value.entries.first(where: { $0.key == "x-mesh" }) {
-            readKey(own) { (service) throws(FileNote) in try service.readMeshExtension(own.value) }
+            readKey(own) { (service) throws(FileLineDiagnostic) in try service.readMeshExtension(own.value) }
         }
         if value["x-mesh"]?["state"] == nil {
-            readKey(entry) { (service) throws(FileNote) in
-                try service.applyProtectionDefaults(service.project.root["x-mesh"])
+            readKey(entry) { (service) throws(FileLineDiagnostic) in
+                try service.applyDataProtectionDefaults(topLevelSettings: service.project.root["x-mesh"])
             }
         }
         if !findings.contains(where: \.isRefusal) {
@@ -87,7 +87,7 @@ package struct ComposeServiceParser {
             )
             for doubt in configuration.httpWarnings() { addFinding(.otherwise("\(doubt.error)")) }
         }
-        suggestStateStore()
+        suggestStateStoreIfRedisImage()
         addProxyVariables()
     }
 
@@ -105,7 +105,7 @@ package struct ComposeServiceParser {
     }
 
     private mutating func readKey(
-        _ entry: ComposeValue.Entry, _ body: (inout ComposeServiceParser) throws(FileNote) -> Void
+        _ entry: ComposeValue.Entry, _ body: (inout ComposeServiceParser) throws(FileLineDiagnostic) -> Void
     ) {
         let path = "services.\(self.entry.key)"
         location = (
@@ -113,7 +113,7 @@ package struct ComposeServiceParser {
             entry.key == self.entry.key && entry.line == self.entry.line ? path : "\(path).\(entry.key)",
             entry.value.source.path
         )
-        do throws(FileNote) { try body(&self) } catch {
+        do throws(FileLineDiagnostic) { try body(&self) } catch {
             findings.append(
                 ComposeFinding(
                     file: error.file ?? location.file, line: error.line, key: location.key,
@@ -138,13 +138,15 @@ package struct ComposeServiceParser {
                 fate: fate))
     }
 
-    mutating func rejectIfTrue(_ value: ComposeValue, _ fate: ComposeKey.Handling) throws(FileNote) {
+    mutating func addFindingIfTrue(_ value: ComposeValue, _ fate: ComposeKey.Handling)
+        throws(FileLineDiagnostic)
+    {
         if try value.requireBoolean(location.key) { addFinding(fate) }
     }
 
     // MARK: Image and command
 
-    mutating func readImage(_ value: ComposeValue) throws(FileNote) {
+    mutating func readImage(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let name = try value.requireString("image")
         guard !name.isEmpty, !name.utf8.contains(where: { $0 <= 0x20 }) else {
             throw value.errorAtLocation(
@@ -156,7 +158,7 @@ package struct ComposeServiceParser {
         }
     }
 
-    mutating func readPullPolicy(_ value: ComposeValue) throws(FileNote) {
+    mutating func readPullPolicy(_ value: ComposeValue) throws(FileLineDiagnostic) {
         switch try value.requireString("pull_policy").lowercased() {
         case "always": workload.pulling = .always
         case "never": workload.pulling = .never
@@ -172,18 +174,19 @@ package struct ComposeServiceParser {
         }
     }
 
-    mutating func readCommand(_ value: ComposeValue) throws(FileNote) {
+    mutating func readCommand(_ value: ComposeValue) throws(FileLineDiagnostic) {
         configuration.command = try commandArguments(value, "command")
     }
 
-    mutating func readEntrypoint(_ value: ComposeValue) throws(FileNote) {
+    mutating func readEntrypoint(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let words = try commandArguments(value, "entrypoint")
         // An empty entrypoint clears the image's entrypoint.
         configuration.image.entrypoint = words.isEmpty && !value.isNull ? [""] : words
     }
 
     /// Returns a command's arguments. A list is used as it is, and a string is split into words as docker compose splits it.
-    private mutating func commandArguments(_ value: ComposeValue, _ key: String) throws(FileNote) -> [String]
+    private mutating func commandArguments(_ value: ComposeValue, _ key: String) throws(FileLineDiagnostic)
+        -> [String]
     {
         guard value.text != nil else { return try value.requireStrings(key) }
         let text = try value.requireString(key)
@@ -201,13 +204,13 @@ package struct ComposeServiceParser {
 
     // MARK: Variables
 
-    mutating func readEnvironment(_ value: ComposeValue) throws(FileNote) {
+    mutating func readEnvironment(_ value: ComposeValue) throws(FileLineDiagnostic) {
         var variables: [String] = []
         var own: [String: String] = [:]
         for entry in try value.keyValueEntries() {
             let text =
                 entry.value.isNull
-                ? project.variable(entry.key, for: entry.value)
+                ? project.variable(entry.key, referencedBy: entry.value)
                 : try ComposeServiceParser.environmentValue(of: entry)
             if text == nil, entry.key.contains(":") {
                 addFinding(
@@ -223,7 +226,7 @@ package struct ComposeServiceParser {
     }
 
     /// Returns a variable's value. Lowercases an unquoted boolean such as `True`, as Docker does.
-    private static func environmentValue(of entry: ComposeValue.Entry) throws(FileNote) -> String {
+    private static func environmentValue(of entry: ComposeValue.Entry) throws(FileLineDiagnostic) -> String {
         let text = try entry.value.requireString(entry.key)
         guard case .text(_, isPlain: true) = entry.value.content,
             ["True", "TRUE", "False", "FALSE"].contains(text)
@@ -231,7 +234,9 @@ package struct ComposeServiceParser {
         return text.lowercased()
     }
 
-    private mutating func setEnvironment(_ variables: [String], _ value: ComposeValue) throws(FileNote) {
+    private mutating func setEnvironment(_ variables: [String], _ value: ComposeValue)
+        throws(FileLineDiagnostic)
+    {
         let variables = variables.lastOfEachName
         for variable in variables {
             _ = try value.withSourceLocation { () throws(ConfigurationError) in
@@ -242,7 +247,7 @@ package struct ComposeServiceParser {
     }
 
     /// Reads `env_file` if the service has no `environment`. Otherwise `readEnvironment` reads both.
-    mutating func readEnvFiles(_ value: ComposeValue) throws(FileNote) {
+    mutating func readEnvFiles(_ value: ComposeValue) throws(FileLineDiagnostic) {
         guard self.value["environment"] == nil else { return }
         try setEnvironment(try envFileVariables(serviceEnvironment: [:]), value)
     }
@@ -250,13 +255,14 @@ package struct ComposeServiceParser {
     /// Returns the variables from the service's `env_file` entries.
     ///
     /// - Parameter own: the service's `environment`, whose variables the files may refer to.
-    private mutating func envFileVariables(serviceEnvironment own: [String: String]) throws(FileNote)
+    private mutating func envFileVariables(serviceEnvironment own: [String: String])
+        throws(FileLineDiagnostic)
         -> [String]
     {
         var variables: [String] = []
         var earlier: [String: String] = [:]
         let known: (String) -> String? = project.variable
-        var missing: [FileNote] = []
+        var missing: [FileLineDiagnostic] = []
         for item in ComposeMerge.removingDuplicates(value["env_file"]?.items ?? [], forKey: "env_file") {
             let name = try (item["path"] ?? item).requireString("env_file")
             let path = item.source.absolutePath(name, home: readerContext.home)
@@ -267,11 +273,11 @@ package struct ComposeServiceParser {
             }
             let isRaw = item["format"]?.text == "raw"
             let found: [DotEnv.Variable]
-            do throws(FileNote) {
+            do throws(FileLineDiagnostic) {
                 found = try DotEnv.parse(
                     text, isRaw: isRaw, outer: { known($0) ?? own[$0] }, earlier: earlier,
-                    missed: { missing.append(FileNote($0.line, $0.error, file: path)) })
-            } catch { throw FileNote(error.line, error.error, file: path) }
+                    missed: { missing.append(FileLineDiagnostic($0.line, $0.error, file: path)) })
+            } catch { throw FileLineDiagnostic(error.line, error.error, file: path) }
             for variable in found {
                 guard let text = variable.value ?? known(variable.name) else { continue }
                 earlier[variable.name] = text
@@ -284,11 +290,11 @@ package struct ComposeServiceParser {
         return variables
     }
 
-    mutating func readWorkingDirectory(_ value: ComposeValue) throws(FileNote) {
+    mutating func readWorkingDirectory(_ value: ComposeValue) throws(FileLineDiagnostic) {
         configuration.image.directory = try value.requireString("working_dir")
     }
 
-    mutating func readUser(_ value: ComposeValue) throws(FileNote) {
+    mutating func readUser(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let text = try value.requireString("user")
         // Ignore `:`, which `${UID}:${GID}` expands to if neither variable is set.
         guard !text.isEmpty, text != ":" else { return }
@@ -297,7 +303,7 @@ package struct ComposeServiceParser {
         }
     }
 
-    mutating func readHostName(_ value: ComposeValue) throws(FileNote) {
+    mutating func readHostName(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let text = try value.requireString("hostname")
         configuration.image.hostName = try value.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.parseHostName(text)
@@ -306,7 +312,7 @@ package struct ComposeServiceParser {
 
     // MARK: Keys under `x-mesh`
 
-    mutating func readMeshExtension(_ value: ComposeValue) throws(FileNote) {
+    mutating func readMeshExtension(_ value: ComposeValue) throws(FileLineDiagnostic) {
         if case .list = value.content {
             throw value.errorAtLocation("x-mesh must be a mapping, not a list", fix: "remove the dashes")
         }
@@ -328,7 +334,7 @@ package struct ComposeServiceParser {
     }
 
     /// Reads one `x-mesh` key into the configuration, replacing any value derived from standard compose keys.
-    mutating func readMeshKey(_ key: ConfigurationKey, _ value: ComposeValue) throws(FileNote) {
+    mutating func readMeshKey(_ key: ConfigurationKey, _ value: ComposeValue) throws(FileLineDiagnostic) {
         let own = WorkloadNameContext(
             namespace: configuration.workload.namespace, trustDomain: host.trustDomain)
         var fresh = WorkloadConfiguration(workload: configuration.workload)
@@ -339,11 +345,14 @@ package struct ComposeServiceParser {
         key.copy(fresh, &configuration)
     }
 
-    private static func meshKeyStrings(_ value: ComposeValue, of key: ConfigurationKey) throws(FileNote)
+    private static func meshKeyStrings(_ value: ComposeValue, of key: ConfigurationKey)
+        throws(FileLineDiagnostic)
         -> [String]
     {
         if key.form == .sites { return try siteEntryStrings(value) }
-        if key.form == .ports || key.form == .callers { return try flagSyntaxEntries(value, of: key) }
+        if key.form == .ports || key.form == .callers {
+            return try entriesInCommandLineSyntax(value, of: key)
+        }
         guard key.isList else { return [try value.requireString(key.name)] }
         guard key.form == .pairs, value.text == nil else {
             return try value.requireStrings(key.name, separator: key.entrySeparator)

@@ -7,44 +7,50 @@ extension ComposeKey {
 
     /// Keys for the program and its environment.
     private static let program: [ComposeKey] = [
-        ComposeKey("image", read: { (service, value) throws(FileNote) in try service.readImage(value) }),
+        ComposeKey(
+            "image", read: { (service, value) throws(FileLineDiagnostic) in try service.readImage(value) }),
         ComposeKey(
             "build", .asWritten, "built with `buildah`, on the first `mesh apply` and with `--build`",
             .keys(build),
-            read: { (service, value) throws(FileNote) in try service.readBuild(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readBuild(value) }),
         ComposeKey(
             "pull_policy", .asWritten,
             "with `always`, the local image is used if the registry is unreachable",
-            read: { (service, value) throws(FileNote) in try service.readPullPolicy(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readPullPolicy(value) }),
         ComposeKey("pull_refresh_after", .withoutEffect(.updates)),
         ComposeKey(
             "platform", .otherwise("the image for this host's architecture is used")),
-        ComposeKey("command", read: { (service, value) throws(FileNote) in try service.readCommand(value) }),
         ComposeKey(
-            "entrypoint", read: { (service, value) throws(FileNote) in try service.readEntrypoint(value) }),
+            "command", read: { (service, value) throws(FileLineDiagnostic) in try service.readCommand(value) }
+        ),
+        ComposeKey(
+            "entrypoint",
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readEntrypoint(value) }),
         ComposeKey(
             "environment",
-            read: { (service, value) throws(FileNote) in try service.readEnvironment(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readEnvironment(value) }),
         ComposeKey(
             "env_file", .asWritten, "",
             .keys([ComposeKey("path"), ComposeKey("format"), ComposeKey("required")]),
-            read: { (service, value) throws(FileNote) in try service.readEnvFiles(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readEnvFiles(value) }),
         ComposeKey(
             "working_dir",
-            read: { (service, value) throws(FileNote) in try service.readWorkingDirectory(value) }),
-        ComposeKey("user", read: { (service, value) throws(FileNote) in try service.readUser(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readWorkingDirectory(value) }),
         ComposeKey(
-            "hostname", read: { (service, value) throws(FileNote) in try service.readHostName(value) }),
+            "user", read: { (service, value) throws(FileLineDiagnostic) in try service.readUser(value) }),
+        ComposeKey(
+            "hostname",
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readHostName(value) }),
         ComposeKey("domainname", .withoutEffect(.networks)),
         ComposeKey("extends", .asWritten, "", .keys([ComposeKey("service"), ComposeKey("file")])),
         ComposeKey("profiles", .asWritten, "`--profile NAME`, or `COMPOSE_PROFILES`"),
         ComposeKey(
             "init", .asWritten, "without it the program is [process 1](../guides/images.md#process-1)",
-            read: { (service, value) throws(FileNote) in try service.readInit(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readInit(value) }),
         ComposeKey(
             "x-mesh", .asWritten,
             "keys of [a workload's own file](config.md), which override the values derived from the other keys",
-            read: { (service, value) throws(FileNote) in try service.readMeshExtension(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readMeshExtension(value) }),
         ComposeKey(
             "provider",
             .refused("provider services aren't supported", fix: "start it manually, and pass its address")
@@ -117,25 +123,28 @@ extension ComposeKey {
                         .refused(
                             "image mounts aren't supported",
                             fix: "copy what you need into a volume")),
-                ]), read: { (service, value) throws(FileNote) in try service.readVolumes(value) }),
+                ]), read: { (service, value) throws(FileLineDiagnostic) in try service.readVolumes(value) }),
         ComposeKey(
             "volumes_from", .asWritten,
             "includes anonymous volumes, and those that the other service's image declares",
-            read: { (service, value) throws(FileNote) in try service.readVolumesFrom(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readVolumesFrom(value) }),
         ComposeKey(
-            "tmpfs", read: { (service, value) throws(FileNote) in try service.readTmpfs(value) }),
+            "tmpfs", read: { (service, value) throws(FileLineDiagnostic) in try service.readTmpfs(value) }),
         ComposeKey(
-            "shm_size", read: { (service, value) throws(FileNote) in try service.readSharedMemorySize(value) }
+            "shm_size",
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readSharedMemorySize(value) }
         ),
         ComposeKey(
-            "read_only", read: { (service, value) throws(FileNote) in try service.readReadOnly(value) }),
+            "read_only",
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readReadOnly(value) }),
         ComposeKey(
             "secrets", .asWritten, "read-only files",
-            .keys(granted), read: { (service, value) throws(FileNote) in try service.readSecrets(value) }),
+            .keys(granted),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readSecrets(value) }),
         ComposeKey(
             "configs", .asWritten, "like `secrets`; changing a secret or config restarts the service",
             .keys(granted),
-            read: { (service, value) throws(FileNote) in try service.readConfigs(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readConfigs(value) }),
         ComposeKey("storage_opt", .withoutEffect(.limits)),
     ]
 
@@ -152,7 +161,7 @@ extension ComposeKey {
                     "mode", .asWritten, "with `host`, each instance is reachable only on its own host"
                 ),
                 ComposeKey("app_protocol", .withoutEffect(.notes)),
-            ]), read: { (service, value) throws(FileNote) in try service.readPorts(value) }),
+            ]), read: { (service, value) throws(FileLineDiagnostic) in try service.readPorts(value) }),
         ComposeKey("expose", .asWritten, "services on the same network can reach all of each other's ports"),
         ComposeKey(
             "networks", .asWritten, "",
@@ -166,8 +175,9 @@ extension ComposeKey {
         ComposeKey(
             "network_mode", .asWritten,
             "`bridge`, `none`, and [`service:NAME`](../guides/compose.md#shared-networks), or `container:NAME` within the project",
-            read: { (service, value) throws(FileNote) in try service.readNetworkMode(value) }),
-        ComposeKey("links", read: { (service, value) throws(FileNote) in try service.readLinks(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readNetworkMode(value) }),
+        ComposeKey(
+            "links", read: { (service, value) throws(FileLineDiagnostic) in try service.readLinks(value) }),
         ComposeKey(
             "external_links",
             .refused(
@@ -175,7 +185,8 @@ extension ComposeKey {
                 fix: "give both services a network with external: true")),
         ComposeKey("container_name", .asWritten, "an additional DNS name for the service"),
         ComposeKey(
-            "extra_hosts", read: { (service, value) throws(FileNote) in try service.readExtraHosts(value) }),
+            "extra_hosts",
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readExtraHosts(value) }),
         ComposeKey("dns", .withoutEffect(.networks)), ComposeKey("dns_opt", .withoutEffect(.networks)),
         ComposeKey("dns_search", .withoutEffect(.networks)),
         ComposeKey("mac_address", .withoutEffect(.networks)),
@@ -188,26 +199,27 @@ extension ComposeKey {
             .named([
                 ComposeKey("condition"), ComposeKey("required"),
                 ComposeKey("restart", .withoutEffect(.updates)),
-            ]), read: { (service, value) throws(FileNote) in try service.readDependsOn(value) }),
+            ]), read: { (service, value) throws(FileLineDiagnostic) in try service.readDependsOn(value) }),
         ComposeKey(
             "healthcheck", .asWritten, "an unhealthy service is shown by `mesh ps`, and keeps running",
             .keys(
                 [
                     "test", "interval", "timeout", "retries", "start_period", "start_interval", "disable",
                 ].map { ComposeKey($0) }),
-            read: { (service, value) throws(FileNote) in try service.readHealthCheck(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readHealthCheck(value) }),
         ComposeKey(
             "restart", .asWritten, "",
-            read: { (service, value) throws(FileNote) in try service.readRestart(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readRestart(value) }),
         ComposeKey(
-            "stop_signal", read: { (service, value) throws(FileNote) in try service.readStopSignal(value) }),
+            "stop_signal",
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readStopSignal(value) }),
         ComposeKey(
             "stop_grace_period",
-            read: { (service, value) throws(FileNote) in try service.readStopGracePeriod(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readStopGracePeriod(value) }),
         ComposeKey(
             "logging", .asWritten, "`mesh logs` shows a service's output",
             .keys([ComposeKey("driver"), ComposeKey("options")]),
-            read: { (service, value) throws(FileNote) in try service.readLogging(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readLogging(value) }),
         ComposeKey(
             "pre_start", .asWritten,
             "each step is a workload, `web-pre-start-1`, with the service's volumes, variables and "
@@ -229,13 +241,14 @@ extension ComposeKey {
     /// Keys for the instance count and placement.
     private static let place: [ComposeKey] = [
         ComposeKey(
-            "scale", read: { (service, value) throws(FileNote) in try service.readReplicaCount(value) }),
+            "scale",
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readReplicaCount(value) }),
         ComposeKey(
             "deploy", .asWritten, "", .keys(deploy),
-            read: { (service, value) throws(FileNote) in try service.readDeploy(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readDeploy(value) }),
         ComposeKey(
             "mem_reservation", .asWritten, "counted when a host is chosen",
-            read: { (service, value) throws(FileNote) in try service.readReservedMemory(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readReservedMemory(value) }),
     ]
 
     private static let deploy: [ComposeKey] = [
@@ -293,75 +306,78 @@ extension ComposeKey {
     private static let rights: [ComposeKey] = [
         ComposeKey(
             "mem_limit", .asWritten, "a program that exceeds it is killed, and `mesh ps` reports it",
-            read: { (service, value) throws(FileNote) in try service.readResourceLimit(value, named: "memory")
+            read: { (service, value) throws(FileLineDiagnostic) in
+                try service.readResourceLimit(value, named: "memory")
             }),
         ComposeKey(
             "cpus",
-            read: { (service, value) throws(FileNote) in
+            read: { (service, value) throws(FileLineDiagnostic) in
                 try service.readResourceLimit(value, named: "processors")
             }),
         ComposeKey(
             "pids_limit",
-            read: { (service, value) throws(FileNote) in
+            read: { (service, value) throws(FileLineDiagnostic) in
                 try service.readResourceLimit(value, named: "processes")
             }),
         ComposeKey(
             "cap_add", .asWritten, "applies only within the service's own namespaces",
-            read: { (service, value) throws(FileNote) in
-                try service.configuration.readCapabilities(value, areDropped: false)
+            read: { (service, value) throws(FileLineDiagnostic) in
+                try service.configuration.readLinuxCapabilities(value, areDropped: false)
             }
         ),
         ComposeKey(
             "cap_drop",
-            read: { (service, value) throws(FileNote) in
-                try service.configuration.readCapabilities(value, areDropped: true)
+            read: { (service, value) throws(FileLineDiagnostic) in
+                try service.configuration.readLinuxCapabilities(value, areDropped: true)
             }),
         ComposeKey(
             "ulimits", .asWritten, "", .named([ComposeKey("soft"), ComposeKey("hard")]),
-            read: { (service, value) throws(FileNote) in try service.readUlimits(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readUlimits(value) }),
         ComposeKey(
             "privileged", .asWritten, "`false` alone",
-            read: { (service, value) throws(FileNote) in
-                try service.rejectIfTrue(value, ComposeKey.noPrivileges)
+            read: { (service, value) throws(FileLineDiagnostic) in
+                try service.addFindingIfTrue(value, ComposeKey.noPrivileges)
             }),
         ComposeKey(
             "devices", .asWritten, "host paths, with your user's permissions, or CDI names",
             .keys(mount + [ComposeKey("permissions")]),
-            read: { (service, value) throws(FileNote) in try service.readDevices(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readDevices(value) }),
         ComposeKey("device_cgroup_rules", noDevices),
         ComposeKey(
             "gpus", .asWritten,
             "uses the host's CDI files; `count: 2` selects the first two GPUs, which other "
                 + "services may also use",
             .keys(deviceRequest),
-            read: { (service, value) throws(FileNote) in try service.readDeviceRequests(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readDeviceRequests(value) }),
         ComposeKey(
             "runtime", .asWritten, "`runc`, or `nvidia` for the GPUs of the host's CDI file",
-            read: { (service, value) throws(FileNote) in try service.readRuntime(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readRuntime(value) }),
         ComposeKey(
             "use_api_socket", .asWritten, "[mesh's Docker API](docker-api.md) at `/var/run/docker.sock`",
-            read: { (service, value) throws(FileNote) in try service.readAPISocket(value) }),
+            read: { (service, value) throws(FileLineDiagnostic) in try service.readAPISocket(value) }),
         ComposeKey(
             "pid", .asWritten, "a service sees only its own processes",
-            read: { (service, value) throws(FileNote) in try service.rejectSharedNamespace(value, "processes")
+            read: { (service, value) throws(FileLineDiagnostic) in
+                try service.rejectSharedNamespace(value, "processes")
             }),
         ComposeKey(
             "ipc", .asWritten, "`private` and `shareable`",
-            read: { (service, value) throws(FileNote) in
+            read: { (service, value) throws(FileLineDiagnostic) in
                 try service.rejectSharedNamespace(value, "shared memory")
             }),
         ComposeKey(
             "uts", .asWritten, "",
-            read: { (service, value) throws(FileNote) in try service.rejectSharedNamespace(value, "hostname")
+            read: { (service, value) throws(FileLineDiagnostic) in
+                try service.rejectSharedNamespace(value, "hostname")
             }),
         ComposeKey(
             "stdin_open", .asWritten, "the program's input stays open, and nothing writes to it",
-            read: { (service, value) throws(FileNote) in
+            read: { (service, value) throws(FileLineDiagnostic) in
                 if try value.requireBoolean("stdin_open") { service.workload.openInput = .pipe }
             }),
         ComposeKey(
             "tty", .asWritten, "the program's input is a terminal; its output still goes to the log",
-            read: { (service, value) throws(FileNote) in
+            read: { (service, value) throws(FileLineDiagnostic) in
                 if try value.requireBoolean("tty") { service.workload.openInput = .terminal }
             }),
         ComposeKey("group_add", .otherwise("the program has the groups that its image gives its user")),
@@ -373,7 +389,7 @@ extension ComposeKey {
             ComposeKey(
                 "labels", .withoutEffect(.notes),
                 "shown by the Docker API; `mesh plan` explains Traefik labels",
-                read: { (service, value) throws(FileNote) in try service.readLabels(value) }),
+                read: { (service, value) throws(FileLineDiagnostic) in try service.readLabels(value) }),
             ComposeKey("annotations", .withoutEffect(.notes)),
             ComposeKey("label_file", .withoutEffect(.notes)),
             ComposeKey("develop", .withoutEffect(.development)),

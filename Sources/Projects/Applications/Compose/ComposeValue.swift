@@ -17,7 +17,7 @@ package final class ComposeSourceFile: Sendable {
 
     /// Resolves `path` against the file's base directory, expanding `~` and removing `.` and `..` components.
     func absolutePath(_ path: String, home: String) -> String {
-        MountRoles.absolutePath(
+        MountRoleAssigner.absolutePath(
             path == "~" || path.hasPrefix("~/") ? home + path.dropFirst() : path, in: directory)
     }
 }
@@ -94,7 +94,7 @@ package final class ComposeValue: Sendable {
     }
 
     /// Returns this mapping with `key` set to `value`, or with `key` removed if `value` is nil.
-    func setting(_ key: String, to value: ComposeValue?) -> ComposeValue {
+    func settingEntry(_ key: String, to value: ComposeValue?) -> ComposeValue {
         var entries = entries
         let index = entries.firstIndex { $0.key == key }
         switch (index, value) {
@@ -130,11 +130,11 @@ package final class ComposeValue: Sendable {
     /// Returns the value as mapping entries, converting a list such as `[A=1, B]` to `{A: 1, B: }`.
     ///
     /// - Parameter separators: the characters that may separate a name from its value, or empty for a list of names.
-    func keyValueEntries(separators: String = "=") throws(FileNote) -> [Entry] {
+    func keyValueEntries(separators: String = "=") throws(FileLineDiagnostic) -> [Entry] {
         if case .mapping(let entries) = content { return entries }
         var found: [Entry] = []
         for item in items where !item.isNull {
-            let text = try item.stringListItem(separator: String(separators.prefix(1)))
+            let text = try item.requireStringListItem(separator: String(separators.prefix(1)))
             guard let end = text.firstIndex(where: { separators.contains($0) }) else {
                 found.append(Entry(key: text, line: item.line, value: item.withContent(.null)))
                 continue
@@ -152,7 +152,7 @@ package final class ComposeValue: Sendable {
     ///
     /// - Parameter joint: the list's separator between name and value, for the suggested fix. Empty if the list has only names,
     ///   or nil for arbitrary strings.
-    func stringListItem(separator joint: String?) throws(FileNote) -> String {
+    func requireStringListItem(separator joint: String?) throws(FileLineDiagnostic) -> String {
         if let text { return text }
         guard case .mapping(let entries) = content, entries.count == 1, let name = entries.first?.key else {
             throw errorAtLocation(
@@ -171,7 +171,7 @@ package final class ComposeValue: Sendable {
 
     /// Returns whether this list item is a one-entry mapping with a key that isn't in `known`. That happens if the user writes
     /// `8080: 80` instead of `8080:80`.
-    func isAccidentalMapping(knownKeys known: Set<String>) -> Bool {
+    func isStringMisparsedAsMapping(knownKeys known: Set<String>) -> Bool {
         entries.count == 1 && !known.contains(entries[0].key)
     }
 
@@ -185,16 +185,18 @@ package final class ComposeValue: Sendable {
         }
     }
 
-    func errorAtLocation(_ what: String, fix: String) -> FileNote {
-        errorAtLocation(ConfigurationError(what, fix: fix))
+    func errorAtLocation(_ what: String, fix: String) -> FileLineDiagnostic {
+        attachingSourceLocation(to: ConfigurationError(what, fix: fix))
     }
 
-    func errorAtLocation(_ error: ConfigurationError) -> FileNote { FileNote(line, error, file: source.path) }
+    func attachingSourceLocation(to error: ConfigurationError) -> FileLineDiagnostic {
+        FileLineDiagnostic(line, error, file: source.path)
+    }
 
     // MARK: Validating accessors
 
     /// Returns a scalar (string, number or boolean) as written. Throws for any other value.
-    func requireString(_ key: String) throws(FileNote) -> String {
+    func requireString(_ key: String) throws(FileLineDiagnostic) -> String {
         guard let text else {
             throw errorAtLocation(
                 "\(key) must be a single value, but is \(diagnosticDescription)",
@@ -206,16 +208,17 @@ package final class ComposeValue: Sendable {
     /// Reads a single string or a list of strings.
     ///
     /// - Parameter joint: the list's separator between name and value, used in the suggested fix of an error.
-    func requireStrings(_ key: String, separator joint: String? = nil) throws(FileNote) -> [String] {
+    func requireStrings(_ key: String, separator joint: String? = nil) throws(FileLineDiagnostic) -> [String]
+    {
         var texts: [String] = []
         for item in items {
-            if case .list = content, !item.isNull { _ = try item.stringListItem(separator: joint) }
+            if case .list = content, !item.isNull { _ = try item.requireStringListItem(separator: joint) }
             texts.append(try item.requireString(key))
         }
         return texts
     }
 
-    func requireBoolean(_ key: String) throws(FileNote) -> Bool {
+    func requireBoolean(_ key: String) throws(FileLineDiagnostic) -> Bool {
         switch try requireString(key).lowercased() {
         case "true", "yes", "on", "y", "1": return true
         case "false", "no", "off", "n", "0", "": return false
@@ -225,12 +228,14 @@ package final class ComposeValue: Sendable {
     }
 
     /// Runs `body`, which calls one of mesh's config parsers, and adds this value's source location to any error.
-    func withSourceLocation<Value>(_ body: () throws(ConfigurationError) -> Value) throws(FileNote) -> Value {
-        do throws(ConfigurationError) { return try body() } catch { throw errorAtLocation(error) }
+    func withSourceLocation<Value>(_ body: () throws(ConfigurationError) -> Value) throws(FileLineDiagnostic)
+        -> Value
+    {
+        do throws(ConfigurationError) { return try body() } catch { throw attachingSourceLocation(to: error) }
     }
 
     /// Parses a byte size such as `512m`, `1.5gb` or `1073741824`.
-    func requireByteSize(_ key: String) throws(FileNote) -> UInt64 {
+    func requireByteSize(_ key: String) throws(FileLineDiagnostic) -> UInt64 {
         let text = try requireString(key)
         guard let bytes = ConfigurationGrammar.parseByteCount(text), bytes <= 0x1p60 else {
             throw errorAtLocation(

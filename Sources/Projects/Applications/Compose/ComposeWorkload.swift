@@ -154,7 +154,7 @@ package struct ComposeBuild: Hashable, Sendable {
 }
 
 /// The facilities of the host that are needed to convert a project's services, such as choosing free ports.
-package struct ComposeHostFacilities {
+package struct ComposeConversionContext {
     /// Chooses a free host port in the range for a published port. The choice stays the same from then on.
     package var freePort: (WorkloadName, PortPublication, ClosedRange<UInt16>) -> UInt16?
     /// The command of the program that relays connections to `state.mesh`.
@@ -172,12 +172,12 @@ package struct ComposeHostFacilities {
     }
 }
 
-extension ComposeHostFacilities {
+extension ComposeConversionContext {
     /// Returns a copy whose `freePort` never chooses a port in `fixed`.
-    func excludingPorts(_ fixed: Set<ServicePort>) -> ComposeHostFacilities {
+    func excludingFromFreePorts(_ fixed: Set<ServicePort>) -> ComposeConversionContext {
         var host = self
         host.freePort = { [freePort] workload, publication, range in
-            fixed.freePortNotInSet(in: range, publication.port.protocol) {
+            fixed.findFreePortOutsideSet(in: range, flowProtocol: publication.port.protocol) {
                 freePort(workload, publication, $0)
             }
         }
@@ -188,8 +188,8 @@ extension ComposeHostFacilities {
 extension Set<ServicePort> {
     /// Calls `find` until it returns a free port that isn't in this set. The set holds the ports that the project's files
     /// publish, which can look free because nothing may be listening on them yet.
-    func freePortNotInSet(
-        in range: ClosedRange<UInt16>, _ flowProtocol: FlowProtocol, find: (ClosedRange<UInt16>) -> UInt16?
+    func findFreePortOutsideSet(
+        in range: ClosedRange<UInt16>, flowProtocol: FlowProtocol, find: (ClosedRange<UInt16>) -> UInt16?
     ) -> UInt16? {
         var rest = range
         for _ in 0...count {

@@ -42,7 +42,7 @@ package struct Dockerfile {
     /// such stage.
     ///
     /// - Parameter target: the stage's name, or empty for the last stage.
-    package func healthCheckBaseImage(of target: String) -> String? {
+    package func imageProvidingHealthCheck(forStage target: String) -> String? {
         let stage = target.isEmpty ? stages.last : stages.first { $0.name == target.lowercased() }
         return stage.flatMap { $0.setsHealth ? nil : $0.base }
     }

@@ -20,8 +20,8 @@ package enum DotEnv {
     package static func parse(
         _ text: String, isRaw: Bool = false, outer: @escaping (String) -> String?,
         earlier: [String: String] = [:],
-        missed: (FileNote) -> Void = { _ in }
-    ) throws(FileNote) -> [Variable] {
+        missed: (FileLineDiagnostic) -> Void = { _ in }
+    ) throws(FileLineDiagnostic) -> [Variable] {
         var scanner = Scanner(text)
         var found: [Variable] = []
         var own = earlier
@@ -42,11 +42,11 @@ package enum DotEnv {
                 do throws(ConfigurationError) {
                     value.text = try interpolation.expand(value.text)
                 } catch {
-                    throw FileNote(line, error)
+                    throw FileLineDiagnostic(line, error)
                 }
                 for word in unset {
                     missed(
-                        FileNote(
+                        FileLineDiagnostic(
                             line,
                             "\(name) uses the variable \(word), which isn't set and has no default",
                             fix: "write $$ for a literal $"))
@@ -101,7 +101,7 @@ package enum DotEnv {
         }
 
         /// Reads the next variable's name. Returns nil at the end of the input.
-        mutating func readName(isRaw: Bool) throws(FileNote) -> (name: String, hasValue: Bool)? {
+        mutating func readName(isRaw: Bool) throws(FileLineDiagnostic) -> (name: String, hasValue: Bool)? {
             while true {
                 skipCharacters(" \t\r\n")
                 guard next == UInt8(ascii: "#") else { break }
@@ -120,13 +120,13 @@ package enum DotEnv {
                 && name.utf8.allSatisfy { $0 > 0x20 && $0 != 0x7F && !"\"'#$`\\".utf8.contains($0) }
             guard isName else {
                 guard line != quoteLine else {
-                    throw FileNote(
+                    throw FileLineDiagnostic(
                         line, "unexpected \(name.prefix(80)) after a closing quote",
                         fix:
                             "quote the whole value, and escape quotes inside it with a backslash"
                     )
                 }
-                throw FileNote(
+                throw FileLineDiagnostic(
                     line, "\"\(name.prefix(80))\" is not a valid variable name", fix: "write NAME=value")
             }
             let hasValue = next == UInt8(ascii: "=") || next == UInt8(ascii: ":")
@@ -135,7 +135,7 @@ package enum DotEnv {
         }
 
         /// Reads the value after a name, up to the end of the line or the closing quote. Another variable may follow a closing quote.
-        mutating func readValue() throws(FileNote) -> (text: String, isLiteral: Bool) {
+        mutating func readValue() throws(FileLineDiagnostic) -> (text: String, isLiteral: Bool) {
             let start = position
             skipCharacters(" \t")
             guard let quote = next, quote == UInt8(ascii: "\"") || quote == UInt8(ascii: "'") else {
@@ -162,7 +162,7 @@ package enum DotEnv {
                 text += escaped == quote ? [quote] : isLiteral ? [byte, escaped] : unescaped(escaped)
             }
             guard next == quote else {
-                throw FileNote(begin, "unterminated quote", fix: "close or remove the quote")
+                throw FileLineDiagnostic(begin, "unterminated quote", fix: "close or remove the quote")
             }
             advance()
             quoteLine = line

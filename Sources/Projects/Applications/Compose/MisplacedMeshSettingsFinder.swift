@@ -32,7 +32,7 @@ struct MisplacedMeshSettingsFinder {
 
     private mutating func checkEntry(_ entry: ComposeValue.Entry, below path: [String]) {
         if MisplacedMeshSettingsFinder.looksLikeMeshExtension(entry) {
-            return checkExtensionLocation(entry, below: path)
+            return reportIfMeshSettingsAreMisplaced(entry, below: path)
         }
         // Skip top-level `x-` extensions, which are templates that are checked where they are used.
         guard !(path.isEmpty && entry.key.hasPrefix("x-")), entry.key != "environment" else { return }
@@ -76,7 +76,8 @@ struct MisplacedMeshSettingsFinder {
         return SpellingSuggestion.closestMatch(to: word == "copy" ? "copies" : word, in: keys)
     }
 
-    private mutating func checkExtensionLocation(_ entry: ComposeValue.Entry, below path: [String]) {
+    private mutating func reportIfMeshSettingsAreMisplaced(_ entry: ComposeValue.Entry, below path: [String])
+    {
         let name = MisplacedMeshSettingsFinder.name
         // Data protection defaults are valid in two other places: the top-level `x-mesh`, and a volume's `x-mesh`, which applies
         // to the services that mount the volume.

@@ -63,7 +63,7 @@ extension NormalizedComposeValue {
             separator: " "))
 
     /// Converts a value to the type that the Compose Specification defines for `key`. Returns nil for a default value that is omitted.
-    init?(_ value: ComposeValue, key: String) throws(FileNote) {
+    init?(_ value: ComposeValue, key: String) throws(FileLineDiagnostic) {
         if key.hasPrefix("x-") {
             self.init(asWritten: value)
             return
@@ -71,7 +71,10 @@ extension NormalizedComposeValue {
         switch value.content {
         case .null: return nil
         case .text(let text, _):
-            guard let typed = try NormalizedComposeValue.typedScalar(text, value, key: key[...]) else {
+            guard
+                let typed = try NormalizedComposeValue.convertScalarToSpecifiedType(
+                    text, source: value, key: key[...])
+            else {
                 return nil
             }
             self = typed
@@ -82,7 +85,8 @@ extension NormalizedComposeValue {
         case .list(let items):
             guard !items.isEmpty else { return nil }
             self = .list(
-                try items.map { (item) throws(FileNote) in try NormalizedComposeValue(item, key: "") ?? .null
+                try items.map { (item) throws(FileLineDiagnostic) in
+                    try NormalizedComposeValue(item, key: "") ?? .null
                 })
         case .mapping(let entries):
             var members: [Member] = []
@@ -115,7 +119,9 @@ extension NormalizedComposeValue {
         Int(text).map { "\($0)" == text } ?? (Double(text).map { $0.isFinite && "\($0)" == text } == true)
     }
 
-    private static func typedScalar(_ text: String, _ value: ComposeValue, key: Substring) throws(FileNote)
+    private static func convertScalarToSpecifiedType(
+        _ text: String, source value: ComposeValue, key: Substring
+    ) throws(FileLineDiagnostic)
         -> NormalizedComposeValue?
     {
         if flagKeys.contains(key), let flag = try? value.requireBoolean(String(key)) {

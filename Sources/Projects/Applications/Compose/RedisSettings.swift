@@ -28,10 +28,10 @@ struct RedisSettings {
             if name.hasSuffix("_ARGS") || name.hasSuffix("_FLAGS") {
                 arguments.append(value)
             } else {
-                addSetting(name, restrictsAccess: RedisSettings.restrictsAccess(variable: name, value))
+                addSettingName(name, restrictsAccess: RedisSettings.restrictsAccess(variable: name, value))
             }
         }
-        let tokens: [String] = arguments.flatMap(RedisSettings.tokens)
+        let tokens: [String] = arguments.flatMap(RedisSettings.splitAtWhitespaceAndPunctuation)
         add(arguments: tokens)
         // Include the config files that Bitnami's images read automatically from `mounted-etc`.
         let mounted: [String] = targets.flatMap { target in
@@ -43,21 +43,21 @@ struct RedisSettings {
         }.map(\.1)
         for path in named + mounted.filter(RedisSettings.isConfigFile) {
             if let text = read(path) {
-                add(config: text, at: path)
+                addSettings(fromConfigText: text, at: path)
             } else if named.contains(path) || targets.contains(path) {
-                addSetting("\(path), which can't be read here", restrictsAccess: true)
+                addSettingName("\(path), which can't be read here", restrictsAccess: true)
             }
         }
         for script in tokens where script.hasPrefix("/") && !named.contains(script) {
-            add(arguments: read(script).map(RedisSettings.tokens) ?? [])
+            add(arguments: read(script).map(RedisSettings.splitAtWhitespaceAndPunctuation) ?? [])
         }
     }
 
     mutating func add(dockerfile: String) {
-        let tokens: [String] = RedisSettings.tokens(dockerfile)
+        let tokens: [String] = RedisSettings.splitAtWhitespaceAndPunctuation(dockerfile)
         add(arguments: tokens)
         for token in tokens where RedisSettings.isConfigFile(token) {
-            addSetting("\(token) of its Dockerfile", restrictsAccess: true)
+            addSettingName("\(token) of its Dockerfile", restrictsAccess: true)
         }
     }
 
@@ -66,7 +66,7 @@ struct RedisSettings {
     }
 
     /// Splits `text` at whitespace and punctuation, because a single argument may be a whole shell command line.
-    private static func tokens(_ text: String) -> [String] {
+    private static func splitAtWhitespaceAndPunctuation(_ text: String) -> [String] {
         text.split { $0.isWhitespace || "\"'=,;[]".contains($0) }.map(String.init)
     }
 
@@ -94,23 +94,25 @@ struct RedisSettings {
                 continue
             }
             let values: [String] = Array(arguments[(index + 1)...].prefix { !$0.hasPrefix("--") }.prefix(8))
-            addSetting(token, restrictsAccess: RedisSettings.restrictsAccess(name, values))
+            addSettingName(token, restrictsAccess: RedisSettings.restrictsAccess(name, values))
         }
     }
 
-    private mutating func add(config: String, at path: String) {
-        addSetting(path, restrictsAccess: false)
-        for line in config.split(whereSeparator: \.isNewline).map({ RedisSettings.tokens(String($0)) }) {
+    private mutating func addSettings(fromConfigText config: String, at path: String) {
+        addSettingName(path, restrictsAccess: false)
+        for line in config.split(whereSeparator: \.isNewline).map({
+            RedisSettings.splitAtWhitespaceAndPunctuation(String($0))
+        }) {
             guard let name = line.first?.lowercased(),
                 RedisSettings.restrictsAccess(name, Array(line.dropFirst()))
             else {
                 continue
             }
-            addSetting("\(name) in \(path)", restrictsAccess: true)
+            addSettingName("\(name) in \(path)", restrictsAccess: true)
         }
     }
 
-    private mutating func addSetting(_ name: String, restrictsAccess restricts: Bool) {
+    private mutating func addSettingName(_ name: String, restrictsAccess restricts: Bool) {
         guard !access.contains(name), restricts || !others.contains(name) else { return }
         if restricts { access.append(name) } else { others.append(name) }
     }

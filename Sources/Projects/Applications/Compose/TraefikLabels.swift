@@ -71,7 +71,7 @@ struct TraefikLabels {
     ]
 
     /// Returns the lowercased names of the middlewares that the services' labels define and that don't restrict access.
-    static func unrestrictedMiddlewares(of services: [ComposeValue.Entry]) -> Set<String> {
+    static func middlewaresNotRestrictingAccess(of services: [ComposeValue.Entry]) -> Set<String> {
         let keys = services.flatMap { (try? $0.value["labels"]?.keyValueEntries()) ?? [] }.map {
             $0.key.lowercased()
         }
@@ -84,7 +84,7 @@ struct TraefikLabels {
 
     /// Returns the routes that one service's labels define.
     ///
-    /// - Parameter open: the result of `unrestrictedMiddlewares`. Any other middleware is assumed to restrict access.
+    /// - Parameter open: the result of `middlewaresNotRestrictingAccess`. Any other middleware is assumed to restrict access.
     static func parseRoutes(
         from labels: [(key: String, value: String)], service: String, ports: [String],
         unrestrictedMiddlewares open: Set<String>
@@ -151,7 +151,7 @@ struct TraefikLabels {
 }
 
 extension ComposeServiceParser {
-    mutating func readLabels(_ value: ComposeValue) throws(FileNote) {
+    mutating func readLabels(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let labels = try value.keyValueEntries().map { (key: $0.key, value: $0.value.text ?? "") }
         guard labels.contains(where: { $0.key.lowercased().hasPrefix("traefik.") }) else { return }
         routes = TraefikLabels.parseRoutes(

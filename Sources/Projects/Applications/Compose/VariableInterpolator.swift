@@ -38,7 +38,7 @@ struct VariableInterpolator {
                 // again for a closing brace.
                 if VariableInterpolator.beginsVariable(rest), let lastBrace, lastBrace > rest.startIndex,
                     let end = VariableInterpolator.closingBraceIndex(of: rest),
-                    let value = try expandBraced(rest[(rest.startIndex + 1)..<end], depth)
+                    let value = try expandBracedVariable(rest[(rest.startIndex + 1)..<end], depth: depth)
                 {
                     out += value
                     rest = rest[(end + 1)...]
@@ -104,7 +104,8 @@ struct VariableInterpolator {
 
     /// Expands the text between the braces: `NAME`, optionally followed by `:-`, `-`, `:?`, `?`, `:+` or `+` and an operand.
     /// Returns nil for anything else.
-    private func expandBraced(_ bytes: ArraySlice<UInt8>, _ depth: Int) throws(ConfigurationError) -> [UInt8]?
+    private func expandBracedVariable(_ bytes: ArraySlice<UInt8>, depth: Int) throws(ConfigurationError)
+        -> [UInt8]?
     {
         let name = VariableInterpolator.leadingName(bytes)
         var rest = bytes.dropFirst(name.count)

@@ -4,7 +4,9 @@ import Workloads
 
 extension WorkloadConfiguration {
     /// - Parameter isTaken: whether the capabilities are dropped instead of added.
-    mutating func readCapabilities(_ value: ComposeValue, areDropped isTaken: Bool) throws(FileNote) {
+    mutating func readLinuxCapabilities(_ value: ComposeValue, areDropped isTaken: Bool)
+        throws(FileLineDiagnostic)
+    {
         for item in value.items {
             let text = try item.requireString("capabilities")
             let name = try item.withSourceLocation { () throws(ConfigurationError) in

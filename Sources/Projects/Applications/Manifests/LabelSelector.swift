@@ -18,7 +18,7 @@ struct LabelSelector: Hashable {
     var requirements: [Requirement] = []
 
     /// Parses a selector such as `{matchLabels: {app: web}, matchExpressions: […]}`.
-    init(_ value: ComposeValue) throws(FileNote) {
+    init(_ value: ComposeValue) throws(FileLineDiagnostic) {
         self.init(plain: value["matchLabels"])
         for item in value["matchExpressions"]?.items ?? [] {
             let label = try item["key"]?.requireString("key") ?? ""

@@ -5,7 +5,7 @@ import Workloads
 
 package struct ManifestField: Sendable {
     /// The content allowed below a field.
-    package indirect enum Content: Sendable {
+    package indirect enum NestedContent: Sendable {
         /// A plain value: the field table describes no fields below it.
         case value
         /// A mapping with these fields, or a list of such mappings.
@@ -21,20 +21,20 @@ package struct ManifestField: Sendable {
         }
     }
 
-    package typealias Reader = @Sendable (inout PodReader, ComposeValue) throws(FileNote) -> Void
+    package typealias Reader = @Sendable (inout PodReader, ComposeValue) throws(FileLineDiagnostic) -> Void
 
     package let name: String
     /// How mesh handles the field by default. A specific value may be handled differently.
     package let fate: ComposeKey.Handling
     /// How the field is implemented, if that needs explaining.
     package let explanation: String
-    package let content: Content
+    package let content: NestedContent
     /// Reads the field's value into a workload.
     let read: Reader?
 
     init(
         _ name: String, _ fate: ComposeKey.Handling = .asWritten, _ explanation: String = "",
-        _ content: Content = .value, read: Reader? = nil
+        _ content: NestedContent = .value, read: Reader? = nil
     ) {
         self.name = name
         self.fate = fate

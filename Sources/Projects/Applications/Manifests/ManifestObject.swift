@@ -60,18 +60,21 @@ package struct ManifestObjects: Sendable {
     private mutating func addDocument(_ value: ComposeValue, depth: Int) {
         guard case .mapping(let entries) = value.content else {
             return addRejection(
-                value, "document", "a document must be a mapping, but is \(value.diagnosticDescription)",
-                "start it with apiVersion: and kind:"
+                value, key: "document",
+                problem: "a document must be a mapping, but is \(value.diagnosticDescription)",
+                fix: "start it with apiVersion: and kind:"
             )
         }
         guard let word = value["kind"]?.text else {
             return addRejection(
-                value, "document", "the document has no kind", "add its kind, such as kind: Deployment")
+                value, key: "document", problem: "the document has no kind",
+                fix: "add its kind, such as kind: Deployment")
         }
         if word == "List" || word.hasSuffix("List") && value["items"] != nil {
             guard depth < Limits.manifestListsMaximum else {
                 return addRejection(
-                    value, word, "lists are nested too deeply", "write the objects as separate documents")
+                    value, key: word, problem: "lists are nested too deeply",
+                    fix: "write the objects as separate documents")
             }
             for item in value["items"]?.items ?? [] { addDocument(item, depth: depth + 1) }
             return
@@ -87,9 +90,9 @@ package struct ManifestObjects: Sendable {
         guard !name.isEmpty else {
             let isGenerated = value["metadata"]?["generateName"] != nil
             return addRejection(
-                value, word,
-                isGenerated ? "generateName isn't supported" : "the object has no name",
-                "add metadata: {name: …}")
+                value, key: word,
+                problem: isGenerated ? "generateName isn't supported" : "the object has no name",
+                fix: "add metadata: {name: …}")
         }
         let object = ManifestObject(
             kind: kind, name: name, namespace: value["metadata"]?["namespace"]?.text ?? namespace,
@@ -115,7 +118,7 @@ package struct ManifestObjects: Sendable {
                     version.isEmpty ? "\(word) has no apiVersion" : "\(word) has no version \(version)",
                     fix: "write apiVersion: \(current)"))
         }
-        rejectMisplacedLists(value, object)
+        rejectListsInMappingFields(value, object)
         all.append(object)
     }
 
@@ -127,7 +130,7 @@ package struct ManifestObjects: Sendable {
         "limits", "requests",
     ]
 
-    private mutating func rejectMisplacedLists(_ value: ComposeValue, _ object: ManifestObject) {
+    private mutating func rejectListsInMappingFields(_ value: ComposeValue, _ object: ManifestObject) {
         for entry in value.entries {
             if case .list(let items) = entry.value.content {
                 if ManifestObjects.mappings.contains(entry.key) {
@@ -136,14 +139,15 @@ package struct ManifestObjects: Sendable {
                         .refused(
                             "\(entry.key) must be a mapping, not a list", fix: "remove the dashes"))
                 }
-                for item in items { rejectMisplacedLists(item, object) }
+                for item in items { rejectListsInMappingFields(item, object) }
             } else if !["data", "stringData", "binaryData"].contains(entry.key) {
-                rejectMisplacedLists(entry.value, object)
+                rejectListsInMappingFields(entry.value, object)
             }
         }
     }
 
-    private mutating func addRejection(_ value: ComposeValue, _ key: String, _ what: String, _ fix: String) {
+    private mutating func addRejection(_ value: ComposeValue, key: String, problem what: String, fix: String)
+    {
         addFinding(value, value.line, key, .refused(what, fix: fix))
     }
 

@@ -14,13 +14,13 @@ package struct ManifestPlan {
     package private(set) var caddyfile = ""
 
     /// The files that make up the workloads' volumes.
-    package private(set) var files: [ManifestVolumeFile] = []
+    package private(set) var files: [ManifestDefinedFile] = []
 
     /// A function that chooses a free host port in the range for a published port. The choice stays the same from then on.
     package typealias FreePort = (WorkloadName, PortPublication, ClosedRange<UInt16>) -> UInt16?
 
     private var names: Set<WorkloadName> = []
-    private var callees: [ManifestServices.Callee] = []
+    private var callees: [KubernetesServiceConverter.BackendWorkload] = []
 
     /// - Parameters:
     ///   - documents: the YAML documents of all files, in order.
@@ -33,12 +33,12 @@ package struct ManifestPlan {
         findings = objects.findings
         for object in objects.all where !object.kind.isWorkload { validateNonWorkloadObject(object) }
         for object in objects.all where object.kind.isWorkload { addWorkloads(object) }
-        let instances = ManifestScalingRules(&workloads, callees, objects)
+        let instances = AutoscalerAndBudgetConverter(&workloads, callees, objects)
         // If a field's value has its own finding, drop the field's default finding (`asWritten`).
         let told = Set(instances.findings.map { "\($0.file):\($0.line) \($0.key)" })
         findings.removeAll { $0.fate == .asWritten && told.contains("\($0.file):\($0.line) \($0.key)") }
         findings += instances.findings
-        connectWorkloads(freePort, relay: relay)
+        applyServicesAndNetworkPolicies(freePort: freePort, relayCommand: relay)
         buildIngressCaddyfile()
         findings = findings.enumerated().sorted {
             ($0.element.file, $0.element.line, $0.offset) < ($1.element.file, $1.element.line, $1.offset)
@@ -48,14 +48,15 @@ package struct ManifestPlan {
     // MARK: Objects other than workloads
 
     private mutating func validateNonWorkloadObject(_ object: ManifestObject) {
-        addFinding(object, object.kind.fate)
+        addFinding(for: object, handling: object.kind.fate)
         if case .refused = object.kind.fate { return }
         inspectFields(of: object.value, allowedFields: object.kind.fields, at: object.title, in: object)
         guard object.kind == .configMap || object.kind == .secret else { return }
-        recordingErrors(object) { () throws(FileNote) in _ = try ConfigMapAndSecretData.read(object) }
+        recordingErrors(object) { () throws(FileLineDiagnostic) in _ = try ConfigMapAndSecretData.read(object)
+        }
     }
 
-    private mutating func addFinding(_ object: ManifestObject, _ fate: ComposeKey.Handling) {
+    private mutating func addFinding(for object: ManifestObject, handling fate: ComposeKey.Handling) {
         findings.append(
             ComposeFinding(file: object.value.source.path, line: object.line, key: object.title, fate: fate))
     }
@@ -82,8 +83,10 @@ package struct ManifestPlan {
         }
     }
 
-    private mutating func recordingErrors(_ object: ManifestObject, _ body: () throws(FileNote) -> Void) {
-        do throws(FileNote) { try body() } catch {
+    private mutating func recordingErrors(
+        _ object: ManifestObject, _ body: () throws(FileLineDiagnostic) -> Void
+    ) {
+        do throws(FileLineDiagnostic) { try body() } catch {
             findings.append(
                 ComposeFinding(
                     file: error.file ?? object.value.source.path, line: error.line, key: object.title,
@@ -94,7 +97,7 @@ package struct ManifestPlan {
     // MARK: Workloads
 
     /// Returns the ordinals of an object whose Pods are separate workloads, or nil if the object is a single workload.
-    private static func podOrdinals(_ object: ManifestObject) throws(FileNote) -> Range<Int>? {
+    private static func podOrdinals(_ object: ManifestObject) throws(FileLineDiagnostic) -> Range<Int>? {
         let key: String
         switch object.kind {
         case .statefulSet: key = "replicas"
@@ -115,31 +118,39 @@ package struct ManifestPlan {
 
     private mutating func addWorkloads(_ object: ManifestObject) {
         let found: Range<Int>?
-        do throws(FileNote) { found = try ManifestPlan.podOrdinals(object) } catch {
-            return addFinding(object, .refused(error.error.what, fix: error.error.fix))
+        do throws(FileLineDiagnostic) { found = try ManifestPlan.podOrdinals(object) } catch {
+            return addFinding(for: object, handling: .refused(error.error.what, fix: error.error.fix))
         }
-        guard let ordinals = found else { return addWorkload(object, ordinal: nil, isFirst: true) }
+        guard let ordinals = found else {
+            return addWorkload(for: object, ordinal: nil, isFirstOfObject: true)
+        }
         if ordinals.isEmpty {
-            addFinding(object, .otherwise("no workload is created, because the number of instances is 0"))
+            addFinding(
+                for: object,
+                handling: .otherwise("no workload is created, because the number of instances is 0"))
         }
         for ordinal in ordinals {
-            addWorkload(object, ordinal: ordinal, isFirst: ordinal == ordinals.lowerBound)
+            addWorkload(for: object, ordinal: ordinal, isFirstOfObject: ordinal == ordinals.lowerBound)
         }
     }
 
-    private mutating func addWorkload(_ object: ManifestObject, ordinal: Int?, isFirst: Bool) {
+    private mutating func addWorkload(
+        for object: ManifestObject, ordinal: Int?, isFirstOfObject isFirst: Bool
+    ) {
         let name: WorkloadName
-        do throws(FileNote) { name = try self.assignWorkloadName(of: object, ordinal) } catch {
-            return addFinding(object, .refused(error.error.what, fix: error.error.fix))
+        do throws(FileLineDiagnostic) {
+            name = try self.reserveWorkloadName(for: object, ordinal: ordinal)
+        } catch {
+            return addFinding(for: object, handling: .refused(error.error.what, fix: error.error.fix))
         }
         var reader = PodReader(object, named: name, ordinal: ordinal, in: objects)
         if let ordinal, object.kind != .statefulSet {
             reader.variables.append("JOB_COMPLETION_INDEX=\(ordinal)")
         }
-        reader.readObject()
+        reader.readKubernetesObject()
         let isRefused = reader.findings.contains(where: \.isRefusal)
         if isFirst {
-            if !isRefused { addFinding(object, .asWritten) }
+            if !isRefused { addFinding(for: object, handling: .asWritten) }
             findings += reader.findings
         }
         guard !isRefused else { return }
@@ -153,9 +164,9 @@ package struct ManifestPlan {
                 )
             }
         }
-        let member = NetworkPolicySubject(name: name, labels: object.podLabels, ports: reader.ports)
+        let member = NetworkPolicyWorkload(name: name, labels: object.podLabels, ports: reader.ports)
         callees.append(
-            ManifestServices.Callee(
+            KubernetesServiceConverter.BackendWorkload(
                 object: object, member: member,
                 hostName: ordinal != nil ? name.name : object.pod?["spec"]?["hostname"]?.text,
                 subdomain: object.spec?["serviceName"]?.text ?? object.pod?["spec"]?["subdomain"]?.text))
@@ -168,12 +179,13 @@ package struct ManifestPlan {
 
     /// Returns and reserves the workload name for an object: its name with its ordinal, plus its kind if an earlier object has
     /// the same name.
-    private mutating func assignWorkloadName(of object: ManifestObject, _ ordinal: Int?) throws(FileNote)
+    private mutating func reserveWorkloadName(for object: ManifestObject, ordinal: Int?)
+        throws(FileLineDiagnostic)
         -> WorkloadName
     {
         let suffix = ordinal.map { "-\($0)" } ?? ""
         let label = ProgramName.sanitized(object.name)
-        func makeWorkloadName(_ label: String) throws(FileNote) -> WorkloadName {
+        func makeWorkloadName(_ label: String) throws(FileLineDiagnostic) -> WorkloadName {
             try object.value.withSourceLocation { () throws(ConfigurationError) in
                 try ConfigurationGrammar.parseWorkloadName(namespace: object.namespace, name: label + suffix)
             }
@@ -187,18 +199,18 @@ package struct ManifestPlan {
             }
         }
         if name.name != object.name + suffix {
-            addFinding(object, .otherwise("its workload is called \(name.name)"))
+            addFinding(for: object, handling: .otherwise("its workload is called \(name.name)"))
         }
         return name
     }
 
     // MARK: Connectivity between workloads
 
-    private mutating func connectWorkloads(_ freePort: FreePort, relay: [String]) {
-        var services = ManifestServices(callees, objects)
+    private mutating func applyServicesAndNetworkPolicies(freePort: FreePort, relayCommand relay: [String]) {
+        var services = KubernetesServiceConverter(callees, objects)
         defer { findings += services.findings }
         let policies: NetworkPolicies
-        do throws(FileNote) { policies = try NetworkPolicies(objects) } catch {
+        do throws(FileLineDiagnostic) { policies = try NetworkPolicies(objects) } catch {
             // Fail closed: deploy no workloads if the network policies can't be read.
             workloads = []
             findings.append(
@@ -208,8 +220,8 @@ package struct ManifestPlan {
             return
         }
         let published = services.publishedHostPorts(policies, freePort)
-        workloads += services.relays.map { $0.makeWorkload(relayCommand: relay) }
-        let ingress = IngressSites(services.routes, objects)
+        workloads += services.relays.map { $0.makeRelayWorkload(relayCommand: relay) }
+        let ingress = IngressConverter(services.routes, objects)
         findings += policies.findings + ingress.findings
         let members = services.callees.map(\.member)
         var refused: Set<WorkloadName> = []
@@ -234,7 +246,7 @@ package struct ManifestPlan {
             if services.publishesNotReadyAddresses(name) {
                 workloads[index].configuration.removeReadinessChecks()
             }
-            for relay in services.relays { relay.grantAccess(&workloads[index].configuration) }
+            for relay in services.relays { relay.applyRelayAccessRules(to: &workloads[index].configuration) }
         }
         for workload in workloads {
             for contradiction in workload.configuration.contradictions() {
@@ -267,7 +279,7 @@ package struct ManifestPlan {
                         return TraefikLabels.Route(
                             hosts: [rule["host"]?.text ?? ":80"], path: prefix == "/" ? nil : prefix,
                             target: "\(name):\(port)",
-                            guards: IngressSites.restrictsAccess(object) ? [object.title] : [])
+                            guards: IngressConverter.restrictsAccess(object) ? [object.title] : [])
                     })
             }
         }

@@ -26,19 +26,22 @@ extension ManifestField {
                         ManifestField("supplementalGroupsPolicy", .withoutEffect(.mounts)),
                         ManifestField("sysctls", .withoutEffect(.kernel)),
                     ])),
-            ManifestField("restartPolicy") { (pod, value) throws(FileNote) in try pod.readRestart(value) },
-            ManifestField("terminationGracePeriodSeconds") { (pod, value) throws(FileNote) in
+            ManifestField("restartPolicy") { (pod, value) throws(FileLineDiagnostic) in
+                try pod.readRestartPolicy(value)
+            },
+            ManifestField("terminationGracePeriodSeconds") { (pod, value) throws(FileLineDiagnostic) in
                 try pod.readTerminationGrace(value)
             },
             ManifestField("enableServiceLinks"),
             ManifestField(
                 "nodeSelector", .asWritten, "host labels; `kubernetes.io/hostname` is the host's name"
             ) {
-                (pod, value) throws(FileNote) in try pod.readNodeSelector(value)
+                (pod, value) throws(FileLineDiagnostic) in try pod.readNodeSelector(value)
             },
-            ManifestField("nodeName") { (pod, value) throws(FileNote) in try pod.readNodeName(value) },
+            ManifestField("nodeName") { (pod, value) throws(FileLineDiagnostic) in try pod.readNodeName(value)
+            },
             ManifestField("affinity", .asWritten, "", .fields(affinity)),
-            ManifestField("hostname") { (pod, value) throws(FileNote) in
+            ManifestField("hostname") { (pod, value) throws(FileLineDiagnostic) in
                 let text = try value.requireString("hostname")
                 pod.configuration.image.hostName = try value.withSourceLocation {
                     () throws(ConfigurationError) in
@@ -48,23 +51,24 @@ extension ManifestField {
             ManifestField(
                 "subdomain", .asWritten, "with `hostname`, `HOSTNAME.SUBDOMAIN` also resolves to the Pod"),
             ManifestField("hostAliases", .asWritten, "", .fields(makeFields("ip", "hostnames"))) {
-                (pod, value) throws(FileNote) in try pod.readHostAliases(value)
+                (pod, value) throws(FileLineDiagnostic) in try pod.readHostAliases(value)
             },
-            ManifestField("volumes", .asWritten, "", .fields(volumes)) { (pod, value) throws(FileNote) in
+            ManifestField("volumes", .asWritten, "", .fields(volumes)) {
+                (pod, value) throws(FileLineDiagnostic) in
                 try pod.readVolumes(value)
             },
             ManifestField(
                 "initContainers", .asWritten,
                 "run in order, before `containers`; those with `restartPolicy: Always` keep running",
                 .own(container)
-            ) { (pod, value) throws(FileNote) in try pod.readInitContainers(value) },
+            ) { (pod, value) throws(FileLineDiagnostic) in try pod.readInitContainers(value) },
             ManifestField(
                 "containers", .asWritten,
                 "multiple containers become `programs` of one workload: they share its network and sidecar, "
                     + "and see each other's processes",
                 .own(container)
             ) {
-                (pod, value) throws(FileNote) in try pod.readContainers(value)
+                (pod, value) throws(FileLineDiagnostic) in try pod.readContainers(value)
             },
         ] + others
 
@@ -76,15 +80,21 @@ extension ManifestField {
             ManifestField("automountServiceAccountToken", .withoutEffect(.notes)),
             ManifestField(
                 "imagePullSecrets", .otherwise("the registry logins of docker, podman and skopeo are used")),
-            ManifestField("hostNetwork") { (_, value) throws(FileNote) in try rejectHostSharing(value) },
-            ManifestField("hostPID") { (_, value) throws(FileNote) in try rejectHostSharing(value) },
-            ManifestField("hostIPC") { (_, value) throws(FileNote) in try rejectHostSharing(value) },
-            ManifestField("shareProcessNamespace") { (pod, value) throws(FileNote) in
+            ManifestField("hostNetwork") { (_, value) throws(FileLineDiagnostic) in
+                try rejectHostNamespaceSharing(value)
+            },
+            ManifestField("hostPID") { (_, value) throws(FileLineDiagnostic) in
+                try rejectHostNamespaceSharing(value)
+            },
+            ManifestField("hostIPC") { (_, value) throws(FileLineDiagnostic) in
+                try rejectHostNamespaceSharing(value)
+            },
+            ManifestField("shareProcessNamespace") { (pod, value) throws(FileLineDiagnostic) in
                 pod.configuration.hasInit = try value.requireBoolean("shareProcessNamespace")
             },
             ManifestField("os", .asWritten, "", .fields([ManifestField("name")])),
-            ManifestField("activeDeadlineSeconds") { (pod, value) throws(FileNote) in
-                try pod.readDeadline(value, isOfPod: true)
+            ManifestField("activeDeadlineSeconds") { (pod, value) throws(FileLineDiagnostic) in
+                try pod.readActiveDeadlineSeconds(value, isInPodSpec: true)
             },
             ManifestField("dnsPolicy", .withoutEffect(.networks)),
             ManifestField("dnsConfig", .withoutEffect(.networks)),
@@ -101,7 +111,7 @@ extension ManifestField {
             "hostnameOverride",
             fate: .withoutEffect(.notes))
 
-    private static func rejectHostSharing(_ value: ComposeValue) throws(FileNote) {
+    private static func rejectHostNamespaceSharing(_ value: ComposeValue) throws(FileLineDiagnostic) {
         guard try value.requireBoolean("it"), case .refused(let what, let fix) = shared else { return }
         throw value.errorAtLocation(what, fix: fix)
     }
@@ -113,7 +123,7 @@ extension ManifestField {
                 ManifestField("requiredDuringSchedulingIgnoredDuringExecution"),
                 ManifestField("preferredDuringSchedulingIgnoredDuringExecution", .withoutEffect(.spreading)),
             ])
-        ) { (pod, value) throws(FileNote) in try pod.readNodeAffinity(value) },
+        ) { (pod, value) throws(FileLineDiagnostic) in try pod.readNodeAffinity(value) },
         ManifestField("podAffinity", .otherwise("hosts are chosen by their free capacity")),
         ManifestField(
             "podAntiAffinity",
@@ -168,9 +178,11 @@ extension ManifestField {
 
     /// The fields that are valid in the `securityContext` of both a Pod and a container.
     private static let identity: [ManifestField] = [
-        ManifestField("runAsUser") { (pod, value) throws(FileNote) in try pod.readUser(value) },
-        ManifestField("runAsGroup") { (pod, value) throws(FileNote) in try pod.readGroup(value) },
-        ManifestField("runAsNonRoot") { (pod, value) throws(FileNote) in try pod.readNonRoot(value) },
+        ManifestField("runAsUser") { (pod, value) throws(FileLineDiagnostic) in try pod.readUser(value) },
+        ManifestField("runAsGroup") { (pod, value) throws(FileLineDiagnostic) in try pod.readGroup(value) },
+        ManifestField("runAsNonRoot") { (pod, value) throws(FileLineDiagnostic) in
+            try pod.readRunAsNonRoot(value)
+        },
         ManifestField("seccompProfile", .withoutEffect(.kernel)),
         ManifestField("appArmorProfile", .withoutEffect(.kernel)),
         ManifestField("seLinuxOptions", .withoutEffect(.kernel)),
@@ -180,7 +192,7 @@ extension ManifestField {
 
     private static let rights: [ManifestField] =
         identity + [
-            ManifestField("privileged") { (_, value) throws(FileNote) in
+            ManifestField("privileged") { (_, value) throws(FileLineDiagnostic) in
                 if try value.requireBoolean("privileged") {
                     throw value.errorAtLocation(
                         "privileged mode isn't supported",
@@ -188,17 +200,17 @@ extension ManifestField {
                 }
             },
             ManifestField("allowPrivilegeEscalation", .withoutEffect(.kernel)),
-            ManifestField("readOnlyRootFilesystem") { (pod, value) throws(FileNote) in
+            ManifestField("readOnlyRootFilesystem") { (pod, value) throws(FileLineDiagnostic) in
                 pod.configuration.image.isReadOnly = try value.requireBoolean("readOnlyRootFilesystem")
             },
             ManifestField(
                 "capabilities", .asWritten, "",
                 .fields([
-                    ManifestField("drop") { (pod, value) throws(FileNote) in
-                        try pod.configuration.readCapabilities(value, areDropped: true)
+                    ManifestField("drop") { (pod, value) throws(FileLineDiagnostic) in
+                        try pod.configuration.readLinuxCapabilities(value, areDropped: true)
                     },
-                    ManifestField("add") { (pod, value) throws(FileNote) in
-                        try pod.configuration.readCapabilities(value, areDropped: false)
+                    ManifestField("add") { (pod, value) throws(FileLineDiagnostic) in
+                        try pod.configuration.readLinuxCapabilities(value, areDropped: false)
                     },
                 ])),
             ManifestField("procMount", .withoutEffect(.kernel)),
@@ -234,11 +246,11 @@ extension ManifestField {
     static let container: [ManifestField] =
         [
             ManifestField("name"),
-            ManifestField("image") { (pod, value) throws(FileNote) in try pod.readImage(value) },
+            ManifestField("image") { (pod, value) throws(FileLineDiagnostic) in try pod.readImage(value) },
             ManifestField(
                 "imagePullPolicy", .asWritten,
                 "by default, `mesh apply` pulls an image tagged `latest` again if it came from a registry"
-            ) { (pod, value) throws(FileNote) in try pod.readImagePullPolicy(value) },
+            ) { (pod, value) throws(FileLineDiagnostic) in try pod.readImagePullPolicy(value) },
             ManifestField("securityContext", .asWritten, "", .fields(rights)),
             ManifestField(
                 "resources", .asWritten, "",
@@ -251,13 +263,13 @@ extension ManifestField {
                     ),
                     ManifestField("claims", .withoutEffect(.notes)),
                 ])
-            ) { (pod, value) throws(FileNote) in try pod.readResources(value) },
+            ) { (pod, value) throws(FileLineDiagnostic) in try pod.readResources(value) },
             ManifestField(
                 "ports", .asWritten,
                 "`hostPort` is published; each instance is reachable only on its own host",
                 .fields(
                     makeFields("containerPort", "name", "protocol", "hostPort", "hostIP"))
-            ) { (pod, value) throws(FileNote) in try pod.readPorts(value) },
+            ) { (pod, value) throws(FileLineDiagnostic) in try pod.readPorts(value) },
             ManifestField(
                 "envFrom", .asWritten, "",
                 .fields([
@@ -265,20 +277,20 @@ extension ManifestField {
                     ManifestField("configMapRef", .asWritten, "", .fields(makeFields("name", "optional"))),
                     ManifestField("secretRef", .asWritten, "", .fields(makeFields("name", "optional"))),
                 ])
-            ) { (pod, value) throws(FileNote) in try pod.readEnvFrom(value) },
+            ) { (pod, value) throws(FileLineDiagnostic) in try pod.readEnvFrom(value) },
             ManifestField(
                 "env", .asWritten, "`$(NAME)` expands to the value of an earlier variable",
                 .fields(
                     makeFields("name", "value") + [
                         ManifestField("valueFrom", .asWritten, "", .fields(source))
                     ])
-            ) { (pod, value) throws(FileNote) in try pod.readEnvironmentVariables(value) },
+            ) { (pod, value) throws(FileLineDiagnostic) in try pod.readEnvironmentVariables(value) },
             ManifestField("command", .asWritten, "overrides the image's entrypoint") {
-                (pod, value) throws(FileNote) in
+                (pod, value) throws(FileLineDiagnostic) in
                 try pod.readCommand(value)
             },
-            ManifestField("args") { (pod, value) throws(FileNote) in try pod.readArguments(value) },
-            ManifestField("workingDir") { (pod, value) throws(FileNote) in
+            ManifestField("args") { (pod, value) throws(FileLineDiagnostic) in try pod.readArguments(value) },
+            ManifestField("workingDir") { (pod, value) throws(FileLineDiagnostic) in
                 pod.configuration.image.directory = try value.requireString("workingDir")
             },
             ManifestField(
@@ -293,20 +305,20 @@ extension ManifestField {
                             )
                         ]
                         + makeFields("recursiveReadOnly", fate: .withoutEffect(.mounts)))
-            ) { (pod, value) throws(FileNote) in try pod.readMounts(value) },
+            ) { (pod, value) throws(FileLineDiagnostic) in try pod.readMounts(value) },
             ManifestField(
                 "livenessProbe", .asWritten,
                 "the program is restarted after `failureThreshold` consecutive failures", .fields(probe)
-            ) { (pod, value) throws(FileNote) in try pod.readLiveness(value) },
+            ) { (pod, value) throws(FileLineDiagnostic) in try pod.readLiveness(value) },
             ManifestField(
                 "readinessProbe", .asWritten,
                 "Services route to the Pod only while the probe succeeds",
                 .fields(probe)
-            ) { (pod, value) throws(FileNote) in try pod.readReadiness(value) },
+            ) { (pod, value) throws(FileLineDiagnostic) in try pod.readReadiness(value) },
             ManifestField(
                 "startupProbe", .asWritten, "the time that the program may take to start", .fields(probe)
             ) {
-                (pod, value) throws(FileNote) in try pod.readStartupProbe(value)
+                (pod, value) throws(FileLineDiagnostic) in try pod.readStartupProbe(value)
             },
             ManifestField(
                 "lifecycle", .asWritten, "",
@@ -319,7 +331,7 @@ extension ManifestField {
                         .refused(
                             "postStart hooks aren't supported",
                             fix: "run it before the program, with sh -c in command")),
-                    ManifestField("stopSignal") { (pod, value) throws(FileNote) in
+                    ManifestField("stopSignal") { (pod, value) throws(FileLineDiagnostic) in
                         let text = try value.requireString("stopSignal")
                         pod.configuration.image.stopSignal = try value.withSourceLocation {
                             () throws(ConfigurationError) in

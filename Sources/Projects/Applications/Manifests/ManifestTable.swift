@@ -7,31 +7,36 @@ extension ManifestKind {
     /// The fields of this kind of object, in the order in which they are read.
     package var fields: [ManifestField] {
         switch self {
-        case .pod: ManifestField.objectFields(ManifestField.pod)
-        case .deployment: ManifestField.objectFields(ManifestField.deployment + ManifestField.template)
+        case .pod: ManifestField.topLevelFields(specFields: ManifestField.pod)
+        case .deployment:
+            ManifestField.topLevelFields(specFields: ManifestField.deployment + ManifestField.template)
         case .replicaSet, .replicationController:
-            ManifestField.objectFields(ManifestField.copies + ManifestField.template)
-        case .statefulSet: ManifestField.objectFields(ManifestField.statefulSet + ManifestField.template)
-        case .daemonSet: ManifestField.objectFields(ManifestField.daemonSet + ManifestField.template)
-        case .job: ManifestField.objectFields(ManifestField.job + ManifestField.template)
-        case .cronJob: ManifestField.objectFields(ManifestField.cronJob)
-        case .service: ManifestField.objectFields(ManifestField.service)
-        case .ingress: ManifestField.objectFields(ManifestField.ingress)
+            ManifestField.topLevelFields(specFields: ManifestField.copies + ManifestField.template)
+        case .statefulSet:
+            ManifestField.topLevelFields(specFields: ManifestField.statefulSet + ManifestField.template)
+        case .daemonSet:
+            ManifestField.topLevelFields(specFields: ManifestField.daemonSet + ManifestField.template)
+        case .job: ManifestField.topLevelFields(specFields: ManifestField.job + ManifestField.template)
+        case .cronJob: ManifestField.topLevelFields(specFields: ManifestField.cronJob)
+        case .service: ManifestField.topLevelFields(specFields: ManifestField.service)
+        case .ingress: ManifestField.topLevelFields(specFields: ManifestField.ingress)
         case .configMap:
-            ManifestField.objectFields(nil) + ManifestField.makeFields("data", "binaryData", "immutable")
+            ManifestField.topLevelFields(specFields: nil)
+                + ManifestField.makeFields("data", "binaryData", "immutable")
         case .secret:
-            ManifestField.objectFields(nil)
+            ManifestField.topLevelFields(specFields: nil)
                 + ManifestField.makeFields("data", "stringData", "immutable", "type")
-        case .persistentVolumeClaim: ManifestField.objectFields(ManifestField.claim)
+        case .persistentVolumeClaim: ManifestField.topLevelFields(specFields: ManifestField.claim)
         case .serviceAccount:
-            ManifestField.objectFields(nil)
+            ManifestField.topLevelFields(specFields: nil)
                 + ManifestField.makeFields(
                     "secrets", "imagePullSecrets", "automountServiceAccountToken",
                     fate: .withoutEffect(.notes))
-        case .namespace: ManifestField.objectFields([ManifestField("finalizers", .withoutEffect(.notes))])
-        case .networkPolicy: ManifestField.objectFields(ManifestField.networkPolicy)
-        case .podDisruptionBudget: ManifestField.objectFields(ManifestField.disruptionBudget)
-        case .horizontalPodAutoscaler: ManifestField.objectFields(ManifestField.autoscaler)
+        case .namespace:
+            ManifestField.topLevelFields(specFields: [ManifestField("finalizers", .withoutEffect(.notes))])
+        case .networkPolicy: ManifestField.topLevelFields(specFields: ManifestField.networkPolicy)
+        case .podDisruptionBudget: ManifestField.topLevelFields(specFields: ManifestField.disruptionBudget)
+        case .horizontalPodAutoscaler: ManifestField.topLevelFields(specFields: ManifestField.autoscaler)
         }
     }
 
@@ -48,7 +53,7 @@ extension ManifestField {
     /// Returns the top-level fields of an object.
     ///
     /// - Parameter spec: the fields of its `spec`, or nil if the kind has no `spec`.
-    static func objectFields(_ spec: [ManifestField]?) -> [ManifestField] {
+    static func topLevelFields(specFields spec: [ManifestField]?) -> [ManifestField] {
         let frame = [
             ManifestField("apiVersion"), ManifestField("kind"),
             ManifestField("metadata", .asWritten, "", .fields(metadata)),
@@ -81,11 +86,11 @@ extension ManifestField {
 
     // MARK: Workloads
 
-    private static let replicas = ManifestField("replicas") { (pod, value) throws(FileNote) in
+    private static let replicas = ManifestField("replicas") { (pod, value) throws(FileLineDiagnostic) in
         try pod.readReplicaCount(value)
     }
-    private static let selector = ManifestField("selector") { (pod, value) throws(FileNote) in
-        try pod.checkSelector(value)
+    private static let selector = ManifestField("selector") { (pod, value) throws(FileLineDiagnostic) in
+        try pod.requireSelectorMatchesPodLabels(value)
     }
     private static let changes = makeFields(
         "minReadySeconds", "revisionHistoryLimit", "progressDeadlineSeconds", "rollbackTo",
@@ -121,7 +126,7 @@ extension ManifestField {
                         ManifestField("spec", .asWritten, "", .fields(claim)),
                         ManifestField("status", .withoutEffect(.notes)),
                     ])
-            ) { (pod, value) throws(FileNote) in try pod.readVolumeClaimTemplates(value) },
+            ) { (pod, value) throws(FileLineDiagnostic) in try pod.readVolumeClaimTemplates(value) },
             ManifestField("ordinals", .asWritten, "", .fields(makeFields("start"))),
             ManifestField("updateStrategy", .withoutEffect(.updates)),
             ManifestField(
@@ -132,20 +137,26 @@ extension ManifestField {
 
     static let job: [ManifestField] =
         [
-            ManifestField("parallelism") { (pod, value) throws(FileNote) in try pod.readParallelism(value) },
-            ManifestField("completions") { (pod, value) throws(FileNote) in try pod.readCompletions(value) },
-            ManifestField("suspend") { (pod, value) throws(FileNote) in try pod.readSuspension(value) },
+            ManifestField("parallelism") { (pod, value) throws(FileLineDiagnostic) in
+                try pod.readParallelism(value)
+            },
+            ManifestField("completions") { (pod, value) throws(FileLineDiagnostic) in
+                try pod.readCompletions(value)
+            },
+            ManifestField("suspend") { (pod, value) throws(FileLineDiagnostic) in
+                try pod.readSuspendField(value)
+            },
             ManifestField(
                 "backoffLimit", .asWritten,
                 "per instance, with a backoff that doubles from 0.8 s; unlimited by default"
             ) {
-                (pod, value) throws(FileNote) in try pod.readBackoffLimit(value)
+                (pod, value) throws(FileLineDiagnostic) in try pod.readBackoffLimit(value)
             },
             ManifestField(
                 "completionMode", .asWritten,
                 "`Indexed`: one workload per index, which is passed in `JOB_COMPLETION_INDEX`"),
-            ManifestField("activeDeadlineSeconds") { (pod, value) throws(FileNote) in
-                try pod.readDeadline(value, isOfPod: false)
+            ManifestField("activeDeadlineSeconds") { (pod, value) throws(FileLineDiagnostic) in
+                try pod.readActiveDeadlineSeconds(value, isInPodSpec: false)
             },
             ManifestField(
                 "ttlSecondsAfterFinished", .otherwise("the exit status and output remain until mesh rm")),
@@ -161,10 +172,10 @@ extension ManifestField {
             ManifestField(
                 "schedule", .asWritten, "the key `schedule` of [config.md](config.md)"
             ) {
-                (pod, value) throws(FileNote) in try pod.readSchedule(value)
+                (pod, value) throws(FileLineDiagnostic) in try pod.readSchedule(value)
             },
             ManifestField("timeZone", .asWritten, "defaults to the host's time zone") {
-                (pod, value) throws(FileNote) in
+                (pod, value) throws(FileLineDiagnostic) in
                 let text = try value.requireString("timeZone")
                 pod.configuration.schedule.zone = try value.withSourceLocation {
                     () throws(ConfigurationError) in
@@ -174,12 +185,12 @@ extension ManifestField {
             ManifestField(
                 "startingDeadlineSeconds", .asWritten,
                 "a run that was missed while the host was down starts late"
-            ) { (pod, value) throws(FileNote) in
+            ) { (pod, value) throws(FileLineDiagnostic) in
                 let duration = MonotonicTime.Duration.seconds(
                     UInt64(try value.requireNonNegativeInteger("startingDeadlineSeconds")))
                 pod.configuration.schedule.lateness = min(duration, Limits.healthDurationMaximum)
             },
-            ManifestField("concurrencyPolicy") { (pod, value) throws(FileNote) in
+            ManifestField("concurrencyPolicy") { (pod, value) throws(FileLineDiagnostic) in
                 try pod.readConcurrencyPolicy(value)
             },
             ManifestField(
@@ -188,7 +199,9 @@ extension ManifestField {
                     ManifestField("metadata", .asWritten, "", .fields(metadata)),
                     ManifestField("spec", .asWritten, "", .fields(job + template)),
                 ])),
-            ManifestField("suspend") { (pod, value) throws(FileNote) in try pod.readSuspension(value) },
+            ManifestField("suspend") { (pod, value) throws(FileLineDiagnostic) in
+                try pod.readSuspendField(value)
+            },
         ]
         + makeFields(
             "successfulJobsHistoryLimit", "failedJobsHistoryLimit",

@@ -5,14 +5,15 @@ import Primitives
 import Workloads
 
 extension NetworkPolicies {
-    static func parsePolicy(_ object: ManifestObject) throws(FileNote) -> Policy {
+    static func parsePolicy(_ object: ManifestObject) throws(FileLineDiagnostic) -> Policy {
         let spec = object.spec
         let types = try spec?["policyTypes"]?.requireStrings("policyTypes")
         for type in types ?? [] where type != "Ingress" && type != "Egress" {
             throw (spec?["policyTypes"] ?? object.value).errorAtLocation(
                 "unknown policyType \(type)", fix: "use Ingress or Egress")
         }
-        func parseRules(_ key: String, _ peers: String, _ isMeant: Bool) throws(FileNote) -> [Rule]? {
+        func parseRules(_ key: String, _ peers: String, _ isMeant: Bool) throws(FileLineDiagnostic) -> [Rule]?
+        {
             guard isMeant else { return nil }
             var found: [Rule] = []
             for item in spec?[key]?.items ?? [] {
@@ -47,7 +48,7 @@ extension NetworkPolicies {
         }
     }
 
-    private static func parsePeer(_ value: ComposeValue) throws(FileNote) -> Peer {
+    private static func parsePeer(_ value: ComposeValue) throws(FileLineDiagnostic) -> Peer {
         if let block = value["ipBlock"] {
             var networks = [try parseNetwork(block["cidr"], block)]
             for hole in block["except"]?.items ?? [] {
@@ -63,11 +64,12 @@ extension NetworkPolicies {
                 "a peer is empty", fix: "add podSelector, namespaceSelector or ipBlock")
         }
         return .pods(
-            namespaces: try namespaces.map { (value) throws(FileNote) in try LabelSelector(value) },
-            pods: try pods.map { (value) throws(FileNote) in try LabelSelector(value) })
+            namespaces: try namespaces.map { (value) throws(FileLineDiagnostic) in try LabelSelector(value) },
+            pods: try pods.map { (value) throws(FileLineDiagnostic) in try LabelSelector(value) })
     }
 
-    private static func parseNetwork(_ value: ComposeValue?, _ location: ComposeValue) throws(FileNote)
+    private static func parseNetwork(_ value: ComposeValue?, _ location: ComposeValue)
+        throws(FileLineDiagnostic)
         -> IPNetwork
     {
         guard let value else {
@@ -77,7 +79,7 @@ extension NetworkPolicies {
         return try value.withSourceLocation { () throws(ConfigurationError) in try IPNetwork(parsing: text) }
     }
 
-    private static func parsePort(_ value: ComposeValue) throws(FileNote) -> PolicyPort {
+    private static func parsePort(_ value: ComposeValue) throws(FileLineDiagnostic) -> PolicyPort {
         var port = PolicyPort(protocol: .tcp, range: nil, name: nil)
         if let word = value["protocol"] { port.protocol = try word.requireProtocol() }
         guard let first = value["port"], !first.isNull else { return port }
@@ -105,7 +107,7 @@ extension IPNetwork {
         guard contains(hole.start) else { return [self] }
         return (length + 1...hole.length).map { length in
             let half = IPNetwork(hole.start, length).start
-            return IPNetwork(half.flipped(bit: length), length)
+            return IPNetwork(half.invertingBit(atPosition: length), length)
         }
     }
 
@@ -121,7 +123,7 @@ extension IPAddress {
     /// Returns the address with one bit inverted.
     ///
     /// - Parameter bit: the bit's position, where 1 is the most significant bit.
-    fileprivate func flipped(bit: UInt8) -> IPAddress {
+    fileprivate func invertingBit(atPosition bit: UInt8) -> IPAddress {
         if let number = v4 { return IPAddress(v4: number ^ (1 << (32 - UInt32(bit)))) }
         return bit <= 64
             ? IPAddress(high: high ^ (1 << (64 - UInt64(bit))), low: low)

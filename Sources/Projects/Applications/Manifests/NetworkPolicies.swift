@@ -14,7 +14,7 @@ import Primitives
 import Workloads
 
 /// A workload's name, labels and ports, against which network policies are evaluated.
-struct NetworkPolicySubject {
+struct NetworkPolicyWorkload {
     var name: WorkloadName
     var labels: [String: String]
     var ports: [PodReader.ContainerPort]
@@ -42,7 +42,7 @@ struct NetworkPolicies {
         var range: ClosedRange<UInt16>?
         var name: String?
 
-        func covers(_ port: ServicePort, of member: NetworkPolicySubject) -> Bool {
+        func covers(_ port: ServicePort, of member: NetworkPolicyWorkload) -> Bool {
             guard port.protocol == `protocol` else { return false }
             if let name { return member.ports.contains { $0.name == name && $0.port == port } }
             return range?.contains(port.port) ?? true
@@ -63,7 +63,7 @@ struct NetworkPolicies {
         var ingress: [Rule]?
         var egress: [Rule]?
 
-        func selects(_ member: NetworkPolicySubject) -> Bool {
+        func selects(_ member: NetworkPolicyWorkload) -> Bool {
             namespace == member.name.namespace && subject.matches(member.labels)
         }
     }
@@ -76,7 +76,7 @@ struct NetworkPolicies {
     private(set) var findings: [ComposeFinding] = []
     private let labels: (String) -> [String: String]
 
-    init(_ objects: ManifestObjects) throws(FileNote) {
+    init(_ objects: ManifestObjects) throws(FileLineDiagnostic) {
         labels = objects.labels(ofNamespace:)
         for object in objects.objects(ofKind: .networkPolicy) {
             let policy: Policy = try NetworkPolicies.parsePolicy(object)
@@ -89,7 +89,7 @@ struct NetworkPolicies {
 
     /// Returns the callers that `member` accepts, and the ports that it serves. The ports are `[.any]` if no policy limits them.
     func inboundRules(
-        for member: NetworkPolicySubject, allWorkloads others: [NetworkPolicySubject]
+        for member: NetworkPolicyWorkload, allWorkloads others: [NetworkPolicyWorkload]
     ) -> (accepts: [WorkloadConfiguration.InboundAccessRule], serves: [ServicePort]) {
         let rules = policies.filter { $0.selects(member) }.compactMap { policy in
             policy.ingress.map { (policy, $0) }
@@ -99,7 +99,7 @@ struct NetworkPolicies {
         var found: [(from: IdentityPattern, ports: PortNumbers)] = []
         var served: Set<ServicePort>? = []
         for (policy, rule) in rules.flatMap({ policy, rules in rules.map { (policy, $0) } }) {
-            let open = NetworkPolicies.dialablePorts(at: member, allowedBy: rule.ports)
+            let open = NetworkPolicies.callerFacingPorts(of: member, allowedBy: rule.ports)
             guard open?.isEmpty != true else { continue }
             served = open.flatMap { open in served?.union(open) }
             for from in allowedCallers(rule, policy, others) {
@@ -119,7 +119,7 @@ struct NetworkPolicies {
         )
     }
 
-    private func allowedCallers(_ rule: Rule, _ policy: Policy, _ others: [NetworkPolicySubject])
+    private func allowedCallers(_ rule: Rule, _ policy: Policy, _ others: [NetworkPolicyWorkload])
         -> [IdentityPattern]
     {
         if rule.peers.isEmpty { return [IdentityPattern(namespace: .any, name: .any)] }
@@ -140,7 +140,7 @@ struct NetworkPolicies {
     }
 
     private func isSelected(
-        _ member: NetworkPolicySubject, by namespaces: LabelSelector?, _ pods: LabelSelector?,
+        _ member: NetworkPolicyWorkload, by namespaces: LabelSelector?, _ pods: LabelSelector?,
         _ policy: Policy
     ) -> Bool {
         let isThere =
@@ -153,7 +153,7 @@ struct NetworkPolicies {
 
     /// Returns the workloads and ports that `member` may call, and its egress rules for destinations outside the mesh.
     func outboundRules(
-        for member: NetworkPolicySubject, allWorkloads others: [NetworkPolicySubject]
+        for member: NetworkPolicyWorkload, allWorkloads others: [NetworkPolicyWorkload]
     ) -> (calls: [WorkloadConfiguration.OutboundAccessRule], egress: [WorkloadConfiguration.Egress]) {
         let callees = others.filter { !$0.dialablePorts.isEmpty }
         let rules = policies.filter { $0.selects(member) }.compactMap { policy in
@@ -168,8 +168,8 @@ struct NetworkPolicies {
         var numbers: [WorkloadName: PortNumbers] = [:]
         var ways: [WorkloadConfiguration.Egress] = []
         for (policy, rule) in rules.flatMap({ policy, rules in rules.map { (policy, $0) } }) {
-            for callee in callees where ruleAllows(callee, rule, policy) {
-                let open = NetworkPolicies.dialablePorts(at: callee, allowedBy: rule.ports).map {
+            for callee in callees where ruleAllowsCallee(callee, rule: rule, policy: policy) {
+                let open = NetworkPolicies.callerFacingPorts(of: callee, allowedBy: rule.ports).map {
                     Set($0.map(\.port))
                 }
                 guard let old = numbers[callee.name] else {
@@ -192,7 +192,7 @@ struct NetworkPolicies {
         return (calls, ways.filter { seen.insert($0).inserted })
     }
 
-    private func ruleAllows(_ callee: NetworkPolicySubject, _ rule: Rule, _ policy: Policy) -> Bool {
+    private func ruleAllowsCallee(_ callee: NetworkPolicyWorkload, rule: Rule, policy: Policy) -> Bool {
         rule.peers.isEmpty
             || rule.peers.contains { peer in
                 if case .pods(let namespaces, let pods) = peer {
@@ -219,7 +219,7 @@ struct NetworkPolicies {
     // MARK: Clients outside the mesh
 
     /// Returns the client networks that a published port accepts: nil for all clients, and empty for none.
-    func allowedClients(of member: NetworkPolicySubject, at port: ServicePort) -> [IPNetwork]? {
+    func allowedClients(of member: NetworkPolicyWorkload, at port: ServicePort) -> [IPNetwork]? {
         let rules = policies.filter { $0.selects(member) }.compactMap(\.ingress)
         guard !rules.isEmpty else { return nil }
         var networks: [IPNetwork] = []
@@ -235,7 +235,7 @@ struct NetworkPolicies {
 
     /// Translates the program's ports that a rule allows into the ports that callers dial, such as Service ports. Returns nil if
     /// the rule allows all ports.
-    static func dialablePorts(at member: NetworkPolicySubject, allowedBy open: [PolicyPort]) -> Set<
+    static func callerFacingPorts(of member: NetworkPolicyWorkload, allowedBy open: [PolicyPort]) -> Set<
         ServicePort
     >? {
         guard !open.isEmpty else { return nil }

@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 extension PodReader {
-    mutating func readContainers(_ value: ComposeValue) throws(FileNote) {
+    mutating func readContainers(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let containers = value.items
         guard !containers.isEmpty else {
             throw value.errorAtLocation(
@@ -27,7 +27,7 @@ extension PodReader {
 
     /// Reads `initContainers`. Each container starts once the previous container has succeeded, or has started if it is meant to
     /// keep running.
-    mutating func readInitContainers(_ value: ComposeValue) throws(FileNote) {
+    mutating func readInitContainers(_ value: ComposeValue) throws(FileLineDiagnostic) {
         for item in value.items {
             var program = try readContainerAsProgram(item)
             program.needs = initDependencies
@@ -49,7 +49,9 @@ extension PodReader {
         } ?? []
     }
 
-    private mutating func readContainerAsProgram(_ item: ComposeValue) throws(FileNote) -> WorkloadProgram {
+    private mutating func readContainerAsProgram(_ item: ComposeValue) throws(FileLineDiagnostic)
+        -> WorkloadProgram
+    {
         let count = programs.count + firstPrograms.count
         let given = try item["name"]?.requireString("name") ?? "program-\(count)"
         let name = try item.withSourceLocation { () throws(ConfigurationError) in
@@ -57,7 +59,7 @@ extension PodReader {
         }
         var reader = self
         reader.findings = []
-        reader.probes = ContainerProbes()
+        reader.probes = KubernetesContainerProbes()
         reader.resources = nil
         reader.configuration.image = ImageSettings()
         reader.configuration.command = []
@@ -65,7 +67,7 @@ extension PodReader {
         reader.configuration.limits = ResourceLimits()
         reader.readFields(of: item, allowedFields: ManifestField.container, at: "\(location.key).\(given)")
         reader.probes.expandVariables(reader.variables)
-        reader.finishContainer()
+        reader.applyCrossFieldContainerSettings()
         mergeContainerResults(reader)
         var program = WorkloadProgram(name: name, command: reader.configuration.command)
         program.image = reader.configuration.image

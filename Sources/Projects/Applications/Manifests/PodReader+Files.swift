@@ -13,20 +13,20 @@ enum PodVolume: Hashable {
     case kept(String)
     case host(path: String, isMade: Bool)
     /// Files whose contents come from the manifests, and the name of the directory that holds them.
-    case files([PodFile], name: String)
+    case files([PodVolumeFile], name: String)
     /// A volume that has already been reported as an error.
     case none
 }
 
 /// A file whose content is in a manifest, to be written to a volume.
-package struct ManifestVolumeFile: Hashable, Sendable {
+package struct ManifestDefinedFile: Hashable, Sendable {
     package let namespace: String
     /// The volume's name, followed by the file's path if the volume is a directory: `configmap-settings.1f3a/web.conf`.
     package let path: String
     package let bytes: [UInt8]
 }
 
-struct PodFile: Hashable {
+struct PodVolumeFile: Hashable {
     /// The file's path within the volume.
     var path: String
     var bytes: [UInt8]
@@ -38,7 +38,7 @@ extension PodReader {
     /// Returns the data of the referenced ConfigMap or Secret, or nil if the object is optional and missing.
     func referencedData(
         _ kind: ManifestKind, _ reference: ComposeValue
-    ) throws(FileNote) -> [(key: String, bytes: [UInt8])]? {
+    ) throws(FileLineDiagnostic) -> [(key: String, bytes: [UInt8])]? {
         let name = (reference["name"] ?? reference["secretName"])?.text ?? ""
         guard let source = objects.object(kind, name, in: namespace) else {
             if try reference["optional"]?.requireBoolean("optional") == true { return nil }
@@ -57,19 +57,21 @@ extension PodReader {
 
     // MARK: Volumes
 
-    mutating func readVolumes(_ value: ComposeValue) throws(FileNote) {
+    mutating func readVolumes(_ value: ComposeValue) throws(FileLineDiagnostic) {
         for item in value.items {
             guard let name = try item["name"]?.requireString("name"), !name.isEmpty else {
                 throw item.errorAtLocation("a volume has no name", fix: "add name: …")
             }
             volumes[name] = PodVolume.none
-            do throws(FileNote) { volumes[name] = try parseVolume(item, name) } catch {
+            do throws(FileLineDiagnostic) { volumes[name] = try parseVolume(item, name) } catch {
                 addFinding(.refused(error.error.what, fix: error.error.fix), line: error.line)
             }
         }
     }
 
-    private mutating func parseVolume(_ item: ComposeValue, _ name: String) throws(FileNote) -> PodVolume {
+    private mutating func parseVolume(_ item: ComposeValue, _ name: String) throws(FileLineDiagnostic)
+        -> PodVolume
+    {
         if let order = item["emptyDir"] { return try parseEmptyDirVolume(order, name) }
         if let directory = item["hostPath"] {
             let path = try directory["path"]?.requireString("path") ?? ""
@@ -98,19 +100,21 @@ extension PodReader {
         }
         if item["ephemeral"] != nil { return .shared(scratchVolumeName(name), 0) }
         if let map = item["configMap"] {
-            return try makeFilesVolume([(.configMap, map)], "configmap-\(map["name"]?.text ?? name)")
+            return try makeConfigMapOrSecretVolume(
+                sources: [(.configMap, map)], name: "configmap-\(map["name"]?.text ?? name)")
         }
         if let secret = item["secret"] {
-            return try makeFilesVolume([(.secret, secret)], "secret-\(secret["secretName"]?.text ?? name)")
+            return try makeConfigMapOrSecretVolume(
+                sources: [(.secret, secret)], name: "secret-\(secret["secretName"]?.text ?? name)")
         }
         if let own = item["downwardAPI"] {
             return .files(try downwardAPIFiles(own), name: "pod-\(podName)-\(name)")
         }
         if let parts = item["projected"] {
-            var files: [PodFile] = []
+            var files: [PodVolumeFile] = []
             for part in parts["sources"]?.items ?? [] {
-                if let map = part["configMap"] { files += try selectedFiles(.configMap, map) }
-                if let secret = part["secret"] { files += try selectedFiles(.secret, secret) }
+                if let map = part["configMap"] { files += try filesForSelectedKeys(.configMap, map) }
+                if let secret = part["secret"] { files += try filesForSelectedKeys(.secret, secret) }
                 if let own = part["downwardAPI"] { files += try downwardAPIFiles(own) }
                 if part["serviceAccountToken"] != nil || part["clusterTrustBundle"] != nil {
                     addFinding(.otherwise("no token is mounted, because there is no API server"))
@@ -130,7 +134,8 @@ extension PodReader {
         return (isOnce ? Volume.ScratchLifetime.ofLaunch : .ofInstance).rawValue + name
     }
 
-    private mutating func parseEmptyDirVolume(_ order: ComposeValue, _ name: String) throws(FileNote)
+    private mutating func parseEmptyDirVolume(_ order: ComposeValue, _ name: String)
+        throws(FileLineDiagnostic)
         -> PodVolume
     {
         let spec = object.pod?["spec"]
@@ -139,7 +144,8 @@ extension PodReader {
             container["volumeMounts"]?.items.contains { $0["name"]?.text == name } == true
         }
         let size =
-            try order["sizeLimit"].map { (value) throws(FileNote) in try value.requireMemoryBytes("sizeLimit")
+            try order["sizeLimit"].map { (value) throws(FileLineDiagnostic) in
+                try value.requireMemoryBytes("sizeLimit")
             } ?? 0
         let bytes = size > 0 && size < 0x1p60 ? UInt64(size) : 0
         guard order["medium"]?.text == "Memory" else {
@@ -153,11 +159,11 @@ extension PodReader {
         return .memory(bytes)
     }
 
-    private mutating func makeFilesVolume(
-        _ sources: [(ManifestKind, ComposeValue)], _ name: String
-    ) throws(FileNote) -> PodVolume {
-        var files: [PodFile] = []
-        for (kind, source) in sources { files += try selectedFiles(kind, source) }
+    private mutating func makeConfigMapOrSecretVolume(
+        sources: [(ManifestKind, ComposeValue)], name: String
+    ) throws(FileLineDiagnostic) -> PodVolume {
+        var files: [PodVolumeFile] = []
+        for (kind, source) in sources { files += try filesForSelectedKeys(kind, source) }
         // If `items` selects a subset of the keys, include the Pod in the volume's name. Other Pods may select different keys of
         // the same ConfigMap or Secret.
         let isWhole = sources.allSatisfy { $0.1["items"] == nil }
@@ -165,13 +171,14 @@ extension PodReader {
     }
 
     /// Returns a file for each key of a ConfigMap or Secret, or only for the keys listed in `items`.
-    private func selectedFiles(_ kind: ManifestKind, _ reference: ComposeValue) throws(FileNote) -> [PodFile]
+    private func filesForSelectedKeys(_ kind: ManifestKind, _ reference: ComposeValue)
+        throws(FileLineDiagnostic) -> [PodVolumeFile]
     {
         guard let data = try referencedData(kind, reference) else { return [] }
         guard let items = reference["items"] else {
-            return data.map { PodFile(path: $0.key, bytes: $0.bytes) }
+            return data.map { PodVolumeFile(path: $0.key, bytes: $0.bytes) }
         }
-        var files: [PodFile] = []
+        var files: [PodVolumeFile] = []
         for item in items.items {
             let key = try item["key"]?.requireString("key") ?? ""
             guard let entry = data.first(where: { $0.key == key }) else {
@@ -180,15 +187,18 @@ extension PodReader {
                     fix: "use one of \(data.map(\.key).joined(separator: ", "))")
             }
             files.append(
-                PodFile(path: try PodReader.parseRelativePath(item["path"], default: key), bytes: entry.bytes)
+                PodVolumeFile(
+                    path: try PodReader.parseRelativePath(item["path"], default: key), bytes: entry.bytes)
             )
         }
         return files
     }
 
     /// Returns the files of a `downwardAPI` volume, which expose fields of the Pod.
-    private mutating func downwardAPIFiles(_ source: ComposeValue) throws(FileNote) -> [PodFile] {
-        var files: [PodFile] = []
+    private mutating func downwardAPIFiles(_ source: ComposeValue) throws(FileLineDiagnostic)
+        -> [PodVolumeFile]
+    {
+        var files: [PodVolumeFile] = []
         for item in source["items"]?.items ?? [] {
             let path = try PodReader.parseRelativePath(item["path"], default: "")
             let text: String
@@ -205,13 +215,14 @@ extension PodReader {
                     text = try self.downwardAPIValue(ofField: field, item)
                 }
             }
-            files.append(PodFile(path: path, bytes: Array(text.utf8)))
+            files.append(PodVolumeFile(path: path, bytes: Array(text.utf8)))
         }
         return files
     }
 
     /// Parses a relative path within a volume, and rejects any path that could escape the volume.
-    private static func parseRelativePath(_ value: ComposeValue?, default usual: String) throws(FileNote)
+    private static func parseRelativePath(_ value: ComposeValue?, default usual: String)
+        throws(FileLineDiagnostic)
         -> String
     {
         let text = try value?.requireString("path") ?? usual
@@ -225,7 +236,7 @@ extension PodReader {
     }
 
     /// Reads a StatefulSet's `volumeClaimTemplates`. Each volume is named as in Kubernetes, such as `www-web-0`.
-    mutating func readVolumeClaimTemplates(_ value: ComposeValue) throws(FileNote) {
+    mutating func readVolumeClaimTemplates(_ value: ComposeValue) throws(FileLineDiagnostic) {
         for item in value.items {
             let name = try item["metadata"]?["name"]?.requireString("name") ?? ""
             guard !name.isEmpty else {
@@ -237,7 +248,7 @@ extension PodReader {
 
     // MARK: Mounts
 
-    mutating func readMounts(_ value: ComposeValue) throws(FileNote) {
+    mutating func readMounts(_ value: ComposeValue) throws(FileLineDiagnostic) {
         for item in value.items {
             let name = try item["name"]?.requireString("name") ?? ""
             guard let volume = volumes[name] else {
@@ -262,7 +273,8 @@ extension PodReader {
                 source.0, at: target, isReadOnly: !isMemory && (isReadOnly || source.isReadOnly),
                 followsHost: propagation != .none)
             if case .path = source.0,
-                let difference = propagation.deviation(at: target, isReadOnly: mounted.isReadOnly)
+                let difference = propagation.deviationFromRequestedMode(
+                    at: target, isReadOnly: mounted.isReadOnly)
             {
                 addFinding(difference, line: item.line)
             }
@@ -276,7 +288,7 @@ extension PodReader {
     }
 
     /// Returns the mount's `subPath` or expanded `subPathExpr`, or an empty string for the whole volume.
-    private func subPath(of item: ComposeValue) throws(FileNote) -> String {
+    private func subPath(of item: ComposeValue) throws(FileLineDiagnostic) -> String {
         var text = try item["subPath"]?.requireString("subPath") ?? ""
         if let expression = item["subPathExpr"] {
             text = ManifestStringParsing.expandVariables(
@@ -291,7 +303,7 @@ extension PodReader {
     /// - Parameter part: the mount's `subPath`, or empty for the whole volume.
     private mutating func mountSource(
         _ volume: PodVolume, _ part: String, _ item: ComposeValue
-    ) throws(FileNote) -> (Volume.Source, isReadOnly: Bool)? {
+    ) throws(FileLineDiagnostic) -> (Volume.Source, isReadOnly: Bool)? {
         switch volume {
         case .none: return nil
         case .memory(let size), .shared(_, let size): return (.memory(size), false)
@@ -304,14 +316,15 @@ extension PodReader {
             workload.hostPaths.append(
                 .init(path: whole, isMade: isMade || !part.isEmpty, file: item.source.path, line: item.line))
             return (.path(whole), false)
-        case .files(let files, let name): return (try addFileVolume(files, name, part, item), true)
+        case .files(let files, let name):
+            return (try addVolumeFromManifestFiles(files, name: name, subPath: part, mount: item), true)
         }
     }
 
     /// Adds a volume of files whose contents come from the manifests, and returns its mount source. `part` is the mount's `subPath`.
-    private mutating func addFileVolume(
-        _ files: [PodFile], _ name: String, _ part: String, _ item: ComposeValue
-    ) throws(FileNote) -> Volume.Source {
+    private mutating func addVolumeFromManifestFiles(
+        _ files: [PodVolumeFile], name: String, subPath part: String, mount item: ComposeValue
+    ) throws(FileLineDiagnostic) -> Volume.Source {
         if let file = files.first(where: { $0.path == part }) {
             let volume = try self.validatedVolumeName("\(name).\(part)", item)
             addVolumeFile(volume, file.bytes)
@@ -336,11 +349,13 @@ extension PodReader {
     }
 
     private mutating func addVolumeFile(_ path: String, _ bytes: [UInt8]) {
-        let file = ManifestVolumeFile(namespace: namespace, path: path, bytes: bytes)
+        let file = ManifestDefinedFile(namespace: namespace, path: path, bytes: bytes)
         if !files.contains(file) { files.append(file) }
     }
 
-    private func validatedVolumeName(_ text: String, _ item: ComposeValue) throws(FileNote) -> String {
+    private func validatedVolumeName(_ text: String, _ item: ComposeValue) throws(FileLineDiagnostic)
+        -> String
+    {
         let plain = String(text.map { $0 == "/" || $0 == " " ? "." : $0 })
         return try item.withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.parseVolumeName(plain)
@@ -352,13 +367,13 @@ extension PodReader {
 
 enum ConfigMapAndSecretData {
     /// Returns the data of a ConfigMap or Secret, by key.
-    static func read(_ object: ManifestObject) throws(FileNote) -> [(key: String, bytes: [UInt8])] {
+    static func read(_ object: ManifestObject) throws(FileLineDiagnostic) -> [(key: String, bytes: [UInt8])] {
         var found: [(key: String, bytes: [UInt8])] = []
         let encoded = object.kind == .secret ? "data" : "binaryData"
         let plain = object.kind == .secret ? "stringData" : "data"
         for entry in [encoded, plain].flatMap({ object.value[$0]?.entries ?? [] })
         where !isValidFileName(entry.key) {
-            throw FileNote(
+            throw FileLineDiagnostic(
                 entry.line,
                 ConfigurationError(
                     "\(object.title): \"\(entry.key)\" is not a valid file name",
@@ -367,7 +382,7 @@ enum ConfigMapAndSecretData {
         }
         for entry in object.value[encoded]?.entries ?? [] where !entry.value.isNull {
             guard let bytes = Base64.decode(try entry.value.requireString(entry.key)) else {
-                throw FileNote(
+                throw FileLineDiagnostic(
                     entry.line,
                     ConfigurationError(
                         "\(object.title): \(entry.key) isn't Base64",

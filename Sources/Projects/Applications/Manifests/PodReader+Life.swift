@@ -4,7 +4,7 @@ import Primitives
 import Workloads
 
 /// A container's liveness, readiness and startup probes, from which its health and readiness checks are derived.
-struct ContainerProbes: Hashable {
+struct KubernetesContainerProbes: Hashable {
     var liveness: HealthCheck?
     var readiness: HealthCheck?
     /// The time that the program may take to start.
@@ -13,32 +13,32 @@ struct ContainerProbes: Hashable {
     /// The readiness condition that determines when Services route to the Pod, or nil if it has no readiness probe.
     var readinessCondition: ReadinessSource? {
         guard let readiness else { return nil }
-        return liveness == nil ? .healthy : .check(makeHealthCheck(from: readiness, restarts: false))
+        return liveness == nil ? .healthy : .check(makeHealthCheck(from: readiness, restartsOnFailure: false))
     }
 
     /// The health check: the liveness probe, which restarts the program on failure, or else the readiness probe.
     var healthCheck: HealthCheck? {
-        (liveness ?? readiness).map { makeHealthCheck(from: $0, restarts: liveness != nil) }
+        (liveness ?? readiness).map { makeHealthCheck(from: $0, restartsOnFailure: liveness != nil) }
     }
 
     /// The checks for one container of a multi-container Pod, in which each container is restarted individually.
     var programChecks: (health: HealthCheck?, readiness: HealthCheck?) {
         (
-            liveness.map { makeHealthCheck(from: $0, restarts: true) },
-            readiness.map { makeHealthCheck(from: $0, restarts: false) }
+            liveness.map { makeHealthCheck(from: $0, restartsOnFailure: true) },
+            readiness.map { makeHealthCheck(from: $0, restartsOnFailure: false) }
         )
     }
 
     /// Expands `$(NAME)` references in the probes' commands.
     mutating func expandVariables(_ variables: [String]) {
-        for probe in [\ContainerProbes.liveness, \ContainerProbes.readiness] {
+        for probe in [\KubernetesContainerProbes.liveness, \KubernetesContainerProbes.readiness] {
             guard case .command(let words)? = self[keyPath: probe]?.test else { continue }
             self[keyPath: probe]?.test = .command(
                 words.map { ManifestStringParsing.expandVariables($0, variables) })
         }
     }
 
-    private func makeHealthCheck(from probe: HealthCheck, restarts: Bool) -> HealthCheck {
+    private func makeHealthCheck(from probe: HealthCheck, restartsOnFailure restarts: Bool) -> HealthCheck {
         var check = probe
         check.restarts = restarts
         check.startPeriod = max(check.startPeriod, start)
@@ -57,22 +57,22 @@ extension WorkloadConfiguration {
 extension PodReader {
     // MARK: Probes
 
-    mutating func readLiveness(_ value: ComposeValue) throws(FileNote) {
+    mutating func readLiveness(_ value: ComposeValue) throws(FileLineDiagnostic) {
         probes.liveness = try parseProbe(value)
     }
 
-    mutating func readReadiness(_ value: ComposeValue) throws(FileNote) {
+    mutating func readReadiness(_ value: ComposeValue) throws(FileLineDiagnostic) {
         probes.readiness = try parseProbe(value)
     }
 
-    mutating func readStartupProbe(_ value: ComposeValue) throws(FileNote) {
+    mutating func readStartupProbe(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let check = try parseProbe(value)
         probes.start = check.startPeriod + .milliseconds(check.interval.milliseconds * UInt64(check.retries))
         // Without other probes, use the startup probe for readiness, because nothing else shows when the program has started.
         if probes.liveness == nil, probes.readiness == nil { probes.readiness = check }
     }
 
-    private func parseProbe(_ value: ComposeValue) throws(FileNote) -> HealthCheck {
+    private func parseProbe(_ value: ComposeValue) throws(FileLineDiagnostic) -> HealthCheck {
         var check = HealthCheck(test: try probeHandler(value))
         check.interval = try probeDuration(value, "periodSeconds", defaultSeconds: 10)
         check.timeout = try probeDuration(value, "timeoutSeconds", defaultSeconds: 1)
@@ -80,19 +80,21 @@ extension PodReader {
         if let count = try value["failureThreshold"]?.requireNonNegativeInteger("failureThreshold") {
             check.retries = UInt32(min(max(count, 1), Int(Limits.healthRetriesMaximum)))
         }
-        if let contradiction = check.validationError { throw value.errorAtLocation(contradiction) }
+        if let contradiction = check.validationError {
+            throw value.attachingSourceLocation(to: contradiction)
+        }
         return check
     }
 
     private func probeDuration(
         _ value: ComposeValue, _ key: String, defaultSeconds usual: Int
-    ) throws(FileNote) -> MonotonicTime.Duration {
+    ) throws(FileLineDiagnostic) -> MonotonicTime.Duration {
         let count = try value[key]?.requireNonNegativeInteger(key) ?? usual
         let least = key == "initialDelaySeconds" ? 0 : 1
         return min(.seconds(UInt64(max(count, least))), Limits.healthDurationMaximum)
     }
 
-    private func probeHandler(_ value: ComposeValue) throws(FileNote) -> HealthCheck.CheckMethod {
+    private func probeHandler(_ value: ComposeValue) throws(FileLineDiagnostic) -> HealthCheck.CheckMethod {
         if let command = value["exec"]?["command"] { return .command(try command.requireStrings("command")) }
         if let page = value["httpGet"] {
             if let name = page["host"]?.text, !["", "localhost", "127.0.0.1"].contains(name) {
@@ -120,7 +122,8 @@ extension PodReader {
     }
 
     /// Resolves a probe's port, which is a number or the name of one of the container's ports.
-    private func resolveProbePort(_ value: ComposeValue?, _ location: ComposeValue) throws(FileNote) -> UInt16
+    private func resolveProbePort(_ value: ComposeValue?, _ location: ComposeValue) throws(FileLineDiagnostic)
+        -> UInt16
     {
         guard let value else {
             throw location.errorAtLocation("the probe has no port", fix: "add port: 8080")
@@ -137,12 +140,12 @@ extension PodReader {
 
     // MARK: Lifecycle
 
-    mutating func readTerminationGrace(_ value: ComposeValue) throws(FileNote) {
+    mutating func readTerminationGrace(_ value: ComposeValue) throws(FileLineDiagnostic) {
         workload.stopTimeout = .seconds(
             UInt64(min(try value.requireNonNegativeInteger("terminationGracePeriodSeconds"), 86_400)))
     }
 
-    mutating func readRestart(_ value: ComposeValue) throws(FileNote) {
+    mutating func readRestartPolicy(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let text = try value.requireString("restartPolicy")
         switch (text, object.kind) {
         // Leave a Job's restart policy unchanged, because a Job retries with new Pods in either case.
@@ -165,7 +168,7 @@ extension PodReader {
         }
     }
 
-    mutating func readBackoffLimit(_ value: ComposeValue) throws(FileNote) {
+    mutating func readBackoffLimit(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let retries: Int = try value.requireNonNegativeInteger("backoffLimit")
         if retries == 0 {
             configuration.restart = .never
@@ -178,7 +181,9 @@ extension PodReader {
     ///
     /// - Parameter isOfPod: whether the field is in the Pod's spec. In a Job's Pod, the field limits each attempt instead of the
     ///   whole Job.
-    mutating func readDeadline(_ value: ComposeValue, isOfPod: Bool) throws(FileNote) {
+    mutating func readActiveDeadlineSeconds(_ value: ComposeValue, isInPodSpec isOfPod: Bool)
+        throws(FileLineDiagnostic)
+    {
         guard isJob || object.kind == .pod else {
             return addFinding(.otherwise("only a Job or a Pod has a deadline"))
         }
@@ -190,7 +195,7 @@ extension PodReader {
 
     // MARK: Instance count
 
-    mutating func readReplicaCount(_ value: ComposeValue) throws(FileNote) {
+    mutating func readReplicaCount(_ value: ComposeValue) throws(FileLineDiagnostic) {
         // Ignore `replicas` for an instance with an ordinal, because each such instance is a separate workload.
         guard ordinal == nil else { return }
         let text = try value.requireString("replicas")
@@ -200,7 +205,7 @@ extension PodReader {
     }
 
     /// Reads `completions` of a Job that isn't indexed.
-    mutating func readCompletions(_ value: ComposeValue) throws(FileNote) {
+    mutating func readCompletions(_ value: ComposeValue) throws(FileLineDiagnostic) {
         guard ordinal == nil else { return }
         try readReplicaCount(value)
         let together = try object.jobSpec?["parallelism"]?.requireNonNegativeInteger("parallelism") ?? 1
@@ -209,17 +214,17 @@ extension PodReader {
         }
     }
 
-    mutating func readParallelism(_ value: ComposeValue) throws(FileNote) {
+    mutating func readParallelism(_ value: ComposeValue) throws(FileLineDiagnostic) {
         if object.jobSpec?["completions"] == nil { try readReplicaCount(value) }
     }
 
-    mutating func readSuspension(_ value: ComposeValue) throws(FileNote) {
+    mutating func readSuspendField(_ value: ComposeValue) throws(FileLineDiagnostic) {
         if try value.requireBoolean("suspend") { configuration.placement.count = .number(0) }
     }
 
     // MARK: Schedules
 
-    mutating func readSchedule(_ value: ComposeValue) throws(FileNote) {
+    mutating func readSchedule(_ value: ComposeValue) throws(FileLineDiagnostic) {
         var fields = try value.requireString("schedule").split(separator: " ").map(String.init)
         if fields.count == 5 {
             // Mimic Kubernetes: `*/60` minutes and `*/24` hours mean 0. If both the day of the month and the day of the week are
@@ -240,7 +245,7 @@ extension PodReader {
         }
     }
 
-    mutating func readConcurrencyPolicy(_ value: ComposeValue) throws(FileNote) {
+    mutating func readConcurrencyPolicy(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let text = try value.requireString("concurrencyPolicy")
         guard let overlap = Schedule.RunOverlapPolicy(rawValue: text.lowercased()) else {
             throw value.errorAtLocation(
@@ -251,7 +256,7 @@ extension PodReader {
 
     /// Throws if the selector doesn't match the template's labels. Kubernetes rejects this too, because the object would create
     /// Pods indefinitely.
-    mutating func checkSelector(_ value: ComposeValue) throws(FileNote) {
+    mutating func requireSelectorMatchesPodLabels(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let isPlain = object.kind == .replicationController
         let selector = isPlain ? LabelSelector(plain: value) : try LabelSelector(value)
         guard !selector.matches(object.podLabels) else { return }
@@ -262,13 +267,14 @@ extension PodReader {
 
     // MARK: Placement
 
-    mutating func readNodeSelector(_ value: ComposeValue) throws(FileNote) {
+    mutating func readNodeSelector(_ value: ComposeValue) throws(FileLineDiagnostic) {
         for entry in value.entries {
-            try addHostCondition(entry.key, "In", [try entry.value.requireString(entry.key)], entry.value)
+            try addHostLabelCondition(
+                entry.key, "In", [try entry.value.requireString(entry.key)], entry.value)
         }
     }
 
-    mutating func readNodeAffinity(_ value: ComposeValue) throws(FileNote) {
+    mutating func readNodeAffinity(_ value: ComposeValue) throws(FileLineDiagnostic) {
         guard let terms = value["requiredDuringSchedulingIgnoredDuringExecution"]?["nodeSelectorTerms"] else {
             return
         }
@@ -278,7 +284,7 @@ extension PodReader {
                 fix: "use exactly one entry in nodeSelectorTerms")
         }
         for item in terms.items[0]["matchExpressions"]?.items ?? [] {
-            try addHostCondition(
+            try addHostLabelCondition(
                 try item["key"]?.requireString("key") ?? "",
                 try item["operator"]?.requireString("operator") ?? "",
                 try item["values"]?.requireStrings("values") ?? [], item)
@@ -289,9 +295,9 @@ extension PodReader {
         }
     }
 
-    private mutating func addHostCondition(
+    private mutating func addHostLabelCondition(
         _ label: String, _ way: String, _ values: [String], _ location: ComposeValue
-    ) throws(FileNote) {
+    ) throws(FileLineDiagnostic) {
         let name = label.split(separator: "/").last.map(String.init) ?? label
         if label.contains("kubernetes.io/"), ["os", "arch"].contains(name) {
             if name == "os", values != ["linux"] {
@@ -317,7 +323,7 @@ extension PodReader {
         }
     }
 
-    mutating func readNodeName(_ value: ComposeValue) throws(FileNote) {
+    mutating func readNodeName(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let name = try value.requireString("nodeName")
         configuration.placement.conditions.append(
             try value.withSourceLocation { () throws(ConfigurationError) in
@@ -325,7 +331,7 @@ extension PodReader {
             })
     }
 
-    mutating func readResources(_ value: ComposeValue) throws(FileNote) {
+    mutating func readResources(_ value: ComposeValue) throws(FileLineDiagnostic) {
         resources = value
         for (section, name) in [("limits", "limits"), ("requests", "requests")] {
             try checkResources(value[section], of: section)
@@ -351,21 +357,21 @@ extension PodReader {
 
     // MARK: User and group
 
-    mutating func readUser(_ value: ComposeValue) throws(FileNote) {
+    mutating func readUser(_ value: ComposeValue) throws(FileLineDiagnostic) {
         user = "\(try value.requireNonNegativeInteger("runAsUser"))"
         if user == "0", mustNotBeRoot {
             throw value.errorAtLocation("runAsNonRoot forbids the user 0", fix: "change runAsUser")
         }
     }
 
-    mutating func readGroup(_ value: ComposeValue) throws(FileNote) {
+    mutating func readGroup(_ value: ComposeValue) throws(FileLineDiagnostic) {
         group = "\(try value.requireNonNegativeInteger("runAsGroup"))"
         if user == nil {
             addFinding(.otherwise("the image's group is used, because runAsUser isn't set"))
         }
     }
 
-    mutating func readNonRoot(_ value: ComposeValue) throws(FileNote) {
+    mutating func readRunAsNonRoot(_ value: ComposeValue) throws(FileLineDiagnostic) {
         mustNotBeRoot = try value.requireBoolean("runAsNonRoot")
         guard mustNotBeRoot else { return }
         if user == "0" {
@@ -378,7 +384,7 @@ extension PodReader {
 
     // MARK: Host aliases
 
-    mutating func readHostAliases(_ value: ComposeValue) throws(FileNote) {
+    mutating func readHostAliases(_ value: ComposeValue) throws(FileLineDiagnostic) {
         for item in value.items {
             let address = try item["ip"]?.requireString("ip") ?? ""
             for name in item["hostnames"]?.items ?? [] {

@@ -5,7 +5,7 @@ import Workloads
 
 extension PodReader {
     /// Reports each resource in `limits` or `requests` that mesh ignores, and rejects those that Kubernetes doesn't define.
-    mutating func checkResources(_ value: ComposeValue?, of section: String) throws(FileNote) {
+    mutating func checkResources(_ value: ComposeValue?, of section: String) throws(FileLineDiagnostic) {
         for entry in value?.entries ?? []
         where !["memory", "cpu"].contains(entry.key) && !entry.key.contains("/") {
             guard entry.key == "ephemeral-storage" || entry.key.hasPrefix("hugepages-") else {
@@ -23,7 +23,7 @@ extension PodReader {
     }
 
     /// Reads `resources.limits`. As in Kubernetes, 0 means no limit.
-    mutating func readLimits(_ value: ComposeValue?) throws(FileNote) {
+    mutating func readLimits(_ value: ComposeValue?) throws(FileLineDiagnostic) {
         var limits = ResourceLimits()
         if let memory = value?["memory"] {
             let bytes = try memory.requireMemoryBytes("memory")

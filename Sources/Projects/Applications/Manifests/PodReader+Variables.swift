@@ -6,18 +6,20 @@ import Workloads
 extension PodReader {
     // MARK: Command
 
-    mutating func readCommand(_ value: ComposeValue) throws(FileNote) {
+    mutating func readCommand(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let words = try PodReader.parseArgumentList(value, "command")
         if !words.isEmpty { configuration.image.entrypoint = words }
     }
 
-    mutating func readArguments(_ value: ComposeValue) throws(FileNote) {
+    mutating func readArguments(_ value: ComposeValue) throws(FileLineDiagnostic) {
         configuration.command = try PodReader.parseArgumentList(value, "args")
     }
 
     /// Reads a command's argument list. Rejects a string with spaces, because Kubernetes accepts only a list, and the string
     /// would be taken as one program name.
-    private static func parseArgumentList(_ value: ComposeValue, _ key: String) throws(FileNote) -> [String] {
+    private static func parseArgumentList(_ value: ComposeValue, _ key: String) throws(FileLineDiagnostic)
+        -> [String]
+    {
         if let text = value.text, text.contains(" ") {
             let words = ComposeCommandSplitter.split(text) ?? [text]
             throw value.errorAtLocation(
@@ -28,7 +30,7 @@ extension PodReader {
     }
 
     /// Expands `$(NAME)` in the command and entrypoint. Call this once all variables are known.
-    mutating func expandCommand() {
+    mutating func expandVariablesInCommand() {
         let known = variables
         configuration.image.entrypoint = configuration.image.entrypoint.map {
             ManifestStringParsing.expandVariables($0, known)
@@ -47,24 +49,25 @@ extension PodReader {
             else { continue }
             let ports = service.spec?["ports"]?.items ?? []
             guard let first = ports.first?["port"]?.text else { continue }
-            let name = ManifestServices.environmentVariableName(service.name)
+            let name = KubernetesServiceConverter.environmentVariableName(service.name)
             variables.append("\(name)_SERVICE_HOST=\(service.name)")
             variables.append("\(name)_SERVICE_PORT=\(first)")
             for port in ports {
                 guard let text = port["name"]?.text, let number = port["port"]?.text else { continue }
                 variables.append(
-                    "\(name)_SERVICE_PORT_\(ManifestServices.environmentVariableName(text))=\(number)")
+                    "\(name)_SERVICE_PORT_\(KubernetesServiceConverter.environmentVariableName(text))=\(number)"
+                )
             }
         }
     }
 
     /// Reads `envFrom`, which imports all keys of ConfigMaps and Secrets as variables.
-    mutating func readEnvFrom(_ value: ComposeValue) throws(FileNote) {
+    mutating func readEnvFrom(_ value: ComposeValue) throws(FileLineDiagnostic) {
         for item in value.items {
             let prefix = try item["prefix"]?.requireString("prefix") ?? ""
             guard
                 let (kind, reference) = PodReader.configMapOrSecretReference(
-                    item, "configMapRef", "secretRef")
+                    in: item, configMapKey: "configMapRef", secretKey: "secretRef")
             else {
                 throw item.errorAtLocation(
                     "an entry of envFrom has no source",
@@ -81,7 +84,7 @@ extension PodReader {
         variables = variables.lastOfEachName
     }
 
-    mutating func readEnvironmentVariables(_ value: ComposeValue) throws(FileNote) {
+    mutating func readEnvironmentVariables(_ value: ComposeValue) throws(FileLineDiagnostic) {
         for item in value.items {
             guard let name = try item["name"]?.requireString("name"), !name.isEmpty, !name.contains("=")
             else {
@@ -91,7 +94,7 @@ extension PodReader {
                 guard let text = try self.variableValue(from: source, name) else { continue }
                 ManifestStringParsing.setVariable(&variables, name, text)
             } else {
-                let text = try item["value"].flatMap { (value) throws(FileNote) -> String? in
+                let text = try item["value"].flatMap { (value) throws(FileLineDiagnostic) -> String? in
                     value.isNull ? nil : try value.requireString(name)
                 }
                 ManifestStringParsing.setVariable(
@@ -101,7 +104,8 @@ extension PodReader {
     }
 
     /// Returns the value of a `valueFrom` source, or nil if the source is optional and missing.
-    private mutating func variableValue(from source: ComposeValue, _ variable: String) throws(FileNote)
+    private mutating func variableValue(from source: ComposeValue, _ variable: String)
+        throws(FileLineDiagnostic)
         -> String?
     {
         if let field = source["fieldRef"] {
@@ -111,7 +115,7 @@ extension PodReader {
         if let resource = source["resourceFieldRef"] { return try downwardAPIValue(ofResource: resource) }
         guard
             let (kind, reference) = PodReader.configMapOrSecretReference(
-                source, "configMapKeyRef", "secretKeyRef")
+                in: source, configMapKey: "configMapKeyRef", secretKey: "secretKeyRef")
         else {
             throw source.errorAtLocation(
                 "\(variable) has no supported source",
@@ -134,14 +138,15 @@ extension PodReader {
     }
 
     private static func configMapOrSecretReference(
-        _ value: ComposeValue, _ map: String, _ secret: String
+        in value: ComposeValue, configMapKey map: String, secretKey secret: String
     ) -> (ManifestKind, ComposeValue)? {
         value[map].map { (.configMap, $0) } ?? value[secret].map { (.secret, $0) }
     }
 
     // MARK: Downward API
 
-    mutating func downwardAPIValue(ofField path: String, _ location: ComposeValue) throws(FileNote) -> String
+    mutating func downwardAPIValue(ofField path: String, _ location: ComposeValue) throws(FileLineDiagnostic)
+        -> String
     {
         let pod = object.pod
         for (prefix, section) in [("metadata.labels['", "labels"), ("metadata.annotations['", "annotations")]
@@ -177,7 +182,7 @@ extension PodReader {
         }
     }
 
-    func downwardAPIValue(ofResource reference: ComposeValue) throws(FileNote) -> String {
+    func downwardAPIValue(ofResource reference: ComposeValue) throws(FileLineDiagnostic) -> String {
         let path = try reference["resource"]?.requireString("resource") ?? ""
         let parts = path.split(separator: ".", maxSplits: 1).map(String.init)
         // If the container has no limit for this resource, use its resource request instead.

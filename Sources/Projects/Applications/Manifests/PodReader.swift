@@ -28,14 +28,14 @@ package struct PodReader {
     var programs: [WorkloadProgram] = []
     /// The programs for the Pod's init containers, in order.
     var firstPrograms: [WorkloadProgram] = []
-    var files: [ManifestVolumeFile] = []
+    var files: [ManifestDefinedFile] = []
     var findings: [ComposeFinding] = []
 
     var volumes: [String: PodVolume] = [:]
     var ports: [ContainerPort] = []
     /// The environment variables, each as `NAME=value`, in order of definition.
     var variables: [String] = []
-    var probes = ContainerProbes()
+    var probes = KubernetesContainerProbes()
     /// The `runAsUser` of the Pod's or the container's `securityContext`.
     var user: String?
     var group: String?
@@ -64,7 +64,7 @@ package struct PodReader {
     var namespace: String { object.namespace }
     var isJob: Bool { object.kind == .job || object.kind == .cronJob }
 
-    mutating func readObject() {
+    mutating func readKubernetesObject() {
         configuration.serves = [.any]
         configuration.restart = isJob ? .onFailure : .always
         workload.job.isDeclared = isJob
@@ -76,7 +76,7 @@ package struct PodReader {
         addServiceVariables()
         location = (object.line, object.title, object.value.source.path)
         readFields(of: object.value, allowedFields: object.kind.fields, at: object.title)
-        finishWorkload()
+        applyCrossFieldPodSettings()
     }
 
     // MARK: Fields
@@ -99,7 +99,7 @@ package struct PodReader {
             let isFrame = ["spec", "template", "jobTemplate"].contains(field.name)
             let outer = location
             location = (entry.line, isFrame ? path : "\(path).\(field.name)", value.source.path)
-            let isDone = readField(entry, as: field)
+            let isDone = readFieldAndShouldDescend(entry, as: field)
             if isDone, case .fields(let below) = field.content {
                 let key = location.key
                 for item in entry.value.items { readFields(of: item, allowedFields: below, at: key) }
@@ -109,7 +109,9 @@ package struct PodReader {
     }
 
     /// Reads one field, and returns whether its nested fields should be read too.
-    private mutating func readField(_ entry: ComposeValue.Entry, as field: ManifestField) -> Bool {
+    private mutating func readFieldAndShouldDescend(_ entry: ComposeValue.Entry, as field: ManifestField)
+        -> Bool
+    {
         let before = findings.count
         // Reject unrendered templates, except in a variable's `value`, which may hold a template for the program itself.
         if field.name != "value", let text = entry.value.text, text.contains("{{") {
@@ -117,7 +119,7 @@ package struct PodReader {
             return false
         }
         if let reader = field.read {
-            do throws(FileNote) { try reader(&self, entry.value) } catch {
+            do throws(FileLineDiagnostic) { try reader(&self, entry.value) } catch {
                 findings.append(
                     ComposeFinding(
                         file: error.file ?? location.file, line: error.line, key: location.key,
@@ -141,13 +143,14 @@ package struct PodReader {
             ComposeFinding(file: location.file, line: line ?? location.line, key: location.key, fate: fate))
     }
 
-    mutating func rejectIfTrue(_ value: ComposeValue, _ what: String, fix: String) throws(FileNote) {
+    mutating func rejectIfTrue(_ value: ComposeValue, _ what: String, fix: String) throws(FileLineDiagnostic)
+    {
         if try value.requireBoolean("it") { throw value.errorAtLocation(what, fix: fix) }
     }
 
     // MARK: Container fields
 
-    mutating func readImage(_ value: ComposeValue) throws(FileNote) {
+    mutating func readImage(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let name = try value.requireString("image")
         guard !name.isEmpty, !name.utf8.contains(where: { $0 <= 0x20 }) else {
             throw value.errorAtLocation(
@@ -158,7 +161,7 @@ package struct PodReader {
         if !name.contains("@"), tag ?? "latest" == "latest" { workload.followedImages.append(name) }
     }
 
-    mutating func readImagePullPolicy(_ value: ComposeValue) throws(FileNote) {
+    mutating func readImagePullPolicy(_ value: ComposeValue) throws(FileLineDiagnostic) {
         if let index = workload.followedImages.lastIndex(of: configuration.image.name) {
             workload.followedImages.remove(at: index)
         }
@@ -172,7 +175,7 @@ package struct PodReader {
         }
     }
 
-    mutating func readPorts(_ value: ComposeValue) throws(FileNote) {
+    mutating func readPorts(_ value: ComposeValue) throws(FileLineDiagnostic) {
         for item in value.items {
             guard let number = item["containerPort"] else {
                 throw item.errorAtLocation(
@@ -205,7 +208,7 @@ package struct PodReader {
     // MARK: Finalization
 
     /// Checks and applies the settings that depend on several fields.
-    private mutating func finishWorkload() {
+    private mutating func applyCrossFieldPodSettings() {
         location = (object.line, object.title, object.value.source.path)
         if object.kind == .cronJob, !configuration.schedule.isSet, !findings.contains(where: \.isRefusal) {
             addFinding(.refused("the CronJob has no schedule", fix: "add schedule: \"0 3 * * *\""))
@@ -218,18 +221,18 @@ package struct PodReader {
             configuration.readiness = .programs
         }
         if programs.isEmpty {
-            finishContainer()
+            applyCrossFieldContainerSettings()
         } else if configuration.image.hostName.isEmpty {
             configuration.image.hostName = podName
         }
     }
 
     /// Checks and applies the settings that depend on several fields of a container.
-    mutating func finishContainer() {
+    mutating func applyCrossFieldContainerSettings() {
         if configuration.image.name.isEmpty, !findings.contains(where: \.isRefusal) {
             addFinding(.refused("the program has no image", fix: "add image: NAME to its container"))
         }
-        expandCommand()
+        expandVariablesInCommand()
         configuration.image.environment = variables
         if let user { configuration.user = .named(group.map { "\(user):\($0)" } ?? user) }
     }
@@ -238,14 +241,14 @@ package struct PodReader {
 // MARK: - Values
 
 extension ComposeValue {
-    func requirePort(_ key: String) throws(FileNote) -> UInt16 {
+    func requirePort(_ key: String) throws(FileLineDiagnostic) -> UInt16 {
         let text = try requireString(key)
         return try withSourceLocation { () throws(ConfigurationError) in
             try ConfigurationGrammar.parsePort(text)
         }
     }
 
-    func requireProtocol() throws(FileNote) -> FlowProtocol {
+    func requireProtocol() throws(FileLineDiagnostic) -> FlowProtocol {
         let text = try requireString("protocol")
         guard let found = FlowProtocol(named: text.lowercased()) else {
             throw errorAtLocation("unsupported protocol \(text)", fix: "use TCP or UDP")
@@ -253,7 +256,7 @@ extension ComposeValue {
         return found
     }
 
-    func requireNonNegativeInteger(_ key: String) throws(FileNote) -> Int {
+    func requireNonNegativeInteger(_ key: String) throws(FileLineDiagnostic) -> Int {
         let text = try requireString(key)
         guard let number = Int(text), number >= 0 else {
             throw errorAtLocation(
@@ -263,7 +266,7 @@ extension ComposeValue {
     }
 
     /// Parses a Kubernetes quantity such as `100m`, `0.5` or `1Gi`.
-    func requireQuantity(_ key: String) throws(FileNote) -> Double {
+    func requireQuantity(_ key: String) throws(FileLineDiagnostic) -> Double {
         let text = try requireString(key)
         guard let number = ManifestStringParsing.parseQuantity(text) else {
             let isInBytes =
@@ -276,7 +279,7 @@ extension ComposeValue {
     }
 
     /// Parses a memory quantity in bytes. Rejects `128m`, which is 0.128 bytes and was probably meant as `128Mi`.
-    func requireMemoryBytes(_ key: String) throws(FileNote) -> Double {
+    func requireMemoryBytes(_ key: String) throws(FileLineDiagnostic) -> Double {
         let bytes = try requireQuantity(key)
         let text = try requireString(key)
         // Accept large values with the suffix `m`, because Kubernetes itself prints 1.2Gi as 1288490188800m.

@@ -9,7 +9,7 @@ import Primitives
 import Workloads
 
 struct BindVolumeNaming {
-    typealias Root = BindMountRoots.Root
+    typealias Root = BindMountRoots.RootDirectory
 
     /// A bind mount with the `data` role in a current deployment order.
     private struct DeployedBindMount {
@@ -20,11 +20,11 @@ struct BindVolumeNaming {
         let key: String?
     }
 
-    private let services: [MountRoles.Service]
-    private let surroundings: MountRoles.HostContext
+    private let services: [MountRoleAssigner.Service]
+    private let surroundings: MountRoleAssigner.HostAndDeploymentFacts
 
     /// - Parameter services: the applied services of one namespace.
-    init(_ services: [MountRoles.Service], _ surroundings: MountRoles.HostContext) {
+    init(_ services: [MountRoleAssigner.Service], _ surroundings: MountRoleAssigner.HostAndDeploymentFacts) {
         self.services = services
         self.surroundings = surroundings
     }
@@ -34,12 +34,12 @@ struct BindVolumeNaming {
     }
 
     /// Returns the mount's directory within `checkout`, or nil if the mount's path is outside the project.
-    static func directory(of mount: Mount, in checkout: String) -> String? {
+    static func sourceDirectory(of mount: Mount, inCheckout checkout: String) -> String? {
         mount.path.flatMap {
             checkoutIndependentPath(
                 of: Root(volume: mount.volume, path: String($0.dropLast(mount.subpath.count))))
         }
-        .map { MountRoles.absolutePath($0, in: checkout) }
+        .map { MountRoleAssigner.absolutePath($0, in: checkout) }
     }
 
     /// Chooses the volume for a new bind mount.
@@ -47,11 +47,12 @@ struct BindVolumeNaming {
     /// - Parameter taken: the volumes that the project already uses for other directories.
     static func newBindRoot(at path: String, of spec: WorkloadSpec, takenVolumes taken: Set<String>) -> Root {
         let usual: String = defaultVolumeName(of: path, in: spec.directory)
-        return Root(volume: taken.contains(usual) ? suffixedVolumeName(of: path, spec) : usual, path: path)
+        return Root(
+            volume: taken.contains(usual) ? volumeNameWithServiceSuffix(of: path, spec) : usual, path: path)
     }
 
     /// Returns the project's existing data bind mounts, with the paths that they have in the checkout at `directory`.
-    func existingRoots(in directory: String) -> [Root] {
+    func existingBindRoots(inCheckout directory: String) -> [Root] {
         let applied = Set(services.map(\.spec.workload))
         let binds: [DeployedBindMount] = deployedBindMounts()
         func isOwn(_ bind: DeployedBindMount) -> Bool {
@@ -60,31 +61,34 @@ struct BindVolumeNaming {
                     == surroundings.resolvingSymlinks(directory)
         }
         func inCheckout(_ bind: DeployedBindMount) -> Root? {
-            bind.key.map { Root(volume: bind.root.volume, path: MountRoles.absolutePath($0, in: directory)) }
+            bind.key.map {
+                Root(volume: bind.root.volume, path: MountRoleAssigner.absolutePath($0, in: directory))
+            }
         }
         let ordered: [Root] = binds.filter(isOwn).compactMap(inCheckout)
         let orderedPaths = Set(ordered.map(\.path))
         let own: [Root] =
-            ordered + storedServiceSuffixedRoots(in: directory).filter { !orderedPaths.contains($0.path) }
+            ordered
+            + storedBindRootsWithServiceSuffix(in: directory).filter { !orderedPaths.contains($0.path) }
         let ownPaths = Set(own.map(\.path))
         // Also include the bind mounts of services that were deployed from another checkout, so that a renamed service keeps its data.
         let inherited: [Root] = binds.filter { !isOwn($0) }.compactMap { bind in
             inCheckout(bind).flatMap {
-                ownPaths.contains($0.path) || holdsDifferentData(bind, from: $0.path) ? nil : $0
+                ownPaths.contains($0.path) || refersToDifferentData(bind, than: $0.path) ? nil : $0
             }
         }
         // Also include each mount at the path with which it was deployed, because an absolute path refers to the same data in
         // every checkout.
-        return own + inherited + binds.map(\.root) + storedRootsOfOtherDirectories(excluding: directory)
+        return own + inherited + binds.map(\.root) + storedBindRootsOfOtherDirectories(excluding: directory)
     }
 
     /// Returns the stored bind volumes of services defined in other directories, whose data is retained after `mesh down`.
-    private func storedRootsOfOtherDirectories(excluding directory: String) -> [Root] {
+    private func storedBindRootsOfOtherDirectories(excluding directory: String) -> [Root] {
         let own = Set(
             services.compactMap { surroundings.serviceDirectories[$0.spec.workload.name] } + [directory])
         return Set(surroundings.serviceDirectories.values).subtracting(own).sorted().flatMap { other in
-            bindPaths(in: directory).compactMap { spec, path -> Root? in
-                let theirs: String = MountRoles.absolutePath(
+            bindMountPaths(ofServicesDefinedIn: directory).compactMap { spec, path -> Root? in
+                let theirs: String = MountRoleAssigner.absolutePath(
                     BindVolumeNaming.checkoutIndependentPath(of: path, in: directory), in: other)
                 let name: String = BindVolumeNaming.defaultVolumeName(of: path, in: directory)
                 let title: String = spec.qualifiedName(ofVolume: name)
@@ -97,11 +101,12 @@ struct BindVolumeNaming {
     }
 
     /// Returns the bind mount paths of the services defined in `directory`.
-    private func bindPaths(in directory: String) -> [(spec: WorkloadSpec, path: String)] {
+    private func bindMountPaths(ofServicesDefinedIn directory: String) -> [(spec: WorkloadSpec, path: String)]
+    {
         services.filter { $0.spec.directory == directory }.flatMap { service in
             service.configuration.images.flatMap(\.volumes).compactMap { volume in
                 guard case .path(let given) = volume.source else { return nil }
-                return (service.spec, MountRoles.absolutePath(given, in: directory))
+                return (service.spec, MountRoleAssigner.absolutePath(given, in: directory))
             }
         }
     }
@@ -123,10 +128,10 @@ struct BindVolumeNaming {
 
     /// Returns the stored volumes of the services being applied whose names have a service-name suffix. The volumes are found
     /// even if the services' deployment orders no longer exist.
-    private func storedServiceSuffixedRoots(in directory: String) -> [Root] {
-        bindPaths(in: directory).compactMap { spec, path in
+    private func storedBindRootsWithServiceSuffix(in directory: String) -> [Root] {
+        bindMountPaths(ofServicesDefinedIn: directory).compactMap { spec, path in
             let expected: String = spec.qualifiedName(
-                ofVolume: BindVolumeNaming.suffixedVolumeName(of: path, spec))
+                ofVolume: BindVolumeNaming.volumeNameWithServiceSuffix(of: path, spec))
             let prefix: String =
                 spec.qualifiedName(ofVolume: BindVolumeNaming.defaultVolumeName(of: path, in: directory))
                 + "-"
@@ -146,7 +151,7 @@ struct BindVolumeNaming {
 
     /// Returns whether `bind` holds different data than `path`. That is the case if the bind's volume name has a service suffix,
     /// or if the bind comes from a project file in another directory on this host.
-    private func holdsDifferentData(_ bind: DeployedBindMount, from path: String) -> Bool {
+    private func refersToDifferentData(_ bind: DeployedBindMount, than path: String) -> Bool {
         guard bind.key.map(BindVolumeNaming.volumeName) == bind.root.volume else { return true }
         guard let origin = bind.origin, origin.host.isEmpty || origin.host == surroundings.host else {
             return false
@@ -182,7 +187,7 @@ struct BindVolumeNaming {
         return "bind-\(String(last))-\(SHA256.hash(Array(key.utf8)).prefix(4).hex)"
     }
 
-    private static func suffixedVolumeName(of path: String, _ spec: WorkloadSpec) -> String {
+    private static func volumeNameWithServiceSuffix(of path: String, _ spec: WorkloadSpec) -> String {
         "\(defaultVolumeName(of: path, in: spec.directory))-\(spec.workload.name.prefix(40))"
     }
 }

@@ -18,7 +18,7 @@ enum MountPropagation {
     }
 
     /// Returns how mesh's bind mount deviates from the requested propagation, or nil if it doesn't.
-    func deviation(at target: String, isReadOnly: Bool) -> ComposeKey.Handling? {
+    func deviationFromRequestedMode(at target: String, isReadOnly: Bool) -> ComposeKey.Handling? {
         guard self != .none else { return nil }
         if isReadOnly {
             return .otherwise(

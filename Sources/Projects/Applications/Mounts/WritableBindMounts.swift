@@ -7,7 +7,7 @@ import Workloads
 
 package final class WritableBindMounts {
     /// A path, split at the point where it enters a workload-writable directory.
-    package struct WritablePathSplit: Equatable {
+    package struct PathInWritableMount: Equatable {
         /// The outermost writable directory on the path, with the symbolic links above it resolved.
         package let root: String
         /// The unresolved remainder of the path, with a leading slash.
@@ -29,13 +29,14 @@ package final class WritableBindMounts {
     /// Adds a workload's writable bind mounts. Skips mounts that contain the workload's own config file or system files. A
     /// workload with such a mount can already modify the project or the host, and users keep legitimate symbolic links in those
     /// directories.
-    package func addMounts(_ configuration: WorkloadConfiguration, _ spec: WorkloadSpec) {
+    package func addWritableMounts(of configuration: WorkloadConfiguration, spec: WorkloadSpec) {
         for volume in configuration.images.flatMap(\.volumes) where !volume.isReadOnly {
             guard case .path(let given) = volume.source else { continue }
-            let path: String = MountRoles.absolutePath(given, in: spec.directory)
+            let path: String = MountRoleAssigner.absolutePath(given, in: spec.directory)
             let isInProject: Bool = spec.directory != "/" && path.isWithin(path: spec.directory)
             guard
-                path == "/tmp" || !MountRoles.isSystemPath(path, isReadOnly: false, isInProject: isInProject),
+                path == "/tmp"
+                    || !MountRoleAssigner.isSystemPath(path, isReadOnly: false, isInProject: isInProject),
                 !resolvingSymlinks(spec.source).isWithin(path: resolvingSymlinks(path))
             else { continue }
             roots.insert(resolvingSymlinks(path))
@@ -45,27 +46,31 @@ package final class WritableBindMounts {
     /// Returns `path` with all symbolic links resolved, as far as the path exists.
     package func resolvingSymlinks(_ path: String) -> String {
         if let known = resolutions[path] { return known }
-        let real: String = followSymlinks(path).real
+        let real: String = resolveAndSplitAtWritableDirectory(path).real
         resolutions[path] = real
         return real
     }
 
     /// Returns where `path` enters a writable directory, or nil if it enters none.
-    package func writableSplit(of path: String) -> WritablePathSplit? { followSymlinks(path).passage }
+    package func splitAtWritableMount(_ path: String) -> PathInWritableMount? {
+        resolveAndSplitAtWritableDirectory(path).passage
+    }
 
     /// Throws if `path` enters a writable directory and then leaves it through a symbolic link.
-    package func requireNoEscape(of path: String) throws(ConfigurationError) {
-        let (real, passage) = followSymlinks(path)
+    package func requireNoSymlinkEscape(of path: String) throws(ConfigurationError) {
+        let (real, passage) = resolveAndSplitAtWritableDirectory(path)
         guard let passage, !real.isWithin(path: passage.root) else { return }
         throw ConfigurationError(
             "\(path) is a symlink that points outside \(passage.root), which a service can write to",
             fix: "remove the link; if you created it yourself, mount its target instead")
     }
 
-    private func followSymlinks(_ path: String) -> (real: String, passage: WritablePathSplit?) {
+    private func resolveAndSplitAtWritableDirectory(_ path: String) -> (
+        real: String, passage: PathInWritableMount?
+    ) {
         var rest: [Substring] = path.split(separator: "/").reversed()
         var real: String = ""
-        var passage: WritablePathSplit?
+        var passage: PathInWritableMount?
         var links: Int = 0
         while let part = rest.popLast() {
             if part == "." { continue }
@@ -74,7 +79,7 @@ package final class WritableBindMounts {
                 continue
             }
             if passage == nil, roots.contains(real) {
-                passage = WritablePathSplit(
+                passage = PathInWritableMount(
                     root: real, subpath: "/" + ([part] + rest.reversed()).joined(separator: "/"))
             }
             let next: String = "\(real)/\(part)"

@@ -20,13 +20,13 @@ package enum Procfile {
     /// Returns a program for each process type.
     ///
     /// - Parameter variables: the variables of the directory's `.env`, each as `NAME=value`.
-    package static func parsePrograms(_ text: String, variables: [String]) throws(FileNote)
+    package static func parsePrograms(_ text: String, variables: [String]) throws(FileLineDiagnostic)
         -> [ImportedProgram]
     {
         var programs: [ImportedProgram] = []
         for (index, line) in text.lines.enumerated() where !isBlankOrComment(line) {
             guard let (name, command) = parseProcessLine(line) else {
-                throw FileNote(
+                throw FileLineDiagnostic(
                     index + 1, "\"\(line.prefix(80))\" is not a valid process definition",
                     fix: "write NAME: COMMAND")
             }
@@ -35,7 +35,7 @@ package enum Procfile {
             let port = "\(5000 + 100 * programs.count)"
             program.environment = ["PORT=\(port)"] + variables
             let own = variables.last { $0.hasPrefix("PORT=") }.map { String($0.dropFirst(5)) } ?? port
-            program.settings = ImportedProgram.MeshConfigSetting.permissiveDefaults(unlessSetIn: [])
+            program.settings = ImportedProgram.MeshConfigSetting.settingsAllowingAllCallers(unlessSetIn: [])
             if name == "web", UInt16(own) != nil {
                 program.settings.append(
                     .init(key: "publish", value: "127.0.0.1:\(own):\(own)", line: index + 1))
@@ -50,7 +50,7 @@ package enum Procfile {
             }
         }
         guard !programs.isEmpty else {
-            throw FileNote(1, "the Procfile defines no processes", fix: "write NAME: COMMAND")
+            throw FileLineDiagnostic(1, "the Procfile defines no processes", fix: "write NAME: COMMAND")
         }
         return programs
     }

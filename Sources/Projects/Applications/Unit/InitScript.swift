@@ -9,7 +9,9 @@ package enum InitScript {
     }
 
     /// - Parameter path: the path of the script.
-    package static func makeProgram(path: String, host: HostFacts, supervisorCommand holder: [String])
+    package static func makeProgram(
+        path: String, host: ImportHostEnvironment, supervisorCommand holder: [String]
+    )
         -> ImportedProgram
     {
         let name = path[(path.lastIndex(of: "/").map(path.index(after:)) ?? path.startIndex)...]
@@ -19,10 +21,11 @@ package enum InitScript {
         program.restart = .onFailure
         // Set `SYSTEMCTL_SKIP_REDIRECT`, because the script would otherwise delegate to systemd.
         program.environment = ["PATH=\(SystemdServiceReader.searchPath)", "SYSTEMCTL_SKIP_REDIRECT=1"]
-        program.settings = ImportedProgram.MeshConfigSetting.permissiveDefaults(unlessSetIn: [])
+        program.settings = ImportedProgram.MeshConfigSetting.settingsAllowingAllCallers(unlessSetIn: [])
         if host.userID != 0 {
             program.notes.append(
-                FileNote(1, "scripts in /etc/init.d expect to run as root", fix: "apply it as root"))
+                FileLineDiagnostic(1, "scripts in /etc/init.d expect to run as root", fix: "apply it as root")
+            )
         }
         return program
     }

@@ -11,7 +11,7 @@ enum SystemdDropIns {
     /// - Parameters:
     ///   - unit: the unit's name, including its instance if it has one.
     ///   - directory: the directory that contains the unit file.
-    static func dropIns(_ unit: String, in directory: String, _ host: HostFacts) -> [(
+    static func dropIns(_ unit: String, in directory: String, _ host: ImportHostEnvironment) -> [(
         file: String, text: String
     )] {
         let own = "\(host.home)/.config/systemd/user"

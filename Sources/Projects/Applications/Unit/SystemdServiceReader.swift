@@ -13,7 +13,7 @@ import Workloads
 package struct SystemdServiceReader {
     private var file = SystemdUnitFile()
     private let specifiers: SystemdSpecifiers
-    private let host: HostFacts
+    private let host: ImportHostEnvironment
     private var program: ImportedProgram
     private var variables: [String: String] = [:]
 
@@ -34,26 +34,27 @@ package struct SystemdServiceReader {
     ///   - directory: the directory that contains the unit file.
     ///   - holder: the command prefix that supervises a program that forks into the background (`Type=forking`).
     package static func parseUnit(
-        _ text: String, unit: String, directory: String, host: HostFacts, supervisorCommand holder: [String]
-    ) throws(FileNote) -> ImportedProgram {
+        _ text: String, unit: String, directory: String, host: ImportHostEnvironment,
+        supervisorCommand holder: [String]
+    ) throws(FileLineDiagnostic) -> ImportedProgram {
         let unit = unit.hasSuffix(".service") ? unit : unitNameFromHeaderComment(text) ?? unit
         var reader = SystemdServiceReader(
             specifiers: SystemdSpecifiers(unit: unit, host: host), host: host,
             program: ImportedProgram(
                 name: unit.hasSuffix(".service") ? String(unit.dropLast(".service".count)) : unit, command: []
             ))
-        do throws(FileNote) {
+        do throws(FileLineDiagnostic) {
             try reader.file.appendEntries(parsing: text)
             for dropIn in SystemdDropIns.dropIns(unit, in: directory, host) {
                 guard dropIn.text.utf8.count <= Limits.configurationBytesMaximum else {
-                    throw FileNote(
+                    throw FileLineDiagnostic(
                         1,
                         "its drop-in \(dropIn.file) is longer than \(Limits.configurationBytesMaximum) bytes",
                         fix: "shorten it")
                 }
                 try reader.file.appendEntries(parsing: dropIn.text, dropIn: dropIn.file)
             }
-            try reader.readAllKeys(supervisorCommand: holder)
+            try reader.readAllUnitSettings(supervisorCommand: holder)
         } catch { throw reader.file.resolvingLocation(error) }
         reader.program.notes = reader.program.notes.map(reader.file.resolvingLocation)
         return reader.program
@@ -67,29 +68,29 @@ package struct SystemdServiceReader {
         return first.split(separator: "/").last.map(String.init)
     }
 
-    private mutating func readAllKeys(supervisorCommand holder: [String]) throws(FileNote) {
-        program.notes = SystemdUnitKeys.unsupportedKeyNotes(file.entries)
+    private mutating func readAllUnitSettings(supervisorCommand holder: [String]) throws(FileLineDiagnostic) {
+        program.notes = SystemdUnitKeyClassifier.unsupportedKeyNotes(file.entries)
         program.directory = "/"
         try readUser()
         try readEnvironment()
-        try readDirectories()
+        try readServiceDirectorySettings()
         try readLimits()
-        try readCommands(supervisorCommand: holder)
+        try readExecSettings(supervisorCommand: holder)
         try readRestart()
         for entry in file.entries where entry.section == "X-Mesh" {
             program.settings.append(.init(key: entry.key, value: entry.value, line: entry.line))
         }
-        program.settings += ImportedProgram.MeshConfigSetting.permissiveDefaults(
+        program.settings += ImportedProgram.MeshConfigSetting.settingsAllowingAllCallers(
             unlessSetIn: program.settings)
     }
 
-    private func lastValue(_ key: String) throws(FileNote) -> (value: String, line: Int)? {
+    private func lastValue(_ key: String) throws(FileLineDiagnostic) -> (value: String, line: Int)? {
         guard let entry = file.lastEntry("Service", key) else { return nil }
         return (try specifiers.expand(entry.value, entry.line), entry.line)
     }
 
     /// Splits a value into words before expanding specifiers, so that an expansion always stays within one word.
-    private func expandedWords(_ entry: SystemdUnitFile.Entry) throws(FileNote) -> [String] {
+    private func expandedWords(_ entry: SystemdUnitFile.Entry) throws(FileLineDiagnostic) -> [String] {
         var words: [String] = []
         for word in SystemdValueParsing.splitIntoWords(entry.value) {
             words.append(try specifiers.expand(word, entry.line))
@@ -99,55 +100,57 @@ package struct SystemdServiceReader {
 
     // MARK: User, directories, variables
 
-    private mutating func readUser() throws(FileNote) {
+    private mutating func readUser() throws(FileLineDiagnostic) {
         if let (name, line) = try lastValue("User"), name != host.userName {
             if host.userID == 0 {
                 program.user = name
                 program.preparation.user = name
             } else {
                 program.notes.append(
-                    FileNote(
+                    FileLineDiagnostic(
                         line, "User=\(name) has no effect: only root can start a program as another user",
                         fix: "apply it as root, or let it run as \(host.userName)"))
             }
         } else if let (value, line) = try lastValue("DynamicUser"), SystemdServiceReader.isTrue(value) {
             program.notes.append(
-                FileNote(line, "DynamicUser has no effect: no user is created", fix: "set User="))
+                FileLineDiagnostic(line, "DynamicUser has no effect: no user is created", fix: "set User="))
         }
         guard let (directory, line) = try lastValue("WorkingDirectory") else { return }
         let path = directory.hasPrefix("-") ? String(directory.dropFirst()) : directory
         guard path == "~" || path.hasPrefix("/") else {
-            throw FileNote(
+            throw FileLineDiagnostic(
                 line, "WorkingDirectory=\(directory) is not an absolute path", fix: "start the path with /")
         }
         program.directory = path == "~" ? host.home : path
     }
 
-    private mutating func readEnvironment() throws(FileNote) {
-        if host.userID == 0 { setVariable("PATH=\(SystemdServiceReader.searchPath)") }
-        for entry in file.entriesSinceReset("Service", "Environment") {
-            for word in try expandedWords(entry) where word.contains("=") { setVariable(word) }
+    private mutating func readEnvironment() throws(FileLineDiagnostic) {
+        if host.userID == 0 { setEnvironmentVariable(assignment: "PATH=\(SystemdServiceReader.searchPath)") }
+        for entry in file.effectiveEntries(section: "Service", key: "Environment") {
+            for word in try expandedWords(entry) where word.contains("=") {
+                setEnvironmentVariable(assignment: word)
+            }
         }
-        for entry in file.entriesSinceReset("Service", "EnvironmentFile") {
+        for entry in file.effectiveEntries(section: "Service", key: "EnvironmentFile") {
             let value = try specifiers.expand(entry.value, entry.line)
             let path = value.hasPrefix("-") ? String(value.dropFirst()) : value
             guard let content = host.read(path) else {
                 if value.hasPrefix("-") { continue }
-                throw FileNote(
+                throw FileLineDiagnostic(
                     entry.line, "cannot read EnvironmentFile \(path)",
                     fix: "create it, or prefix the path with -")
             }
             guard content.count <= Limits.configurationBytesMaximum else {
-                throw FileNote(
+                throw FileLineDiagnostic(
                     entry.line,
                     "the EnvironmentFile \(path) is longer than \(Limits.configurationBytesMaximum) bytes",
                     fix: "keep only variables in it")
             }
             for variable in SystemdEnvironmentFile.parseVariables(String(decoding: content, as: UTF8.self)) {
-                setVariable(variable)
+                setEnvironmentVariable(assignment: variable)
             }
         }
-        for entry in file.entriesSinceReset("Service", "UnsetEnvironment") {
+        for entry in file.effectiveEntries(section: "Service", key: "UnsetEnvironment") {
             for name in SystemdValueParsing.splitIntoWords(entry.value) {
                 variables[String(name.prefix { $0 != "=" })] = nil
             }
@@ -155,18 +158,18 @@ package struct SystemdServiceReader {
         program.environment = variables.map { "\($0)=\($1)" }.sorted()
     }
 
-    private mutating func setVariable(_ variable: String) {
+    private mutating func setEnvironmentVariable(assignment variable: String) {
         let name = variable.prefix { $0 != "=" }
         variables[String(name)] = String(variable.dropFirst(name.count + 1))
     }
 
-    private mutating func readDirectories() throws(FileNote) {
+    private mutating func readServiceDirectorySettings() throws(FileLineDiagnostic) {
         for (key, base) in [
             ("Runtime", "%t"), ("State", "%S"), ("Cache", "%C"), ("Logs", "%L"), ("Configuration", "%E"),
         ] {
             let mode = try lastValue("\(key)DirectoryMode").flatMap { UInt32($0.value, radix: 8) } ?? 0o755
             var paths: [String] = []
-            for entry in file.entriesSinceReset("Service", "\(key)Directory") {
+            for entry in file.effectiveEntries(section: "Service", key: "\(key)Directory") {
                 for name in try expandedWords(entry) {
                     // Ignore the part after a colon, which names a symbolic link to the directory.
                     paths.append(try specifiers.expand(base, entry.line) + "/" + name.prefix { $0 != ":" })
@@ -180,14 +183,15 @@ package struct SystemdServiceReader {
 
     // MARK: Commands
 
-    private mutating func readCommands(supervisorCommand holder: [String]) throws(FileNote) {
+    private mutating func readExecSettings(supervisorCommand holder: [String]) throws(FileLineDiagnostic) {
         program.preparation.steps = try pidFileRemovalSteps() + setupSteps(forKey: "ExecStartPre")
         program.preparation.laterSteps = try setupSteps(forKey: "ExecStartPost")
-        let starts = file.entriesSinceReset("Service", "ExecStart")
+        let starts = file.effectiveEntries(section: "Service", key: "ExecStart")
         var found: [ExecCommand] = []
         for entry in starts { found += try parseExecCommands(entry) }
         guard let main = found.last else {
-            throw FileNote(1, "the service has no ExecStart", fix: "add ExecStart=PROGRAM to [Service]")
+            throw FileLineDiagnostic(
+                1, "the service has no ExecStart", fix: "add ExecStart=PROGRAM to [Service]")
         }
         // Run all but the last command as preparation steps. Only a oneshot unit has several, which run in sequence.
         for command in found.dropLast() {
@@ -196,23 +200,23 @@ package struct SystemdServiceReader {
         }
         program.command = main.words
         if main.isPrivileged { program.user = nil }
-        try applyRootUserOverride()
-        noteIfGroupingUnit(starts.last?.line ?? 1)
+        try applyXMeshUserOverride()
+        addNoteIfUnitOnlyRunsTrue(line: starts.last?.line ?? 1)
         if try lastValue("Type")?.value == "forking" { program.command = holder + main.words }
     }
 
     /// Returns a step that removes the unit's PID file, because a killed program leaves it behind and the next run might trust it.
-    private func pidFileRemovalSteps() throws(FileNote) -> [PreLaunchSetup.SetupCommand] {
+    private func pidFileRemovalSteps() throws(FileLineDiagnostic) -> [PreLaunchSetup.SetupCommand] {
         guard let (name, _) = try lastValue("PIDFile") else { return [] }
         let path = name.hasPrefix("/") ? name : try specifiers.expand("%t/", 1) + name
         return [PreLaunchSetup.SetupCommand(removingPIDFile: path)]
     }
 
-    private func setupSteps(forKey key: String) throws(FileNote) -> [PreLaunchSetup.SetupCommand] {
+    private func setupSteps(forKey key: String) throws(FileLineDiagnostic) -> [PreLaunchSetup.SetupCommand] {
         let areForRoot =
             try lastValue("PermissionsStartOnly").map { SystemdServiceReader.isTrue($0.value) } ?? false
         var steps: [PreLaunchSetup.SetupCommand] = []
-        for entry in file.entriesSinceReset("Service", key) {
+        for entry in file.effectiveEntries(section: "Service", key: key) {
             for command in try parseExecCommands(entry) {
                 steps.append(
                     .init(
@@ -230,7 +234,8 @@ package struct SystemdServiceReader {
     }
 
     /// Parses the commands of an `Exec…` line, which may hold several, separated by semicolons.
-    private func parseExecCommands(_ entry: SystemdUnitFile.Entry) throws(FileNote) -> [ExecCommand] {
+    private func parseExecCommands(_ entry: SystemdUnitFile.Entry) throws(FileLineDiagnostic) -> [ExecCommand]
+    {
         var commands: [ExecCommand] = []
         for words in try expandedWords(entry).split(separator: SystemdValueParsing.semicolon) {
             var command = ExecCommand(words: Array(words))
@@ -253,7 +258,8 @@ package struct SystemdServiceReader {
                     + SystemdValueParsing.substitutingVariables(Array(command.words.dropFirst()), variables)
             }
             guard !first.isEmpty else {
-                throw FileNote(entry.line, "\(entry.key) has no command", fix: "add the program's path")
+                throw FileLineDiagnostic(
+                    entry.line, "\(entry.key) has no command", fix: "add the program's path")
             }
             commands.append(command)
         }
@@ -262,13 +268,13 @@ package struct SystemdServiceReader {
 
     /// Handles `user` in [X-Mesh], which overrides the unit's user. With `user=root`, the workload runs as root and knows all the
     /// host's users, and `setpriv` runs the program as the unit's user.
-    private mutating func applyRootUserOverride() throws(FileNote) {
+    private mutating func applyXMeshUserOverride() throws(FileLineDiagnostic) {
         guard let entry = file.lastEntry("X-Mesh", "user") else { return }
         guard let name = program.user else { return }
         program.user = nil
         guard entry.value == "root" else { return }
         guard let account = host.passwdEntry(forUser: name) else {
-            throw FileNote(
+            throw FileLineDiagnostic(
                 entry.line, "user \(name) doesn't exist on this host", fix: "create the user first")
         }
         let group = try lastValue("Group")?.value ?? account.group
@@ -282,15 +288,15 @@ package struct SystemdServiceReader {
     }
 
     /// Adds a note if the unit only runs `true` and merely groups other units, as Debian's postgresql.service does for its clusters.
-    private mutating func noteIfGroupingUnit(_ line: Int) {
+    private mutating func addNoteIfUnitOnlyRunsTrue(line: Int) {
         guard program.command.count == 1, program.command[0].hasSuffix("/true") else { return }
         program.notes.append(
-            FileNote(
+            FileLineDiagnostic(
                 line, "the unit runs nothing itself, and only groups other units",
                 fix: "apply those units, such as \(program.name)@INSTANCE.service"))
     }
 
-    private mutating func readRestart() throws(FileNote) {
+    private mutating func readRestart() throws(FileLineDiagnostic) {
         // Default to `on-failure` except for oneshot units. Many units don't set `Restart`, but a user who applies a unit wants
         // its program kept running.
         let isTask = try lastValue("Type")?.value == "oneshot"
@@ -300,7 +306,7 @@ package struct SystemdServiceReader {
             // Warn about an invalid `Restart=` value. systemd ignores an invalid value, and so never restarts the service.
             let isNear = SystemdServiceReader.restarts.contains(value)
             program.notes.append(
-                FileNote(
+                FileLineDiagnostic(
                     written.line, "Restart=\(written.value) is not a valid systemd value",
                     fix: "write Restart=\(isNear ? value : "on-failure"), which mesh assumes"))
         }
@@ -339,25 +345,27 @@ extension SystemdServiceReader {
         ("LimitRTTIME", 15),
     ]
 
-    private mutating func readLimits() throws(FileNote) {
+    private mutating func readLimits() throws(FileLineDiagnostic) {
         for (key, resource) in SystemdServiceReader.limits {
             guard let (text, line) = try lastValue(key) else { continue }
             let values = text.split(separator: ":", maxSplits: 1).map(SystemdServiceReader.limitValue)
             guard let soft = values.first ?? nil, let hard = values.last ?? nil else {
-                throw FileNote(
+                throw FileLineDiagnostic(
                     line, "\(key)=\(text) isn't a number", fix: "write a number, SOFT:HARD or infinity")
             }
             program.preparation.limits.append(.init(resource: resource, soft: soft, hard: hard))
         }
         if let (text, line) = try lastValue("UMask") {
             guard let mask = UInt32(text, radix: 8), mask <= 0o777 else {
-                throw FileNote(line, "UMask=\(text) isn't an octal number", fix: "use a value such as 0027")
+                throw FileLineDiagnostic(
+                    line, "UMask=\(text) isn't an octal number", fix: "use a value such as 0027")
             }
             program.preparation.umask = mask
         }
         if let (text, line) = try lastValue("Nice") {
             guard let nice = Int8(text), (-20...19).contains(nice) else {
-                throw FileNote(line, "Nice=\(text) is not valid", fix: "use a number from -20 to 19")
+                throw FileLineDiagnostic(
+                    line, "Nice=\(text) is not valid", fix: "use a number from -20 to 19")
             }
             program.preparation.nice = nice
         }

@@ -23,7 +23,9 @@ package struct SystemdUnitFile {
     /// Parses `text` and appends its entries.
     ///
     /// - Parameter dropIn: the drop-in's path, or nil for the unit file itself.
-    package mutating func appendEntries(parsing text: String, dropIn: String? = nil) throws(FileNote) {
+    package mutating func appendEntries(parsing text: String, dropIn: String? = nil)
+        throws(FileLineDiagnostic)
+    {
         if let dropIn { dropIns.append((dropIn, lineCount)) }
         var section = ""
         var pending: (text: String, line: Int)?
@@ -45,25 +47,27 @@ package struct SystemdUnitFile {
         if let pending { try parseLine(pending.text, pending.line, &section) }
     }
 
-    private mutating func parseLine(_ text: String, _ line: Int, _ section: inout String) throws(FileNote) {
+    private mutating func parseLine(_ text: String, _ line: Int, _ section: inout String)
+        throws(FileLineDiagnostic)
+    {
         let trimmed = SystemdUnitFile.trimmed(text[...])
         if trimmed.isEmpty { return }
         if trimmed.hasPrefix("["), trimmed.hasSuffix("]") {
-            section = SystemdUnitKeys.canonicalSpelling(
+            section = SystemdUnitKeyClassifier.canonicalSpelling(
                 section: SystemdUnitFile.trimmed(trimmed.dropFirst().dropLast()))
             return
         }
         guard let equals = trimmed.firstIndex(of: "="), !section.isEmpty else {
-            throw FileNote(
+            throw FileLineDiagnostic(
                 line, "\"\(trimmed.prefix(80))\" is neither a section nor KEY=VALUE inside a section",
                 fix: "correct it")
         }
-        let key = SystemdUnitKeys.canonicalSpelling(
+        let key = SystemdUnitKeyClassifier.canonicalSpelling(
             key: SystemdUnitFile.trimmed(trimmed[..<equals]), in: section)
         let value = String(SystemdUnitFile.trimmed(trimmed[trimmed.index(after: equals)...]))
         // Detect invalid UTF-8 by the replacement character U+FFFD, which decoding has inserted.
-        guard !value.contains("\u{FFFD}") || !SystemdUnitKeys.taken.contains(key) else {
-            throw FileNote(line, "\(key) isn't in UTF-8", fix: "save the file as UTF-8")
+        guard !value.contains("\u{FFFD}") || !SystemdUnitKeyClassifier.taken.contains(key) else {
+            throw FileLineDiagnostic(line, "\(key) isn't in UTF-8", fix: "save the file as UTF-8")
         }
         entries.append(Entry(section: section, key: key, value: value, line: line))
     }
@@ -76,13 +80,13 @@ package struct SystemdUnitFile {
 
     /// Converts the line number of `note`, which counts across all files, to a drop-in file and a line within that file. Returns
     /// `note` unchanged if it refers to the unit file itself.
-    func resolvingLocation(_ note: FileNote) -> FileNote {
+    func resolvingLocation(_ note: FileLineDiagnostic) -> FileLineDiagnostic {
         guard let dropIn = dropIns.last(where: { $0.linesBefore < note.line }) else { return note }
-        return FileNote(note.line - dropIn.linesBefore, note.error, file: dropIn.file)
+        return FileLineDiagnostic(note.line - dropIn.linesBefore, note.error, file: dropIn.file)
     }
 
     /// Returns the entries of a repeatable key. An empty value resets the list.
-    package func entriesSinceReset(_ section: String, _ key: String) -> [Entry] {
+    package func effectiveEntries(section: String, key: String) -> [Entry] {
         entries.reduce(into: []) { found, entry in
             guard entry.section == section, entry.key == key else { return }
             if entry.value.isEmpty { found = [] } else { found.append(entry) }
@@ -91,6 +95,6 @@ package struct SystemdUnitFile {
 
     /// Returns the last entry of a key, or nil if the key isn't set or was reset by an empty value.
     package func lastEntry(_ section: String, _ key: String) -> Entry? {
-        entriesSinceReset(section, key).last
+        effectiveEntries(section: section, key: key).last
     }
 }

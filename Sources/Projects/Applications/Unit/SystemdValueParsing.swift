@@ -6,7 +6,7 @@ import Primitives
 struct SystemdSpecifiers {
     /// The unit's full name, such as `postgresql@15-main.service`.
     let unit: String
-    let host: HostFacts
+    let host: ImportHostEnvironment
 
     private var stem: Substring { unit.hasSuffix(".service") ? unit.dropLast(".service".count) : unit[...] }
     private var parts: [Substring] {
@@ -17,7 +17,7 @@ struct SystemdSpecifiers {
     /// Returns `text` with its specifiers expanded.
     ///
     /// - Parameter line: the line number to report for an unknown specifier.
-    func expand(_ text: String, _ line: Int) throws(FileNote) -> String {
+    func expand(_ text: String, _ line: Int) throws(FileLineDiagnostic) -> String {
         var out = ""
         var rest = text[...]
         while let character = rest.popFirst() {
@@ -26,7 +26,7 @@ struct SystemdSpecifiers {
                 continue
             }
             guard let letter = rest.popFirst(), let value = expansion(ofSpecifier: letter) else {
-                throw FileNote(
+                throw FileLineDiagnostic(
                     line, "unknown specifier in \"\(text.prefix(80))\"",
                     fix: "write its value, or %% for %")
             }
@@ -98,7 +98,9 @@ enum SystemdValueParsing {
         var isPlain = true
         var quote: Character?
         var rest = text[...]
-        func markingCommandSeparator(_ word: String) -> String { isPlain && word == ";" ? semicolon : word }
+        func replacingLoneSemicolonWithMarker(_ word: String) -> String {
+            isPlain && word == ";" ? semicolon : word
+        }
         while let character = rest.popFirst() {
             if character == "\\", let next = rest.popFirst() {
                 word = (word ?? "") + decodeEscapeSequence(next, &rest)
@@ -110,14 +112,14 @@ enum SystemdValueParsing {
                 word = word ?? ""
                 isPlain = false
             } else if quote == nil, character.isWhitespace {
-                if let ended = word { words.append(markingCommandSeparator(ended)) }
+                if let ended = word { words.append(replacingLoneSemicolonWithMarker(ended)) }
                 word = nil
                 isPlain = true
             } else {
                 word = (word ?? "") + String(character)
             }
         }
-        return words + (word.map { [markingCommandSeparator($0)] } ?? [])
+        return words + (word.map { [replacingLoneSemicolonWithMarker($0)] } ?? [])
     }
 
     private static func decodeEscapeSequence(_ character: Character, _ rest: inout Substring) -> String {

@@ -63,7 +63,7 @@ package enum AlertsFile {
                 line: root.line, "alerts has no receivers", fix: "add a receiver, or write alerts: none")
         }
         var found: [AlertReceiver] = []
-        for item in list.text?.lowercased() == "none" ? [] : AlertValueReader.items(list) {
+        for item in list.text?.lowercased() == "none" ? [] : AlertValueReader.listItemsOrSingleValue(list) {
             let receiver = try parseReceiver(item, reader)
             guard !found.contains(where: { $0.id == receiver.id }) else {
                 throw ConfigurationProblem(
@@ -124,7 +124,7 @@ package enum AlertsFile {
         _ receiver: inout AlertReceiver, _ values: [String: YAMLValue], _ reader: AlertValueReader
     ) throws(ConfigurationProblem) {
         let kinds = AlertCondition.Kind.allCases.map(\.rawValue)
-        for item in values["only"].map(AlertValueReader.items) ?? [] {
+        for item in values["only"].map(AlertValueReader.listItemsOrSingleValue) ?? [] {
             let kind = try reader.requireSingleLineString(item, "only").lowercased()
             guard kinds.contains(kind) else {
                 throw ConfigurationProblem(
@@ -133,7 +133,7 @@ package enum AlertsFile {
             }
             receiver.kinds.append(kind)
         }
-        for item in values["for"].map(AlertValueReader.items) ?? [] {
+        for item in values["for"].map(AlertValueReader.listItemsOrSingleValue) ?? [] {
             let name = MeshDNSNames.replacingUnderscores(try reader.requireSingleLineString(item, "for"))
             guard (try? IdentityPattern(parsing: name, namespace: "default", trustDomain: nil)) != nil else {
                 throw ConfigurationProblem(
@@ -169,7 +169,7 @@ package enum AlertsFile {
         let whole = text.contains("://") ? text : (text.hasSuffix(":465") ? "smtps://" : "smtp://") + text
         var receiver = AlertReceiver(
             .mail, try AlertValueReader.validatedURL(whole, "server", ["smtps", "smtp"], line: server.line))
-        for item in AlertValueReader.items(value) {
+        for item in AlertValueReader.listItemsOrSingleValue(value) {
             receiver.recipients.append(try reader.requireMailAddress(item))
         }
         guard !receiver.recipients.isEmpty else {
@@ -182,7 +182,7 @@ package enum AlertsFile {
     private struct AlertValueReader {
         let variable: (String) -> String?
 
-        static func items(_ value: YAMLValue) -> [YAMLValue] {
+        static func listItemsOrSingleValue(_ value: YAMLValue) -> [YAMLValue] {
             if case .list(let items) = value.content { items } else { [value] }
         }
 

@@ -15,7 +15,7 @@ enum AddressConflictChecks {
     ///
     /// - Parameter removed: the workloads that the same command removes.
     static func requirePortsAndSitesFree(
-        _ applied: [AppliedWorkload], removing removed: [WorkloadName], _ runner: RunnerClient
+        _ applied: [WorkloadToApply], removing removed: [WorkloadName], _ runner: RunnerClient
     )
         throws
     {

@@ -27,18 +27,19 @@ package struct CrossProjectNetworkAccess {
                     own[theirs.network]?.contains(where: theirs.sharesNetwork) == true
                 }
         }.sorted { $0.workload < $1.workload }
-        let links = NetworkLinks(others)
+        let links = SharedNetworkLinker(others)
         let dormant = plan.disabledServicesByNetwork
         var table = Table(["WORKLOAD", "CALLER FROM ANOTHER PROJECT", "NETWORK", ""])
         var hasCallers = false
         for index in workloads.indices {
             var configuration = workloads[index].configuration
             let networks = workloads[index].networks
-            CrossProjectNetworkAccess.acceptOneOffRuns(to: &configuration, networks, dormant)
+            CrossProjectNetworkAccess.acceptCallsFromMeshRun(
+                in: &configuration, networks: networks, disabledServices: dormant)
             let known =
                 others.isEmpty ? [] : specs[configuration.workload]?.decodedConfiguration?.accepts ?? []
             let callers: [(WorkloadName, String)]
-            do { callers = try links.addNetworkRules(&configuration, in: networks) } catch {
+            do { callers = try links.addSharedNetworkAccessRules(&configuration, in: networks) } catch {
                 throw error.commandError(paths)
             }
             for (caller, network) in callers {
@@ -55,9 +56,9 @@ package struct CrossProjectNetworkAccess {
 
     /// Makes a service accept calls from the services in disabled profiles, which `mesh run` can start. A service with no other
     /// callers accepts calls from itself, because instances of it that `mesh run` starts couldn't find the service otherwise.
-    private static func acceptOneOffRuns(
-        to configuration: inout WorkloadConfiguration, _ networks: [ComposeNetworkMembership],
-        _ dormant: [String: [WorkloadName]]
+    private static func acceptCallsFromMeshRun(
+        in configuration: inout WorkloadConfiguration, networks: [ComposeNetworkMembership],
+        disabledServices dormant: [String: [WorkloadName]]
     ) {
         guard networks.contains(where: \.accepts) else { return }
         // Leave two entries of `accepts` free, for the two callers that can open published ports: the gateway and a port relay.

@@ -16,7 +16,7 @@ package struct GeneratedVolumeFiles {
     /// A cache that maps each file owner, given in the image's ids, to the user and group ids on the host.
     private var owners: [String: (user: UInt32, group: UInt32)] = [:]
 
-    package init(_ workloads: [AppliedWorkload], manifests: LoadedManifests?) {
+    package init(_ workloads: [WorkloadToApply], manifests: LoadedManifests?) {
         for workload in workloads {
             for file in workload.compose?.files ?? [] {
                 managed[workload.spec.qualifiedName(ofVolume: file.name)] = file
@@ -30,7 +30,7 @@ package struct GeneratedVolumeFiles {
 
     /// Returns the files that a generated volume will contain. Returns none for a compose secret or config that is too large to
     /// embed in a deployment order, or that the current user won't be able to read.
-    package mutating func files(of volume: String) throws -> [EmbeddedFile] {
+    package mutating func predictedFiles(ofVolume volume: String) throws -> [EmbeddedFile] {
         guard let file = managed[volume] else {
             let sorted: [(key: String, value: [UInt8])] = (ofManifests[volume] ?? [:]).sorted {
                 $0.key.split(separator: "/").lexicographicallyPrecedes($1.key.split(separator: "/"))
@@ -39,7 +39,7 @@ package struct GeneratedVolumeFiles {
                 EmbeddedFile(name: $0.key, mode: 0o444, user: geteuid(), group: getegid(), content: $0.value)
             }
         }
-        let content: [UInt8] = try ComposePrerequisites.content(of: file)
+        let content: [UInt8] = try ComposeImageAndFilePreparer.content(of: file)
         let (user, group): (UInt32, UInt32) = try hostOwnerIDs(of: file)
         let permission: UInt32 = user == geteuid() ? 0o400 : group == getegid() ? 0o040 : 0o004
         guard content.count <= Limits.carriedBytesMaximum, geteuid() == 0 || file.mode & permission != 0
@@ -63,7 +63,7 @@ package struct GeneratedVolumeFiles {
         let directory = String(cString: made)
         defer { _ = try? removeTree(directory) }
         try FileContent.write([], to: directory + "/file")
-        try ComposePrerequisites.changeOwner(directory + "/file", toOwnerOf: file)
+        try ComposeImageAndFilePreparer.changeOwner(directory + "/file", toOwnerOf: file)
         var status = stat()
         guard stat(directory + "/file", &status) == 0 else { throw FileWriteErrors.unwritable(directory) }
         owners[owner] = (status.st_uid, status.st_gid)

@@ -15,15 +15,15 @@ package struct LoadedComposeProject {
     package let plan: ComposePlan
     /// The path of the project's first compose file.
     package let source: String
-    package private(set) var workloads: [AppliedWorkload] = []
+    package private(set) var workloads: [WorkloadToApply] = []
     /// The findings about mounted host paths that don't exist.
     package private(set) var missing: [ComposeFinding] = []
     package let networks: CrossProjectNetworkAccess
     @Boxed package private(set) var known: KnownProject
-    let inputs: ComposeInputTracker
+    let inputs: ComposeReaderInputs
     private let typedDirectory: String
     package let hasExplicitName: Bool
-    private let received: ReceivedProject?
+    private let received: ReceivedProjectContext?
 
     /// - Parameters:
     ///   - files: the absolute paths of the compose files. Later files override earlier ones.
@@ -51,10 +51,10 @@ package struct LoadedComposeProject {
             let ports = HostPortAllocator(directories, trustDomain: trustDomain)
             plan = ComposePlan(
                 project, surroundings,
-                host: ComposeHostFacilities(
+                host: ComposeConversionContext(
                     freePort: ports.allocatePort, stateRelay: StateRelayCommandLine.command,
                     trustDomain: trustDomain))
-        } catch let note as FileNote {
+        } catch let note as FileLineDiagnostic {
             throw ConfigurationFailure(
                 file: note.file ?? files[0], problems: [ConfigurationProblem(line: note.line, note.error)])
         }
@@ -63,18 +63,18 @@ package struct LoadedComposeProject {
         for workload in networks.workloads {
             missing += LoadedComposeProject.missingPathFindings(of: workload, in: source, directories)
             workloads.append(
-                try AppliedWorkload(
+                try WorkloadToApply(
                     workload, called: "the service \(workload.service)", source: directory.files[0],
                     directory: plan.project.directory, way: " by moving some to a file in a volume"))
         }
         for index in workloads.indices { workloads[index].setComposeOrigin(in: plan.project.identity) }
-        InheritedImageVolumes.addSharedVolumes(&workloads, in: directories)
+        VolumesFromImageSharing.addInheritedImageVolumes(to: &workloads, in: directories)
         if runsCommands, refusals.isEmpty {
             for case .output(let command) in networks.workloads.flatMap(\.files).map(\.content) {
                 _ = try SecretCommandExecutor.output(of: command)
             }
         }
-        SecretAndConfigTracking.addContentHashes(&workloads, in: directories)
+        SecretAndConfigChangeTracker.addSecretAndConfigHashes(to: &workloads, in: directories)
     }
 
     /// Returns an error for each missing host path that mesh won't create. mesh never creates devices. In a domain, devices
@@ -86,7 +86,7 @@ package struct LoadedComposeProject {
             let isDevice = HostDevice.isHardwareDevicePath(place.path)
             guard FileStatus(place.path) == nil, isDevice || !place.isMade,
                 !isDevice || DomainHosts.connectIfRunning(paths) == nil,
-                !isDataStoredInDomain(place.path, of: workload, in: file, paths)
+                !domainAlreadyStoresMountData(place.path, of: workload, in: file, paths)
             else { return nil }
             return ComposeFinding(
                 file: place.file, line: place.line, key: "services.\(workload.service)",
@@ -99,7 +99,7 @@ package struct LoadedComposeProject {
 
     /// Returns whether the domain already stores the data of the bind mount `path` in a volume. If so, the path needn't exist in
     /// this copy of the project's directory.
-    private static func isDataStoredInDomain(
+    private static func domainAlreadyStoresMountData(
         _ path: String, of workload: ComposeWorkload, in file: String, _ paths: MeshPaths
     ) -> Bool {
         let standing = DeploymentOrderDiskReader.readDeploymentOrder(
@@ -111,23 +111,25 @@ package struct LoadedComposeProject {
         return standing?.mounts.contains {
             $0.isBackedByImplicitVolume && targets.contains($0.target)
                 && $0.path.map {
-                    standing?.isSameBind($0, as: path, in: FilePath.directory(of: file)) == true
+                    standing?.bindMount(
+                        at: $0, correspondsTo: path, inProjectDirectory: FilePath.directory(of: file)) == true
                 } == true
         } == true
     }
 
     /// Returns `path` as the absolute path under which another machine reads the same project. Symbolic links are resolved only
     /// if the project's identity has `followsLinks` set.
-    package func portablePath(_ path: String) -> String {
+    package func absolutePathForOtherMachines(_ path: String) -> String {
         known.identity.followsLinks
-            ? FilePath.resolvingSymlinks(LogicalPath.absolute(path)) : LogicalPath.absolute(path)
+            ? FilePath.resolvingSymlinks(SymlinkPreservingPath.absolute(path))
+            : SymlinkPreservingPath.absolute(path)
     }
 
     /// The files of `--env-file` or `COMPOSE_ENV_FILES`.
     package var envFiles: [String] { inputs.envFiles }
 
     /// Whether these files were written by `mesh config export` for a project of this name.
-    package var isExport: Bool { inputs.shell[ComposeInputTracker.exportVariable] == plan.namespace }
+    package var isExport: Bool { inputs.shell[ComposeReaderInputs.exportVariable] == plan.namespace }
 
     /// The findings that keep the project from being applied.
     package var refusals: [ComposeFinding] { plan.findings.filter(\.isRefusal) + missing }
@@ -149,7 +151,7 @@ package struct LoadedComposeProject {
     }
 
     /// Records the project's identity. Call this before creating the project's deployment orders or volumes.
-    package func recordProjectIdentity(in paths: MeshPaths, isEjected: Bool = false) throws(CommandError) {
+    package func saveToKnownProjects(in paths: MeshPaths, isEjected: Bool = false) throws(CommandError) {
         let projects = KnownProjects(paths)
         var notes: KnownProjects.LocalMetadata = projects.localMetadata(ofNamespace: plan.namespace)
         (notes.typedDirectory, notes.isEjected) = (typedDirectory, isEjected)
@@ -161,7 +163,7 @@ package struct LoadedComposeProject {
         for name in names + notes.serviceDirectories.filter({ former.contains($0.value) }).keys {
             notes.serviceDirectories[name] = received?.origin ?? plan.project.directory
         }
-        try projects.record(known.identity, notes)
+        try projects.saveProject(known.identity, metadata: notes)
     }
 
     /// Throws if a different directory already uses the project's name. Directory names may collide by chance, and one project
@@ -214,10 +216,10 @@ package struct LoadedComposeProject {
     /// Returns a note for each deployed service that came from this file but is no longer in it.
     ///
     /// - Parameter includesProfiles: whether to also report services whose profiles aren't enabled.
-    package func orphanedServiceNotes(in paths: MeshPaths, includesProfiles: Bool) -> [String] {
-        let inactive: [WorkloadName] = includesProfiles ? [] : ProjectOutline(self).services.workloads
+    package func notesOnServicesRemovedFromFile(in paths: MeshPaths, includesProfiles: Bool) -> [String] {
+        let inactive: [WorkloadName] = includesProfiles ? [] : ComposeProjectSummary(self).services.workloads
         let names = Set(workloads.map(\.configuration.workload) + inactive)
-        return deployedSpecs(in: paths).filter { isOfSameFile($0.1) && !names.contains($0.0) }.map {
+        return deployedSpecs(in: paths).filter { isFromThisComposeFile($0.1) && !names.contains($0.0) }.map {
             "\(source): note: \($0.0) is no longer in the file but is still deployed; "
                 + "remove it with mesh rm \($0.0)"
         }
@@ -226,20 +228,22 @@ package struct LoadedComposeProject {
     /// Returns the deployed services that are no longer in the file under any profile.
     ///
     /// - Parameter ofAllFiles: whether to include services applied from the project's other files, as Docker does.
-    package func removedServices(in paths: MeshPaths, ofAllFiles: Bool = false) -> [WorkloadName] {
+    package func deployedServicesMissingFromFile(
+        in paths: MeshPaths, includingOtherFiles ofAllFiles: Bool = false
+    ) -> [WorkloadName] {
         let known: [String] = (plan.project.root["services"]?.entries ?? []).map {
             ProgramName.sanitized($0.key)
         }
         let names = Set(workloads.map(\.configuration.workload))
         return deployedSpecs(in: paths).filter { name, spec in
-            (isOfSameFile(spec) || received != nil || ofAllFiles && spec.isFromCompose)
+            (isFromThisComposeFile(spec) || received != nil || ofAllFiles && spec.isFromCompose)
                 && !names.contains(name)
                 && !known.contains(name.name)
         }.map(\.0)
     }
 
     /// Returns the project's deployed services that another compose file may still define.
-    package func servicesOfOtherFiles(in paths: MeshPaths) -> Set<WorkloadName> {
+    package func servicesFromOtherComposeFiles(in paths: MeshPaths) -> Set<WorkloadName> {
         let senders: [String: String] = KnownProjects(paths).localMetadata(ofNamespace: plan.namespace)
             .serviceDirectories
         let others: [(WorkloadName, WorkloadSpec)] = deployedSpecs(in: paths).filter { name, spec in
@@ -251,7 +255,8 @@ package struct LoadedComposeProject {
             // writable bind mounts in that directory. All of that machine's directories map to one directory on this host, so
             // their mounts would be mixed.
             let sender: String = senders[name.name] ?? received.origin
-            return !isOfSameFile(spec) || sender != received.origin && !hasWritableProjectBindMounts(spec)
+            return !isFromThisComposeFile(spec)
+                || sender != received.origin && !hasWritableProjectBindMounts(spec)
         }
         return Set(others.map(\.0))
     }
@@ -262,7 +267,7 @@ package struct LoadedComposeProject {
 
     /// Returns whether `spec` came from this compose file, which may have moved to another directory or been renamed to another
     /// default name.
-    private func isOfSameFile(_ spec: WorkloadSpec) -> Bool {
+    private func isFromThisComposeFile(_ spec: WorkloadSpec) -> Bool {
         let names: [String] = [source, spec.source].map { String($0.split(separator: "/").last ?? "") }
         return spec.source == source
             || spec.isFromCompose
@@ -270,11 +275,11 @@ package struct LoadedComposeProject {
     }
 
     /// Notes about mesh-specific settings that have no effect because they are misplaced or malformed.
-    package var ignoredSettings: [FileNote] {
+    package var ignoredSettings: [FileLineDiagnostic] {
         plan.findings.compactMap { finding in
             guard case .ignored(let what, let fix) = finding.fate else { return nil }
             let error = ConfigurationError("\(finding.key.prefix(200)) has no effect: \(what)", fix: fix)
-            return FileNote(finding.line, error, file: finding.file)
+            return FileLineDiagnostic(finding.line, error, file: finding.file)
         }
     }
 
@@ -309,7 +314,9 @@ final class HostPortAllocator {
         self.trustDomain = trustDomain
     }
 
-    func allocatePort(_ workload: WorkloadName, _ wanted: PortPublication, _ range: ClosedRange<UInt16>)
+    func allocatePort(
+        for workload: WorkloadName, publication wanted: PortPublication, in range: ClosedRange<UInt16>
+    )
         -> UInt16?
     {
         if let kept = previouslyAssignedPort(workload, wanted, range) { return kept }

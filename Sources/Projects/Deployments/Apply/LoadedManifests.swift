@@ -13,7 +13,7 @@ import Workloads
 package struct LoadedManifests {
     package let files: [String]
     package let plan: ManifestPlan
-    package private(set) var workloads: [AppliedWorkload] = []
+    package private(set) var workloads: [WorkloadToApply] = []
     /// The findings about mounted host paths that don't exist.
     private(set) var missing: [ComposeFinding] = []
 
@@ -24,7 +24,7 @@ package struct LoadedManifests {
     package init(_ files: [String], namespace: String, trustDomain: String?, directories: MeshPaths) throws {
         self.files = files
         var documents: [ComposeValue] = []
-        do throws(FileNote) {
+        do throws(FileLineDiagnostic) {
             for file in files { documents += try LoadedManifests.readDocuments(file) }
         } catch {
             throw ConfigurationFailure(
@@ -44,7 +44,7 @@ package struct LoadedManifests {
                     fate: .refused(
                         "\(place.path) does not exist", fix: "create it, or set type: DirectoryOrCreate"))
             }
-            var applied = try AppliedWorkload(
+            var applied = try WorkloadToApply(
                 workload, called: workload.service, source: workload.file,
                 directory: FilePath.directory(of: workload.file),
                 way: ": mount a ConfigMap instead of using env")
@@ -59,10 +59,10 @@ package struct LoadedManifests {
         guard let text = try? TextFileNormalizer.convertToUTF8(bytes) else { return false }
         // Split at carriage returns too, because YAML accepts them as line endings.
         let lines = text.split { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }
-        func hasKey(_ key: String) -> Bool {
+        func hasTopLevelKey(_ key: String) -> Bool {
             lines.contains { $0.starts(with: "\(key):".utf8) || $0.starts(with: "\"\(key)\":".utf8) }
         }
-        if hasKey("apiVersion"), hasKey("kind") { return !hasKey("mesh") }
+        if hasTopLevelKey("apiVersion"), hasTopLevelKey("kind") { return !hasTopLevelKey("mesh") }
         let isJSON = text.first { !" \t\r\n".utf8.contains($0) } == UInt8(ascii: "{")
         return isJSON && text.contains(Array("\"apiVersion\"".utf8)) && text.contains(Array("\"kind\"".utf8))
     }
@@ -71,26 +71,27 @@ package struct LoadedManifests {
         (try? FileContent.read(path, atMost: Limits.composeFileBytesMaximum)).map(isManifest) ?? false
     }
 
-    private static func readDocuments(_ path: String) throws(FileNote) -> [ComposeValue] {
+    private static func readDocuments(_ path: String) throws(FileLineDiagnostic) -> [ComposeValue] {
         let source = ComposeSourceFile(path: path, directory: FilePath.directory(of: path))
         let bytes: [UInt8]
         do throws(CommandError) {
             bytes = try SOPSFile.decryptIfNeeded(
                 try FileContent.read(path, atMost: Limits.composeFileBytesMaximum + 1), at: path)
-        } catch { throw FileNote(1, ConfigurationError(error.what, fix: error.fix), file: path) }
+        } catch { throw FileLineDiagnostic(1, ConfigurationError(error.what, fix: error.fix), file: path) }
         let text = String(decoding: (try? TextFileNormalizer.convertToUTF8(bytes)) ?? bytes, as: UTF8.self)
         if let line = ManifestStringParsing.firstHelmTemplateLine(in: text),
             case .refused(let what, let fix) = ManifestStringParsing.unrendered
         {
-            throw FileNote(line, ConfigurationError(what, fix: fix), file: path)
+            throw FileLineDiagnostic(line, ConfigurationError(what, fix: fix), file: path)
         }
-        do throws(FileNote) { return try ComposeYAMLParser.parseAllDocuments(bytes, source) } catch {
+        do throws(FileLineDiagnostic) { return try ComposeYAMLParser.parseAllDocuments(bytes, source) } catch
+        {
             // Unrendered placeholders of other template engines aren't valid YAML either.
             let lines = text.lines
             guard lines.indices.contains(error.line - 1), lines[error.line - 1].contains("{{"),
                 case .refused(let what, let fix) = ManifestStringParsing.unrendered
             else { throw error }
-            throw FileNote(error.line, ConfigurationError(what, fix: fix), file: path)
+            throw FileLineDiagnostic(error.line, ConfigurationError(what, fix: fix), file: path)
         }
     }
 
@@ -115,7 +116,7 @@ package struct LoadedManifests {
     }
 
     /// Writes a file into a volume, and creates its parent directories so that any user in a container can enter them.
-    private static func write(_ file: ManifestVolumeFile, in paths: MeshPaths) throws(CommandError) {
+    private static func write(_ file: ManifestDefinedFile, in paths: MeshPaths) throws(CommandError) {
         let location = paths.volumeDirectory(file.path, of: file.namespace)
         var parent = FilePath.directory(of: paths.volumeDirectory("x", of: file.namespace))
         try PrivateDirectory.createWithParents(parent, inStateDirectoryOf: paths)

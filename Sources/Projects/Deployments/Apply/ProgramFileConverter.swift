@@ -24,7 +24,7 @@ package struct ProgramFileConverter {
     }
 
     /// Parses the file into workloads. Returns nil if it has none of the supported formats.
-    package func parseWorkloads(_ bytes: [UInt8]) throws -> [AppliedWorkload]? {
+    package func parseWorkloads(_ bytes: [UInt8]) throws -> [WorkloadToApply]? {
         guard
             let text = (try? TextFileNormalizer.convertToUTF8(bytes)).map({
                 String(decoding: $0, as: UTF8.self)
@@ -38,13 +38,13 @@ package struct ProgramFileConverter {
                 let unit = String(
                     path[(path.lastIndex(of: "/").map(path.index(after:)) ?? path.startIndex)...])
                 let program = try SystemdServiceReader.parseUnit(
-                    text, unit: unit, directory: directory, host: ProgramFileConverter.hostFacts(),
+                    text, unit: unit, directory: directory, host: ProgramFileConverter.gatherLocalHostFacts(),
                     supervisorCommand: holder)
                 return [try makeWorkload(program, namespace: "default")]
             }
             if InitScript.isInitScript(text) {
                 let program = InitScript.makeProgram(
-                    path: path, host: ProgramFileConverter.hostFacts(), supervisorCommand: holder)
+                    path: path, host: ProgramFileConverter.gatherLocalHostFacts(), supervisorCommand: holder)
                 return [try makeWorkload(program, namespace: "default")]
             }
             guard Procfile.hasProcfileName(path) || Procfile.hasProcfileName(self.name ?? "") else {
@@ -55,7 +55,7 @@ package struct ProgramFileConverter {
                 try ComposeProjectFiles.readEnvFile(path) ?? text, variables: try envFileVariables())
             let name = directory.split(separator: "/").last.map(String.init) ?? "default"
             return try programs.map { try makeWorkload($0, namespace: ProgramName.sanitized(name)) }
-        } catch let note as FileNote {
+        } catch let note as FileLineDiagnostic {
             throw ConfigurationFailure(
                 file: note.file ?? path, problems: [ConfigurationProblem(line: note.line, note.error)])
         }
@@ -63,14 +63,14 @@ package struct ProgramFileConverter {
 
     /// Throws a specific error if the file looks like a Procfile but isn't named like one. Parsed as a workload's config, it
     /// would get a misleading error about its first line.
-    private func rejectMisnamedProcfile(_ text: String) throws(FileNote) {
+    private func rejectMisnamedProcfile(_ text: String) throws(FileLineDiagnostic) {
         let isOther =
             path.hasSuffix(".yaml") || path.hasSuffix(".yml")
             || ConfigurationFileKind(Array(text.utf8)) != .workload
         guard !isOther, Procfile.looksLikeProcfile(text),
             !text.lines.contains(where: { $0.hasPrefix("workload:") })
         else { return }
-        throw FileNote(
+        throw FileLineDiagnostic(
             1, "the file looks like a Procfile but is not named like one",
             fix: "rename it to Procfile or Procfile.NAME to run its lines in a shell")
     }
@@ -80,9 +80,9 @@ package struct ProgramFileConverter {
         try ComposeProjectFiles.readEnvFile(directory + "/.env").map(ProcfileEnvFile.parseVariables) ?? []
     }
 
-    private static func hostFacts() -> HostFacts {
+    private static func gatherLocalHostFacts() -> ImportHostEnvironment {
         let entry = getpwuid(geteuid())
-        return HostFacts(
+        return ImportHostEnvironment(
             hostName: ownHostName(),
             userName: entry.map { String(cString: $0.pointee.pw_name) } ?? "\(geteuid())", userID: geteuid(),
             home: entry.map { String(cString: $0.pointee.pw_dir) } ?? "/",
@@ -97,7 +97,7 @@ package struct ProgramFileConverter {
             }, list: FileBytes.entryNames(inDirectory:))
     }
 
-    private func makeWorkload(_ program: ImportedProgram, namespace: String) throws -> AppliedWorkload {
+    private func makeWorkload(_ program: ImportedProgram, namespace: String) throws -> WorkloadToApply {
         func setting(_ key: String) -> String? { program.settings.last { $0.key == key }?.value }
         var configuration = WorkloadConfiguration(
             workload: try WorkloadName(
@@ -115,13 +115,13 @@ package struct ProgramFileConverter {
             try applySetting(setting, names, &configuration)
         }
         if let contradiction = configuration.contradictions().first {
-            throw FileNote(1, contradiction.error.what, fix: contradiction.error.fix)
+            throw FileLineDiagnostic(1, contradiction.error.what, fix: contradiction.error.fix)
         }
-        var workload = AppliedWorkload(configuration, source: path, directory: program.directory ?? directory)
+        var workload = WorkloadToApply(configuration, source: path, directory: program.directory ?? directory)
         workload.spec.environment = program.environment
         workload.spec.stopTimeout = program.timeout
         workload.spec.preparation = program.preparation
-        workload.notes = program.notes + configuration.httpWarnings().map { FileNote(1, $0.error) }
+        workload.notes = program.notes + configuration.httpWarnings().map { FileLineDiagnostic(1, $0.error) }
         return workload
     }
 
@@ -132,7 +132,7 @@ package struct ProgramFileConverter {
         guard let key = ConfigurationKey.named(setting.key), key.form != .command, key.form != .programs,
             key.form != .schema
         else {
-            throw FileNote(
+            throw FileLineDiagnostic(
                 setting.line, "unknown mesh key \(setting.key)",
                 fix: "see docs/reference/config.md for valid keys")
         }
@@ -144,7 +144,9 @@ package struct ProgramFileConverter {
         {
             do throws(ConfigurationError) {
                 try key.read(value, names, &configuration)
-            } catch { throw FileNote(setting.line, "\(setting.key): \(error.what)", fix: error.fix) }
+            } catch {
+                throw FileLineDiagnostic(setting.line, "\(setting.key): \(error.what)", fix: error.fix)
+            }
         }
     }
 }

@@ -41,7 +41,7 @@ package enum ScheduleValidation {
     }
 
     /// Returns the outcome that `mesh apply` prints for a scheduled workload, or nil for a workload without a schedule.
-    static func nextRunOutcome(_ spec: WorkloadSpec, _ runner: RunnerClient) throws(CommandError)
+    static func nextScheduledRunText(for spec: WorkloadSpec, runner: RunnerClient) throws(CommandError)
         -> OutcomeText?
     {
         guard spec.schedule.isSet else { return nil }

@@ -21,19 +21,21 @@ package enum SiteDeployment {
     /// Fills in each site's port, files and password hashes, and allows the workload `mesh/sites` to call the sites' workloads.
     ///
     /// - Parameter removed: the workloads that the same command removes. The site addresses of these workloads count as free.
-    package static func resolveSites(
-        _ applied: [AppliedWorkload], removing removed: [WorkloadName] = [], _ directories: MeshDirectories
+    package static func resolveSiteDetails(
+        of applied: [WorkloadToApply], removing removed: [WorkloadName] = [], directories: MeshDirectories
     ) throws
-        -> [AppliedWorkload]
+        -> [WorkloadToApply]
     {
         var workloads = applied
         var routes: [SiteServingPlan.Route] = []
         for (index, workload) in applied.enumerated() where !workload.spec.placement.sites.isEmpty {
             let sites = try workload.spec.placement.sites.flatMap(\.splitByScheme).compactMap {
                 site -> WebsiteConfiguration? in
-                do { return try resolvedSite(site, of: workload, directories.paths) } catch {
+                do { return try siteWithResolvedDetails(site, of: workload, paths: directories.paths) } catch
+                {
                     let failure = CommandError(error)
-                    try rejectSite(workload, "the site \(site.names[0]): \(failure.what)", fix: failure.fix)
+                    try throwOrWarnAboutSite(
+                        of: workload, problem: "the site \(site.names[0]): \(failure.what)", fix: failure.fix)
                     return site.hasAccessControl ? site.denyingAllClients : nil
                 }
             }
@@ -51,8 +53,8 @@ package enum SiteDeployment {
         guard !routes.isEmpty else { return workloads }
         let standing: [SiteServingPlan.Route] =
             try runner.map { try SiteServingPlan.routesOfDeployedWorkloads(from: $0).routes } ?? []
-        try checkConflicts(
-            &routes, withDeployed: standing.filter { !removed.contains($0.workload) }, &workloads)
+        try mergeRoutesRejectingConflicts(
+            &routes, withDeployed: standing.filter { !removed.contains($0.workload) }, workloads: &workloads)
         for call in routes.filter({ !$0.site.deniesAllClients }).flatMap({
             [$0.call, $0.login].compactMap { $0 }
         }) {
@@ -66,9 +68,9 @@ package enum SiteDeployment {
     }
 
     /// Adds the deployed routes of other workloads to `routes`, and reports their conflicts with the applied routes.
-    private static func checkConflicts(
+    private static func mergeRoutesRejectingConflicts(
         _ routes: inout [SiteServingPlan.Route], withDeployed standing: [SiteServingPlan.Route],
-        _ workloads: inout [AppliedWorkload]
+        workloads: inout [WorkloadToApply]
     ) throws {
         let names = Set(workloads.map(\.spec.workload))
         for (index, route) in routes.enumerated() {
@@ -82,7 +84,8 @@ package enum SiteDeployment {
             guard let index = workloads.firstIndex(where: { $0.spec.workload == conflict.workload }) else {
                 continue
             }
-            try rejectSite(workloads[index], conflict.failure.what, fix: conflict.failure.fix)
+            try throwOrWarnAboutSite(
+                of: workloads[index], problem: conflict.failure.what, fix: conflict.failure.fix)
             // Remove the conflicting site from the spec, because a host on release 0.2.0 would give the site to the workload
             // whose name sorts first.
             if !names.contains(conflict.other) {
@@ -94,14 +97,16 @@ package enum SiteDeployment {
         }
     }
 
-    private static func rejectSite(_ workload: AppliedWorkload, _ what: String, fix: String) throws {
+    private static func throwOrWarnAboutSite(of workload: WorkloadToApply, problem what: String, fix: String)
+        throws
+    {
         let failure = CommandError("\(workload.spec.workload): \(what)", fix: fix, exitCode: 2)
         guard workload.isFromManifest else { throw failure }
         UserNotices.send("note: an Ingress rule isn't served: \(failure)\n")
     }
 
-    private static func resolvedSite(
-        _ given: WebsiteConfiguration, of workload: AppliedWorkload, _ paths: MeshPaths
+    private static func siteWithResolvedDetails(
+        _ given: WebsiteConfiguration, of workload: WorkloadToApply, paths: MeshPaths
     ) throws
         -> WebsiteConfiguration
     {
@@ -130,13 +135,14 @@ package enum SiteDeployment {
         where site.contents[key].map({ X509Summary(pem: $0) == nil }) == true {
             throw CommandError("\(site.files[key] ?? key) contains no certificate", fix: "specify a PEM file")
         }
-        try checkOwnCertificate(of: site, paths)
+        try verifyUserSuppliedCertificate(of: site, paths: paths)
         return site
     }
 
     /// Verifies that a user-supplied certificate covers the site's names and matches its key, because one bad pair makes Caddy
     /// reject its whole config.
-    private static func checkOwnCertificate(of site: WebsiteConfiguration, _ paths: MeshPaths) throws {
+    private static func verifyUserSuppliedCertificate(of site: WebsiteConfiguration, paths: MeshPaths) throws
+    {
         guard let certificate = site.contents["certificate"], let key = site.contents["key"],
             let facts = X509Summary(pem: certificate)
         else { return }
@@ -162,7 +168,7 @@ package enum SiteDeployment {
     }
 
     /// Infers the program's port from the first of these that specifies any: `serves`, `publish`, `health`, the image.
-    private static func inferPort(of workload: AppliedWorkload, _ paths: MeshPaths) throws -> UInt16 {
+    private static func inferPort(of workload: WorkloadToApply, _ paths: MeshPaths) throws -> UInt16 {
         let configuration = workload.configuration
         var checked: [UInt16] = []
         if case .probe(let probe)? = configuration.health?.test { checked = [probe.port] }
@@ -199,7 +205,7 @@ package enum SiteDeployment {
     /// Waits until the applied sites are served, and adds the results to `outcomes`. A certificate request that failed earlier is
     /// retried immediately.
     package static func waitUntilSitesServed(
-        _ workloads: [AppliedWorkload], _ paths: MeshPaths, _ outcomes: inout WorkloadOutcomes
+        _ workloads: [WorkloadToApply], _ paths: MeshPaths, _ outcomes: inout WorkloadOutcomes
     )
         throws
     {
@@ -256,7 +262,7 @@ package enum SiteDeployment {
     }
 }
 
-extension AppliedWorkload {
+extension WorkloadToApply {
     /// Whether the workload comes from a Kubernetes manifest. As in earlier releases, a manifest is applied even if its Ingress
     /// can't be served.
     fileprivate var isFromManifest: Bool { compose?.service.contains("/") == true }

@@ -58,7 +58,7 @@ struct Buildah {
         Buildah.lastOutputWord(try run(["images", "--quiet", "--", name])) != nil
     }
 
-    func cleanUp() { _ = try? removeTree(directory) }
+    func removeBuildDirectory() { _ = try? removeTree(directory) }
 
     /// Writes `text` to a file in the build's directory, and returns the file's path.
     func writeFile(_ name: String, _ text: String) throws(CommandError) -> String {
@@ -87,7 +87,10 @@ struct Buildah {
     {
         let former = try imageID(of: name)
         var words =
-            ["build", "--layers", "--force-rm", "--format", "docker", "--tag", privateTag(for: name)]
+            [
+                "build", "--layers", "--force-rm", "--format", "docker", "--tag",
+                tagUniqueToStateDirectory(for: name),
+            ]
             + options
         // Use chroot isolation if no container runtime is installed, because `RUN` instructions would otherwise need one.
         if !["crun", "runc"].contains(where: Buildah.isInstalled) { words += ["--isolation", "chroot"] }
@@ -97,7 +100,9 @@ struct Buildah {
     }
 
     func exportImage(_ name: ContainerImageName) throws(CommandError) -> ImageSource {
-        let pushed = try run(["push", "--format", "v2s2", privateTag(for: name), "dir:\(directory)/image"])
+        let pushed = try run([
+            "push", "--format", "v2s2", tagUniqueToStateDirectory(for: name), "dir:\(directory)/image",
+        ])
         guard pushed.hasSucceeded else {
             throw CommandError(
                 "cannot import the built image \(name.shortName): "
@@ -108,12 +113,12 @@ struct Buildah {
     }
 
     /// Returns a tag that is unique to this state directory, because several state directories may share one buildah store.
-    private func privateTag(for name: ContainerImageName) -> String {
+    private func tagUniqueToStateDirectory(for name: ContainerImageName) -> String {
         "localhost/mesh-build:" + SHA256.hash(Array("\(paths.state) \(name.fullName)".utf8)).prefix(8).hex
     }
 
     private func imageID(of name: ContainerImageName) throws(CommandError) -> String? {
-        Buildah.lastOutputWord(try run(["images", "--quiet", privateTag(for: name)]))
+        Buildah.lastOutputWord(try run(["images", "--quiet", tagUniqueToStateDirectory(for: name)]))
     }
 
     private static func lastOutputWord(_ run: ExternalToolResult) -> String? {

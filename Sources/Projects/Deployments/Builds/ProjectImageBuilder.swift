@@ -14,7 +14,7 @@ import Primitives
 import Workloads
 
 struct ProjectImageBuilder {
-    var received: ReceivedProject?
+    var received: ReceivedProjectContext?
     var refreshBase: (ContainerImageName) throws(CommandError) -> Void = { _ in }
     private var open: [ContainerImageName: ComposeWorkload] = [:]
     private let names: Set<ContainerImageName>
@@ -46,14 +46,14 @@ struct ProjectImageBuilder {
             isFresh || service.pulling == .builds || store.image(name) == nil
         else { return }
         let location = "\(service.file):\(order.line): \(service.service)"
-        let path = try ProjectImageBuilder.dockerfilePath(order, location)
+        let path = try ProjectImageBuilder.findDockerfile(for: order, locationForErrors: location)
         var bytes = order.inline.map { Array($0.utf8) }
         if let path { bytes = try FileContent.read(path, atMost: Limits.composeFileBytesMaximum) }
         let dockerfile = bytes.map { Dockerfile($0, arguments: order.arguments) }
-        let bases = try resolveBaseImages(of: order, dockerfile, building: name)
+        let bases = try resolveOrBuildBaseImages(of: order, dockerfile: dockerfile, targetImage: name)
         let buildah = try Buildah(
             in: store.paths, local: Set(bases.values.map(\.name).filter(\.hasLocalRegistry).map(\.registry)))
-        defer { buildah.cleanUp() }
+        defer { buildah.removeBuildDirectory() }
         var options = try buildahOptions(of: order, bases, buildah)
         if let dockerfile {
             options += ["--file", try buildah.writeFile("Dockerfile", dockerfile.text)]
@@ -81,7 +81,7 @@ struct ProjectImageBuilder {
         var image = try store.fetchAndStore(try buildah.exportImage(name), as: name)
         // Copy the base image's health check to the built image. buildah can't do this, because mesh stores health checks outside
         // the OCI configuration, where buildah doesn't see them.
-        if image.healthCheck == nil, let base = dockerfile?.healthCheckBaseImage(of: order.target),
+        if image.healthCheck == nil, let base = dockerfile?.imageProvidingHealthCheck(forStage: order.target),
             let check = bases[base]?.image?.healthCheck
         {
             image.healthCheck = check
@@ -90,7 +90,8 @@ struct ProjectImageBuilder {
     }
 
     /// Returns the Dockerfile's path, or nil if the Dockerfile is inline or in a remote repository.
-    private static func dockerfilePath(_ order: ComposeBuild, _ location: String) throws(CommandError)
+    private static func findDockerfile(for order: ComposeBuild, locationForErrors location: String)
+        throws(CommandError)
         -> String?
     {
         guard order.isLocal else { return nil }
@@ -115,8 +116,8 @@ struct ProjectImageBuilder {
 
     /// Returns the base images, keyed by their names in the Dockerfile. A base image that this project builds is built first.
     /// buildah itself fetches any base image that has no stored image in the result.
-    private mutating func resolveBaseImages(
-        of order: ComposeBuild, _ dockerfile: Dockerfile?, building own: ContainerImageName
+    private mutating func resolveOrBuildBaseImages(
+        of order: ComposeBuild, dockerfile: Dockerfile?, targetImage own: ContainerImageName
     ) throws(CommandError) -> Bases {
         var texts = order.images
         for (written, name) in dockerfile?.images ?? [] where order.directories[name] == nil {

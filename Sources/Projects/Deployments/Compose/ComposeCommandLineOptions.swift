@@ -13,7 +13,7 @@ package struct ComposeCommandLineOptions {
     /// eject` the user expects the real docker, and mesh's data is outdated.
     package var refusesEjected: Bool = false
     /// The project as received from another machine, or nil if the files are local.
-    package var received: ReceivedProject?
+    package var received: ReceivedProjectContext?
 
     package init(
         file: [String] = [], profile: [String] = [], envFile: [String] = [], projectName: String? = nil

@@ -7,7 +7,7 @@ import HostSupport
 import Workloads
 
 package struct ComposeEnvironment {
-    typealias Reader = (_ path: String) throws(FileNote) -> String?
+    typealias Reader = (_ path: String) throws(FileLineDiagnostic) -> String?
 
     static let disablingVariable: String = "COMPOSE_DISABLE_ENV_FILE"
 
@@ -21,16 +21,18 @@ package struct ComposeEnvironment {
     /// - Parameter followsVariables: whether variables such as `COMPOSE_ENV_FILES` select the env files. Pass false to select the
     ///   env files as releases up to 0.4 did.
     init(_ options: ComposeCommandLineOptions, in directory: String, followsVariables: Bool = true)
-        throws(FileNote)
+        throws(FileLineDiagnostic)
     {
         self.directory = directory
-        shell = try ComposeInputTracker.shellVariables(in: directory, received: options.received)
-        namedFiles = options.envFile.map(LogicalPath.absolute)
-        let isExport: Bool = shell[ComposeInputTracker.exportVariable] != nil
+        shell = try ComposeReaderInputs.shellVariables(in: directory, received: options.received)
+        namedFiles = options.envFile.map(SymlinkPreservingPath.absolute)
+        let isExport: Bool = shell[ComposeReaderInputs.exportVariable] != nil
         if namedFiles.isEmpty, followsVariables || isExport {
             namedFiles = (shell["COMPOSE_ENV_FILES"] ?? "").split(separator: ",").map {
                 let name = String($0.drop { $0 == " " })
-                return isExport ? MountRoles.absolutePath(name, in: directory) : LogicalPath.absolute(name)
+                return isExport
+                    ? MountRoleAssigner.absolutePath(name, in: directory)
+                    : SymlinkPreservingPath.absolute(name)
             }
         }
         guard followsVariables, let text = shell[ComposeEnvironment.disablingVariable], !text.isEmpty else {
@@ -40,7 +42,7 @@ package struct ComposeEnvironment {
             let error = ConfigurationError(
                 "\(ComposeEnvironment.disablingVariable)=\(text) is neither true nor false",
                 fix: "set it to 1 or 0")
-            throw FileNote(1, error, file: MountRoles.absolutePath(".env", in: directory))
+            throw FileLineDiagnostic(1, error, file: MountRoleAssigner.absolutePath(".env", in: directory))
         }
         readsDefaultFile = !isDisabled
     }
@@ -52,18 +54,19 @@ package struct ComposeEnvironment {
     }
 
     /// The directory in which docker compose looks for `.env` before it knows the project.
-    static func initialEnvFileDirectory(_ options: ComposeCommandLineOptions) -> String {
-        options.projectDirectory.map(LogicalPath.absolute)
-            ?? options.file.first.map { FilePath.directory(of: LogicalPath.absolute($0)) }
-            ?? LogicalPath.absolute(".")
+    static func envFileDirectoryBeforeProjectLookup(_ options: ComposeCommandLineOptions) -> String {
+        options.projectDirectory.map(SymlinkPreservingPath.absolute)
+            ?? options.file.first.map { FilePath.directory(of: SymlinkPreservingPath.absolute($0)) }
+            ?? SymlinkPreservingPath.absolute(".")
     }
 
     /// Returns the variables that select the project and the command's defaults. Errors in env files are ignored here, because
     /// the compose reader reports them later.
     package static func projectSelectionVariables(_ options: ComposeCommandLineOptions) -> [String: String] {
         let environment: ComposeEnvironment? = try? ComposeEnvironment(
-            options, in: initialEnvFileDirectory(options))
-        return (try? environment?.variables(read: ComposeProjectFiles.readEnvFile)) ?? environment?.shell
+            options, in: envFileDirectoryBeforeProjectLookup(options))
+        return (try? environment?.mergedVariables(read: ComposeProjectFiles.readEnvFile)) ?? environment?
+            .shell
             ?? ProcessEnvironment.environment()
     }
 
@@ -72,32 +75,34 @@ package struct ComposeEnvironment {
     /// - Parameters:
     ///   - used: called with the name of each variable that a file refers to.
     ///   - missed: called for each unset variable that a file refers to.
-    func variables(
+    func mergedVariables(
         read: Reader, used: @escaping (String) -> Void = { _ in },
-        missed: @escaping (FileNote) -> Void = { _ in }
+        missed: @escaping (FileLineDiagnostic) -> Void = { _ in }
     )
-        throws(FileNote) -> [String: String]
+        throws(FileLineDiagnostic) -> [String: String]
     {
         var variables: [String: String] = shell
-        let defaultFiles: [String] = readsDefaultFile ? [MountRoles.absolutePath(".env", in: directory)] : []
+        let defaultFiles: [String] =
+            readsDefaultFile ? [MountRoleAssigner.absolutePath(".env", in: directory)] : []
         for path in namedFiles.isEmpty ? defaultFiles : namedFiles {
             guard let text = try read(path) else {
                 if namedFiles.isEmpty { continue }
-                throw FileNote(
+                throw FileLineDiagnostic(
                     1, ConfigurationError("cannot read the file", fix: "check its name and permissions"),
                     file: path)
             }
-            do throws(FileNote) {
+            do throws(FileLineDiagnostic) {
                 let found = try DotEnv.parse(
                     text,
                     outer: { [shell] in
                         used($0)
                         return shell[$0]
-                    }, earlier: variables, missed: { missed(FileNote($0.line, $0.error, file: path)) })
+                    }, earlier: variables,
+                    missed: { missed(FileLineDiagnostic($0.line, $0.error, file: path)) })
                 for variable in found where shell[variable.name] == nil {
                     variables[variable.name] = variable.value ?? variables[variable.name]
                 }
-            } catch { throw FileNote(error.line, error.error, file: path) }
+            } catch { throw FileLineDiagnostic(error.line, error.error, file: path) }
         }
         return variables
     }

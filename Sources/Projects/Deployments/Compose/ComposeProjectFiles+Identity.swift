@@ -20,47 +20,48 @@ extension ComposeProjectFiles {
     ///   variables that earlier releases ignored.
     func identifyProject(
         _ options: ComposeCommandLineOptions, _ paths: MeshPaths,
-        name: (ComposeProjectFiles, _ followsVariables: Bool) throws -> ComposeProject.ProjectNameChoice
+        name: (ComposeProjectFiles, _ followsVariables: Bool) throws -> ComposeProject.ResolvedProjectName
     ) throws -> IdentifiedProject {
-        let typed: ComposeProject.ProjectNameChoice = try name(self, true)
+        let typed: ComposeProject.ResolvedProjectName = try name(self, true)
         if let sent = options.received?.identity {
             return IdentifiedProject(
                 files: self, project: KnownProject(sent, .recorded), hasExplicitName: typed.isExplicit)
         }
         var choice = ProjectIdentityResolver(writtenName: typed.text, typedDirectory: directory)
-        let real: ComposeProjectFiles = followingLinks(options)
+        let real: ComposeProjectFiles = resolvingSymlinks(options: options)
         if real.files != files || real.directory != directory, let earlier = try? name(real, true) {
             choice.resolved = ProjectIdentityResolver.Candidate(
                 name: earlier.text, directory: earlier.isExplicit ? nil : real.directory)
             if !typed.isExplicit, earlier.text != typed.text {
                 (choice.otherReleases, choice.linkTarget) = (
-                    siblingReleaseDirectories(of: real.directory), real.directory
+                    unreferencedSiblingReleases(of: real.directory), real.directory
                 )
             }
         }
         // Read the name through a separate `ComposeProjectFiles`, so that the files opened for this check aren't recorded as the
         // project's inputs.
-        if hasEnvSourcesOldReleasesIgnore(options), let earlier = try? name(followingLinks(options), false),
+        if usesEnvFilesIgnoredByOldReleases(options),
+            let earlier = try? name(resolvingSymlinks(options: options), false),
             earlier.text != choice.resolved?.name ?? typed.text
         {
             choice.nameWithoutVariables = earlier.text
         }
-        let project: KnownProject = try KnownProjects(paths).project(
-            for: choice, refusesEjected: options.refusesEjected)
+        let project: KnownProject = try KnownProjects(paths).resolveProject(
+            using: choice, refusesEjected: options.refusesEjected)
         return IdentifiedProject(
             files: project.identity.followsLinks && choice.resolved != nil ? real : self, project: project,
             hasExplicitName: typed.isExplicit)
     }
 
-    private func hasEnvSourcesOldReleasesIgnore(_ options: ComposeCommandLineOptions) -> Bool {
+    private func usesEnvFilesIgnoredByOldReleases(_ options: ComposeCommandLineOptions) -> Bool {
         let variables: [String: String] = ProcessEnvironment.environment()
         return variables["COMPOSE_ENV_FILES"] != nil || variables[ComposeEnvironment.disablingVariable] != nil
-            || ComposeEnvironment.initialEnvFileDirectory(options) != directory
+            || ComposeEnvironment.envFileDirectoryBeforeProjectLookup(options) != directory
     }
 
     /// Returns the directories next to `target` that no symbolic link points to, if `target` is in a directory named `releases`.
     /// Capistrano and similar tools move the symbolic link `current` from one release directory to the next.
-    private func siblingReleaseDirectories(of target: String) -> [ProjectIdentityResolver.Candidate] {
+    private func unreferencedSiblingReleases(of target: String) -> [ProjectIdentityResolver.Candidate] {
         let top: String = FilePath.resolvingSymlinks(FilePath.directory(of: directory))
         guard FilePath.directory(of: target) == top + "/releases" else { return [] }
         // Skip each release directory that is the target of a symbolic link, because the link's path identifies the project that

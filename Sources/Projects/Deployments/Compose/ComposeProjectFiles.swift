@@ -14,7 +14,7 @@ package struct ComposeProjectFiles {
     /// The absolute paths of the project's compose files.
     let files: [String]
     let directory: String
-    let inputs = ComposeInputTracker()
+    let inputs = ComposeReaderInputs()
     private let given: [String]
     /// Whether the files were found by searching, because the command line named none.
     private let isSearched: Bool
@@ -30,7 +30,7 @@ package struct ComposeProjectFiles {
         (given, self.isSearched) = (files, isSearched)
         let placed: [String] = files.map(place)
         directory =
-            options.projectDirectory.map { place(LogicalPath.absolute($0)) }
+            options.projectDirectory.map { place(SymlinkPreservingPath.absolute($0)) }
             ?? FilePath.directory(of: placed.first ?? "/")
         let overrides: [String] =
             placed.count == 1 && options.file.isEmpty ? ComposeProjectFiles.overrideFiles(of: placed[0]) : []
@@ -40,7 +40,7 @@ package struct ComposeProjectFiles {
         self.files = placed + (isListed ? [] : overrides)
     }
 
-    func followingLinks(_ options: ComposeCommandLineOptions) -> ComposeProjectFiles {
+    func resolvingSymlinks(options: ComposeCommandLineOptions) -> ComposeProjectFiles {
         ComposeProjectFiles(given, options, isSearched: isSearched, followsLinks: true)
     }
 
@@ -65,7 +65,7 @@ package struct ComposeProjectFiles {
         guard given.isEmpty else { return given }
         let selection: ComposeCommandLineOptions = options ?? ComposeCommandLineOptions()
         if case let files = filesFromEnvironment(selection), !files.isEmpty { return files }
-        let here: String = ComposeEnvironment.initialEnvFileDirectory(selection)
+        let here: String = ComposeEnvironment.envFileDirectoryBeforeProjectLookup(selection)
         for var directory in [here, FilePath.resolvingSymlinks(here)] {
             while true {
                 if let project = composeFile(in: directory) { return [project] }
@@ -142,46 +142,48 @@ package struct ComposeProjectFiles {
     /// Returns the sources of the project's environment variables.
     ///
     /// - Parameter followsVariables: false to choose the env files as releases up to 0.4 did; see `ComposeEnvironment`.
-    func environment(
+    func environmentSources(
         _ options: ComposeCommandLineOptions, usesCurrentEnvRules followsVariables: Bool = true,
         read: ComposeEnvironment.Reader
     )
-        throws(FileNote) -> ComposeEnvironment
+        throws(FileLineDiagnostic) -> ComposeEnvironment
     {
         var environment = try ComposeEnvironment(options, in: directory, followsVariables: followsVariables)
-        let first: String = ComposeEnvironment.initialEnvFileDirectory(options)
+        let first: String = ComposeEnvironment.envFileDirectoryBeforeProjectLookup(options)
         // The `.env` file in the command's directory overrides the project's `.env`, so treat its variables like the shell's.
         if isSearched, followsVariables, environment.namedFiles.isEmpty,
             FilePath.resolvingSymlinks(first) != FilePath.resolvingSymlinks(directory)
         {
-            environment.shell.merge(try ComposeEnvironment(options, in: first).variables(read: read)) { $1 }
+            environment.shell.merge(try ComposeEnvironment(options, in: first).mergedVariables(read: read)) {
+                $1
+            }
         }
         return environment
     }
 
     func readerContext(
         _ options: ComposeCommandLineOptions, usesCurrentEnvRules followsVariables: Bool = true
-    ) throws(FileNote)
-        -> ComposeProject.ReaderContext
+    ) throws(FileLineDiagnostic)
+        -> ComposeProject.LoadingInputs
     {
-        let environment: ComposeEnvironment = try environment(
+        let environment: ComposeEnvironment = try environmentSources(
             options, usesCurrentEnvRules: followsVariables, read: ComposeProjectFiles.readEnvFile)
-        let (shell, inputs): ([String: String], ComposeInputTracker) = (environment.shell, inputs)
-        var missing: [FileNote] = []
-        func read(_ path: String) throws(FileNote) -> String? {
+        let (shell, inputs): ([String: String], ComposeReaderInputs) = (environment.shell, inputs)
+        var missing: [FileLineDiagnostic] = []
+        func read(_ path: String) throws(FileLineDiagnostic) -> String? {
             inputs.files.insert(path)
             return try ComposeProjectFiles.readEnvFile(path)
         }
-        let variables: [String: String] = try environment.variables(
+        let variables: [String: String] = try environment.mergedVariables(
             read: read, used: { inputs.usedNames.insert($0) }, missed: { missing.append($0) })
         let chosen: [String] =
             options.profile.isEmpty
             ? (variables["COMPOSE_PROFILES"] ?? "").split(separator: ",").map(String.init) : options.profile
-        var surroundings = ComposeProject.ReaderContext(
+        var surroundings = ComposeProject.LoadingInputs(
             variables: variables, profiles: Set(chosen.map { $0.filter { $0 != " " } }),
             name: options.projectName,
             home: variables["HOME"] ?? "/",
-            tree: { [files] (source) throws(FileNote) in
+            tree: { [files] (source) throws(FileLineDiagnostic) in
                 inputs.files.insert(source.path)
                 let key: String = "\(source.path) \(source.directory)"
                 if let trees = inputs.trees[key] { return trees }
@@ -208,7 +210,8 @@ package struct ComposeProjectFiles {
         return surroundings
     }
 
-    private static func parseDocuments(_ source: ComposeSourceFile, mayBeEmpty: Bool) throws(FileNote)
+    private static func parseDocuments(_ source: ComposeSourceFile, mayBeEmpty: Bool)
+        throws(FileLineDiagnostic)
         -> [ComposeValue]
     {
         do {
@@ -217,29 +220,30 @@ package struct ComposeProjectFiles {
             if mayBeEmpty, containsOnlyComments(bytes) { return [] }
             return try ComposeYAMLParser.parseNonEmptyDocuments(
                 try SOPSFile.decryptIfNeeded(bytes, at: source.path), source)
-        } catch let note as FileNote {
+        } catch let note as FileLineDiagnostic {
             throw note
         } catch let failure as CommandError {
-            throw FileNote(1, ConfigurationError(failure.what, fix: failure.fix), file: source.path)
+            throw FileLineDiagnostic(1, ConfigurationError(failure.what, fix: failure.fix), file: source.path)
         } catch {
-            throw FileNote(1, ConfigurationError("\(error)", fix: "correct the file"), file: source.path)
+            throw FileLineDiagnostic(
+                1, ConfigurationError("\(error)", fix: "correct the file"), file: source.path)
         }
     }
 
     /// Returns the text of an env file, or nil if the path doesn't exist or is a directory.
-    package static func readEnvFile(_ path: String) throws(FileNote) -> String? {
+    package static func readEnvFile(_ path: String) throws(FileLineDiagnostic) -> String? {
         guard FileStatus(path)?.isDirectory == false else { return nil }
         let bytes: [UInt8]
         do throws(CommandError) {
             bytes = try SOPSFile.decryptEnvFile(
                 try FileContent.read(path, atMost: Limits.composeFileBytesMaximum + 1), at: path)
         } catch {
-            throw FileNote(1, ConfigurationError(error.what, fix: error.fix), file: path)
+            throw FileLineDiagnostic(1, ConfigurationError(error.what, fix: error.fix), file: path)
         }
         do throws(ConfigurationProblem) {
             return try TextFileNormalizer.decodeText(bytes, atMost: Limits.composeFileBytesMaximum)
         } catch {
-            throw FileNote(error.line, error.error, file: path)
+            throw FileLineDiagnostic(error.line, error.error, file: path)
         }
     }
 }

@@ -20,15 +20,16 @@ struct ComposeYAMLParser {
 
     /// Returns the non-empty YAML documents of a compose file. The result has at least one element.
     ///
-    /// - Throws: `FileNote` with the file's path.
-    static func parseNonEmptyDocuments(_ bytes: [UInt8], _ source: ComposeSourceFile) throws(FileNote)
+    /// - Throws: `FileLineDiagnostic` with the file's path.
+    static func parseNonEmptyDocuments(_ bytes: [UInt8], _ source: ComposeSourceFile)
+        throws(FileLineDiagnostic)
         -> [ComposeValue]
     {
         let found = try parseAllDocuments(bytes, source).filter {
             if case .null = $0.content { false } else { true }
         }
         guard !found.isEmpty else {
-            throw FileNote(
+            throw FileLineDiagnostic(
                 1, ConfigurationError("the file is empty", fix: "start the file with \"services:\""),
                 file: source.path
             )
@@ -37,7 +38,7 @@ struct ComposeYAMLParser {
     }
 
     /// Returns all YAML documents of a file. Kubernetes manifests often contain several.
-    static func parseAllDocuments(_ bytes: [UInt8], _ source: ComposeSourceFile) throws(FileNote)
+    static func parseAllDocuments(_ bytes: [UInt8], _ source: ComposeSourceFile) throws(FileLineDiagnostic)
         -> [ComposeValue]
     {
         do throws(ConfigurationProblem) {
@@ -49,7 +50,7 @@ struct ComposeYAMLParser {
             {
                 return values
             }
-            throw FileNote(error.line, error.error, file: source.path)
+            throw FileLineDiagnostic(error.line, error.error, file: source.path)
         }
     }
 
@@ -153,7 +154,7 @@ struct ComposeYAMLParser {
                 "the file has more than \(Limits.composeValuesMaximum) values after expanding aliases",
                 fix: "use fewer aliases")
         }
-        let joining = try mergeMode(node, line)
+        let joining = try parseMergeTag(of: node, line: line)
         func makeValue(_ content: ComposeValue.Content) -> ComposeValue {
             ComposeValue(content, joining: joining, source: source, line: line)
         }
@@ -176,7 +177,9 @@ struct ComposeYAMLParser {
         }
     }
 
-    private func mergeMode(_ node: Node, _ line: Int) throws(ConfigurationProblem) -> ComposeValue.MergeMode {
+    private func parseMergeTag(of node: Node, line: Int) throws(ConfigurationProblem)
+        -> ComposeValue.MergeMode
+    {
         switch node.tag.description {
         case "!reset": return .reset
         case "!override": return .override

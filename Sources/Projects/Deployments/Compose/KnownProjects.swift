@@ -33,23 +33,23 @@ package struct KnownProjects {
 
     package init(_ paths: MeshPaths) { self.paths = paths }
 
-    package func project(for choice: ProjectIdentityResolver, refusesEjected: Bool = false) throws
+    package func resolveProject(using choice: ProjectIdentityResolver, refusesEjected: Bool = false) throws
         -> KnownProject
     {
         var known: [KnownProject]
         if let ask = KnownProjects.ofOtherMachine {
             guard let remote = try ask() else { return KnownProject(choice.earlierIdentity, .namespace) }
             known = remote
-        } else if case let settled = recordedIdentities().values.filter(choice.isDetermined),
+        } else if case let settled = loadProjectIdentities().values.filter(choice.canResolveProjectSolely),
             settled.count == 1
         {
             // Fast path: exactly one recorded project matches, so there is no need to read all deployment orders or query the runner.
-            known = [withLocalMetadata(KnownProject(settled[0], .recorded))]
+            known = [addingLocalMetadata(to: KnownProject(settled[0], .recorded))]
         } else {
             known = try all()
         }
         let identity: ComposeProjectIdentity
-        do throws(PlanRefusal) { identity = try choice.resolveIdentity(among: known) } catch {
+        do throws(PlanRefusal) { identity = try choice.resolveProjectIdentity(among: known) } catch {
             throw error.commandError(paths)
         }
         known.removeAll { $0.identity.namespace != identity.namespace }
@@ -62,7 +62,7 @@ package struct KnownProjects {
         {
             var notes: LocalMetadata = localMetadata(ofNamespace: identity.namespace)
             notes.typedDirectory = choice.typedDirectory
-            try? record(identity, notes)
+            try? saveProject(identity, metadata: notes)
         }
         guard !refusesEjected || !project.isEjected else {
             throw CommandError(
@@ -84,25 +84,25 @@ package struct KnownProjects {
             !FileBytes.entryNames(inDirectory: "\(stateDirectory)/\($0)").isEmpty
         }
         let used = Set(specs.keys).union(states).union(
-            try volumeNamesOnAllHosts().map { String($0.prefix { $0 != "/" }) })
-        let recorded: [String: ComposeProjectIdentity] = recordedIdentities()
+            try fetchVolumeNamesOfAllHosts().map { String($0.prefix { $0 != "/" }) })
+        let recorded: [String: ComposeProjectIdentity] = loadProjectIdentities()
         return used.union(recorded.keys).filter(WorkloadName.isDNSLabel).sorted().map { namespace in
             var project = KnownProject(
                 namespace: namespace, specs: specs[namespace] ?? [], recorded: recorded[namespace])
             project.isInUse = used.contains(namespace)
-            return withLocalMetadata(project)
+            return addingLocalMetadata(to: project)
         }
     }
 
     /// The volumes of all hosts, as `NAMESPACE/NAME`.
-    package func volumeNamesOnAllHosts() throws(CommandError) -> Set<String> {
+    package func fetchVolumeNamesOfAllHosts() throws(CommandError) -> Set<String> {
         let hosts: [DomainHosts.Host] = try DomainHosts.connectIfDomainStateReceived(paths)?.allHosts() ?? []
         return Set(hosts.flatMap(\.hostStatus.volumes) + ManagedVolume.all(in: paths).map(\.qualifiedName))
     }
 
     // MARK: Records
 
-    private func recordedIdentities() -> [String: ComposeProjectIdentity] {
+    private func loadProjectIdentities() -> [String: ComposeProjectIdentity] {
         var found: [String: ComposeProjectIdentity] = [:]
         for namespace in FileBytes.entryNames(inDirectory: paths.composeDirectory)
         where WorkloadName.isDNSLabel(namespace) {
@@ -113,7 +113,7 @@ package struct KnownProjects {
         return found
     }
 
-    private func withLocalMetadata(_ given: KnownProject) -> KnownProject {
+    private func addingLocalMetadata(to given: KnownProject) -> KnownProject {
         var project: KnownProject = given
         let notes: LocalMetadata = localMetadata(ofNamespace: project.identity.namespace)
         (project.typedDirectory, project.isEjected) = (notes.typedDirectory, notes.isEjected)
@@ -139,7 +139,9 @@ package struct KnownProjects {
 
     /// Stores the project's identity and local metadata. Unchanged files aren't rewritten, so that a command gets as far as
     /// possible on a full disk.
-    package func record(_ identity: ComposeProjectIdentity, _ notes: LocalMetadata) throws(CommandError) {
+    package func saveProject(_ identity: ComposeProjectIdentity, metadata notes: LocalMetadata)
+        throws(CommandError)
+    {
         let volumes: [JSON] = notes.volumeNames.sorted { $0.key < $1.key }.map {
             .object(["mesh": .text($0.key), "docker": .text($0.value)])
         }

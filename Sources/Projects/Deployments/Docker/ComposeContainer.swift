@@ -3,7 +3,7 @@
 import HostSupport
 import Planning
 
-extension ComposeContainer {
+extension DockerComposeContainer {
     private init(_ json: JSON) {
         func composeLabelValue(_ key: String) -> String {
             json["Config"]["Labels"][DockerVolumeCopier.composeLabel + key].text ?? ""
@@ -31,8 +31,8 @@ extension ComposeContainer {
 
     /// Returns the project's containers, running ones first. Within each group the oldest come first, because newer containers
     /// may depend on them.
-    package static func all(of project: String, _ docker: DockerClient) throws(CommandError)
-        -> [ComposeContainer]
+    package static func listContainers(ofProject project: String, _ docker: DockerClient) throws(CommandError)
+        -> [DockerComposeContainer]
     {
         let filter = "label=\(DockerVolumeCopier.composeLabel)project=\(project)"
         let ids: [String] = try docker.run(["ps", "--all", "--quiet", "--filter", filter]).reversed()
@@ -44,7 +44,7 @@ extension ComposeContainer {
             throw CommandError(
                 "cannot parse the output of docker inspect", fix: "see docker inspect \(ids[0])")
         }
-        let all: [ComposeContainer] = list.list.map(ComposeContainer.init)
+        let all: [DockerComposeContainer] = list.list.map(DockerComposeContainer.init)
         return all.filter(\.isRunning) + all.filter { !$0.isRunning }
     }
 }

@@ -104,7 +104,7 @@ package struct DockerClient {
     }
 
     /// Runs docker with its output going to a descriptor.
-    package func write(_ words: [String], to descriptor: Int32) throws(CommandError) {
+    package func runRedirectingOutput(_ words: [String], to descriptor: Int32) throws(CommandError) {
         try run(
             words,
             through: ExternalToolResult.Pipe(STDOUT_FILENO) { DockerClient.copyBytes($0, to: descriptor) }
@@ -130,8 +130,9 @@ package struct DockerClient {
     /// Copies an image from docker into mesh's image store.
     ///
     /// - Parameter replaces: whether to assign `name` to the image even if it already refers to another image.
-    package func importImage(
-        _ id: String, as name: ContainerImageName, in store: ImageStore, replaces: Bool = false
+    package func copyImageFromDocker(
+        _ id: String, as name: ContainerImageName, into store: ImageStore,
+        replacingName replaces: Bool = false
     )
         throws -> StoredImage
     {
@@ -143,7 +144,7 @@ package struct DockerClient {
             close(file)
             unlink(path)
         }
-        try write(["save", id], to: file)
+        try runRedirectingOutput(["save", id], to: file)
         let saved = try ImageArchiveContents(path, store)
         defer { saved.removeTemporaryLink() }
         return try store.fetchAndStore(

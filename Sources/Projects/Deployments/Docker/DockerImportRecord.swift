@@ -61,7 +61,7 @@ package struct DockerImportRecord {
 
     /// Records the containers' state before the import. Entries from an interrupted attempt are preserved, because they hold the
     /// original state.
-    package mutating func recordImportStart(_ containers: [ComposeContainer], volumes: [String])
+    package mutating func recordImportStart(_ containers: [DockerComposeContainer], volumes: [String])
         throws(CommandError)
     {
         let known = Set(stopped.map(\.id))
@@ -71,7 +71,7 @@ package struct DockerImportRecord {
     }
 
     package mutating func recordCopiesComplete(
-        _ containers: [ComposeContainer], of project: String, imports: [ImportedVolume]
+        _ containers: [DockerComposeContainer], of project: String, imports: [ImportedVolume]
     )
         throws(CommandError)
     {
@@ -86,7 +86,7 @@ package struct DockerImportRecord {
     }
 
     /// Removes all container names except `names` from the record, so that docker commands can use the removed names again.
-    package mutating func keepContainerNames(_ names: [String]) throws(CommandError) {
+    package mutating func removeContainerNames(except names: [String]) throws(CommandError) {
         containerNames.removeAll { !names.contains($0) }
         try save()
     }
@@ -98,7 +98,7 @@ package struct DockerImportRecord {
 
     /// Restores the restart policies of the stopped containers, and restarts those that were running.
     package mutating func restoreStoppedContainers(
-        using docker: DockerClient, existingContainers containers: [ComposeContainer]
+        using docker: DockerClient, existingContainers containers: [DockerComposeContainer]
     )
         throws(CommandError)
     {

@@ -18,7 +18,7 @@ import Volumes
 import Workloads
 
 package struct DockerVolumeCopier {
-    package enum CopyState { case missing, current, other }
+    package enum DockerCopyState { case missing, current, other }
 
     package let docker: DockerClient
     /// The project's name in docker compose.
@@ -47,17 +47,17 @@ package struct DockerVolumeCopier {
 
     // MARK: Inspecting volumes
 
-    package func copyState(of volume: EjectedVolume) throws(CommandError) -> CopyState {
+    package func copyState(of volume: DockerVolumeExport) throws(CommandError) -> DockerCopyState {
         let all = try volumes()
         guard all.contains(volume.name), !all.contains(DockerVolumeCopier.unfinished + volume.name) else {
             return .missing
         }
         guard volume.move == nil else { return .other }
-        return try volumes(labelled: try contentHashLabel(of: volume)).contains(volume.name)
+        return try volumes(labelled: try fileListingHashLabel(of: volume)).contains(volume.name)
             ? .current : .other
     }
 
-    private func contentHashLabel(of volume: EjectedVolume) throws(CommandError) -> String {
+    private func fileListingHashLabel(of volume: DockerVolumeExport) throws(CommandError) -> String {
         let script = "cd \"$1\" && find . -printf '%P %y %s %T@ %m %U:%G\\0' | LC_ALL=C sort -z | sha256sum"
         let run = try UserNamespaceRunner.runInUserNamespace(["sh", "-c", script, "sh", volume.directory])
         guard run.hasSucceeded else {
@@ -70,7 +70,9 @@ package struct DockerVolumeCopier {
 
     /// Throws if a docker container would prevent docker from using the copied volume, or from releasing the existing volume.
     /// Also throws if the volume to be replaced has a driver or options.
-    package func checkForConflicts(with volume: EjectedVolume, isReplaced: Bool) throws(CommandError) {
+    package func requireNoDockerConflicts(with volume: DockerVolumeExport, isReplaced: Bool)
+        throws(CommandError)
+    {
         var users = isReplaced ? try containerNames("volume=\(volume.name)") : []
         if let mount = volume.unnamed { users += try containerNames(of: mount) }
         let own = try containerNames("label=\(ownLabel)") + containerNames(placeholderFilter)
@@ -91,11 +93,13 @@ package struct DockerVolumeCopier {
 
     // MARK: Copying
 
-    package func copyToDocker(_ volume: EjectedVolume) throws(CommandError) {
+    package func copyToDocker(_ volume: DockerVolumeExport) throws(CommandError) {
         let labels = volume.key.map { ["project=\(project)", "volume=\($0)"] } ?? []
-        try createAndPopulate(
+        try createAndFillVolume(
             volume.name,
-            labels: labels.map { DockerVolumeCopier.composeLabel + $0 } + [try contentHashLabel(of: volume)],
+            labels: labels.map { DockerVolumeCopier.composeLabel + $0 } + [
+                try fileListingHashLabel(of: volume)
+            ],
             from: .files([
                 "--format=posix", "--xattrs", "--xattrs-include=*", "--xattrs-exclude=security.selinux",
                 "--transform=s,^\\.,volume,S", "--directory", volume.directory, ".",
@@ -103,10 +107,12 @@ package struct DockerVolumeCopier {
     }
 
     /// Renames a docker volume, by copying its files to the new volume `other` and removing the original.
-    package func setAside(_ name: String, as other: String) throws(CommandError) {
-        try createAndPopulate(
+    package func renameVolume(_ name: String, to other: String) throws(CommandError) {
+        try createAndFillVolume(
             other, labels: [],
-            from: .docker(["cp", try createMountContainer(of: name, labels: []) + ":/volume", "-"]))
+            from: .docker([
+                "cp", try createHelperContainer(mounting: name, volumeLabels: []) + ":/volume", "-",
+            ]))
         try removeVolume(name)
     }
 
@@ -117,7 +123,7 @@ package struct DockerVolumeCopier {
         try docker.run(["volume", "rm", name])
     }
 
-    private func createAndPopulate(_ name: String, labels: [String], from source: DockerClient.PipeSource)
+    private func createAndFillVolume(_ name: String, labels: [String], from source: DockerClient.PipeSource)
         throws(CommandError)
     {
         guard try !volumes().contains(name) else {
@@ -127,14 +133,16 @@ package struct DockerVolumeCopier {
         try docker.run(["volume", "create", "--label", ownLabel, DockerVolumeCopier.unfinished + name])
         // Unpack at the container's root, because anywhere else docker would reject symbolic links that point upwards.
         try docker.pipeInput(
-            ["cp", "-", try createMountContainer(of: name, labels: labels) + ":/"], from: source)
+            ["cp", "-", try createHelperContainer(mounting: name, volumeLabels: labels) + ":/"], from: source)
         try docker.run(["volume", "rm", DockerVolumeCopier.unfinished + name])
         try removeTemporaries()
     }
 
     /// Creates a container that never runs and that mounts the volume at `/volume`, and returns its id. The volume is created if
     /// it doesn't exist.
-    private func createMountContainer(of name: String, labels: [String]) throws(CommandError) -> String {
+    private func createHelperContainer(mounting name: String, volumeLabels labels: [String])
+        throws(CommandError) -> String
+    {
         if try docker.run(["images", "--quiet", DockerVolumeCopier.emptyImage]).isEmpty {
             try docker.pipeInput(
                 ["import", "-", DockerVolumeCopier.emptyImage], from: .files(["--files-from", "/dev/null"]))
@@ -205,7 +213,9 @@ package struct DockerVolumeCopier {
         // The leading dot prevents a collision, because no volume name starts with one.
         let draft = "\(home)/.\(volume.name).coming"
         defer { _ = try? UserNamespaceRunner.removeTrees([draft]) }
-        let source: [String] = ["cp", try createMountContainer(of: name, labels: []) + ":/volume", "-"]
+        let source: [String] = [
+            "cp", try createHelperContainer(mounting: name, volumeLabels: []) + ":/volume", "-",
+        ]
         var read: Result<String, CommandError> = .success("")
         let run: ExternalToolResult = try UserNamespaceRunner.runUnpackScript(
             DockerVolumeCopier.unpacking, [draft], into: home,
@@ -229,7 +239,7 @@ package struct DockerVolumeCopier {
     package func contentDigest(ofVolume name: String) throws(CommandError) -> String {
         defer { try? removeTemporaries() }
         return try docker.outputDigest(of: [
-            "cp", try createMountContainer(of: name, labels: []) + ":/volume", "-",
+            "cp", try createHelperContainer(mounting: name, volumeLabels: []) + ":/volume", "-",
         ])
     }
 
@@ -239,7 +249,9 @@ package struct DockerVolumeCopier {
     }
 
     /// Returns the directories outside a container's mounts that appear to hold its data.
-    package func dataOutsideMounts(of container: ComposeContainer) throws(CommandError) -> [String] {
+    package func dataDirectoriesOutsideMounts(of container: DockerComposeContainer) throws(CommandError)
+        -> [String]
+    {
         let changed: [String] = try docker.run(["diff", container.id]).filter { !$0.hasPrefix("D") }.map {
             String($0.dropFirst(2))
         }
@@ -255,7 +267,7 @@ package struct DockerVolumeCopier {
 
     private var placeholderFilter: String { "label=\(DockerVolumeCopier.composeLabel)config-hash=mesh-eject" }
 
-    private func containerNames(of mount: EjectedVolume.Mount) throws(CommandError) -> [String] {
+    private func containerNames(of mount: DockerVolumeExport.Mount) throws(CommandError) -> [String] {
         let label = "label=" + DockerVolumeCopier.composeLabel
         return try containerNames(
             "\(label)project=\(project)", "\(label)service=\(mount.service)",
@@ -264,7 +276,7 @@ package struct DockerVolumeCopier {
 
     /// Creates a container that never runs for each instance with anonymous volumes. docker compose reuses anonymous volumes only
     /// from a container that it replaces.
-    package func createPlaceholderContainers(for volumes: [EjectedVolume]) throws(CommandError) {
+    package func createAnonymousVolumePlaceholders(for volumes: [DockerVolumeExport]) throws(CommandError) {
         for first in volumes.compactMap(\.unnamed) {
             guard try containerNames(of: first).isEmpty else { continue }
             var words = ["create", "--name", "\(project)-\(first.service)-\(first.instance)"]

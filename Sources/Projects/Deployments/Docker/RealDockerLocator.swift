@@ -13,13 +13,15 @@ package enum RealDockerLocator {
     package static var areLinksOff: Bool { ProcessEnvironment.environment()[linksVariable] == "off" }
 
     /// The first program of that name on the `PATH` that isn't mesh.
-    package static func programPath(_ name: String) -> String? { findAllOnPath(name).first { !isMesh($0) } }
+    package static func programPath(_ name: String) -> String? {
+        findAllOnPath(name).first { !resolvesToMeshExecutable($0) }
+    }
 
-    package static var composePlugin: String? { plugins.first { !isMesh($0) } }
+    package static var composePlugin: String? { plugins.first { !resolvesToMeshExecutable($0) } }
 
     /// Whether `docker compose` resolves to mesh through a symbolic link.
     package static var isComposeLinked: Bool {
-        [findAllOnPath("docker").first, plugins.first].contains { $0.map(isMesh) == true }
+        [findAllOnPath("docker").first, plugins.first].contains { $0.map(resolvesToMeshExecutable) == true }
     }
 
     private static func findAllOnPath(_ name: String) -> [String] {
@@ -44,7 +46,7 @@ package enum RealDockerLocator {
         }
     }
 
-    private static func isMesh(_ path: String) -> Bool {
+    private static func resolvesToMeshExecutable(_ path: String) -> Bool {
         let real: String = FilePath.resolvingSymlinks(path)
         return real.hasSuffix("/mesh") || real == FilePath.resolvingSymlinks("/proc/self/exe")
     }

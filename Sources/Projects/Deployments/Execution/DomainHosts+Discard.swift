@@ -8,7 +8,9 @@ import Volumes
 
 extension DomainHosts {
     /// Asks `host` to discard `data`, and returns one line of text per change.
-    func discard(_ data: ServiceDataDiscardRequest, on host: String) throws(CommandError) -> [String] {
+    func requestDataDiscard(_ data: ServiceDataDiscardRequest, onHost host: String) throws(CommandError)
+        -> [String]
+    {
         try CommandError.withHostPrefix(host) {
             let link = try AuthenticatedHostConnection(to: host, runner.paths)
             try link.send(.query(data.query.encoded))

@@ -18,7 +18,7 @@ extension DomainHosts {
     private static let meetingMilliseconds: Int = 3_000
 
     /// Returns whether this host's view of the domain is complete enough to include any workload that the domain runs.
-    func hasCompleteDomainView() throws(CommandError) -> Bool {
+    func waitForCompleteDomainView() throws(CommandError) -> Bool {
         let begin: Int = MonotonicTime.millisecondsExcludingSuspend()
         return try runner.wait(recheckMilliseconds: RunnerClient.clockRecheck) {
             () throws(CommandError) -> Bool? in
@@ -40,7 +40,7 @@ extension DomainHosts {
         guard let hosts = try DomainHosts(runner) else { return [] }
         try hosts.waitForFirstHostStatuses()
         try hosts.waitForNewHosts()
-        guard try hosts.hasCompleteDomainView() else { return nil }
+        guard try hosts.waitForCompleteDomainView() else { return nil }
         // Include the workloads that hosts report as assigned to them, because a host's status may arrive before the deployment
         // orders do.
         let assigned: [WorkloadName] = try hosts.allHosts().flatMap {
@@ -50,7 +50,9 @@ extension DomainHosts {
     }
 
     /// Returns whether any of these workloads is deployed and should be running, on this host or in its domain.
-    package static func isAnyOrderedToRun(of names: Set<WorkloadName>, _ directories: MeshDirectories) throws
+    package static func isAnyWorkloadDeployedToRun(
+        among names: Set<WorkloadName>, _ directories: MeshDirectories
+    ) throws
         -> Bool
     {
         guard let runner = try RunnerClient.connectOrStartIfWorkloadsExist(directories) else { return false }
@@ -62,20 +64,20 @@ extension DomainHosts {
     }
 }
 
-extension PathOwners {
+extension HostsByPath {
     /// The query timeout, which allows for the agent of a newly joined host to start.
     private static let timeoutMilliseconds: Int = 10_000
 
     /// Queries each other host for which of the paths exist there.
     init(of asked: [String], _ domain: DomainHosts) throws(CommandError) {
         self.init()
-        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + PathOwners.timeoutMilliseconds
+        let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + HostsByPath.timeoutMilliseconds
         let here: String = try domain.placedWorkloads().host
         for host in try domain.allHosts() where host.hostStatus.host != here {
             let name: String = host.hostStatus.host
             guard host.isAlive, host.hostStatus.details.lineages != nil,
-                let found = PathOwners.queryPathExistence(
-                    of: name, about: asked, until: deadline, domain.runner.paths)
+                let found = HostsByPath.queryWhichPathsExist(
+                    on: name, paths: asked, until: deadline, domain.runner.paths)
             else {
                 hasUnknown = true
                 continue
@@ -86,8 +88,8 @@ extension PathOwners {
         }
     }
 
-    private static func queryPathExistence(
-        of host: String, about asked: [String], until deadline: Int, _ paths: MeshPaths
+    private static func queryWhichPathsExist(
+        on host: String, paths asked: [String], until deadline: Int, _ paths: MeshPaths
     )
         -> [UInt8]?
     {

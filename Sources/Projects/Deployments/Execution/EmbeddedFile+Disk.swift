@@ -22,13 +22,14 @@ extension EmbeddedFile {
     }
 
     /// Returns the files of the volume `NAMESPACE/NAME`, or an empty array unless all of them can be embedded in a deployment order.
-    static func all(ofVolume title: String, _ paths: MeshPaths) -> [EmbeddedFile] {
+    static func readEmbeddableFiles(ofVolume title: String, _ paths: MeshPaths) -> [EmbeddedFile] {
         var room: Int = Limits.carriedBytesMaximum
         let name = String(title.drop { $0 != "/" }.dropFirst())
-        return readRecursively(at: "\(paths.volumesDirectory)/\(title)", as: name, &room) ?? []
+        return readFilesRecursively(at: "\(paths.volumesDirectory)/\(title)", as: name, remainingBytes: &room)
+            ?? []
     }
 
-    private static func readRecursively(at path: String, as name: String, _ room: inout Int)
+    private static func readFilesRecursively(at path: String, as name: String, remainingBytes room: inout Int)
         -> [EmbeddedFile]?
     {
         guard FileStatus(path)?.isDirectory == true else {
@@ -41,7 +42,10 @@ extension EmbeddedFile {
         }
         var found: [EmbeddedFile] = []
         for entry in FileBytes.entryNames(inDirectory: path) {
-            guard let files = readRecursively(at: "\(path)/\(entry)", as: "\(name)/\(entry)", &room) else {
+            guard
+                let files = readFilesRecursively(
+                    at: "\(path)/\(entry)", as: "\(name)/\(entry)", remainingBytes: &room)
+            else {
                 return nil
             }
             found += files

@@ -12,7 +12,7 @@ import Workloads
 
 package struct GatewayPortWaiter {
     /// The state of a published port that isn't open.
-    private enum UnopenedPort {
+    private enum UnopenedPortState {
         /// The gateway hasn't learned of the port yet, or hasn't tried to open it.
         case underWay
         case refused(String, fix: String)
@@ -30,7 +30,9 @@ package struct GatewayPortWaiter {
 
     /// Waits for the spec's published ports. Returns nil once they listen on every live host, or else the failure. In a domain, a
     /// port bound to one host's address has to open only on that host.
-    package func waitForPorts(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts.DeploymentOutcome? {
+    package func waitForPublishedPortsToOpen(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts
+        .DeploymentOutcome?
+    {
         guard !spec.published.isEmpty, spec.placement.count != .number(0) else { return nil }
         if let failure = try waitForLocalPorts(of: spec) { return failure }
         return hosts.scope == .domain ? try waitForRemotePorts(of: spec) : nil
@@ -90,7 +92,9 @@ package struct GatewayPortWaiter {
             let rows = try hosts.runner.listInstances()
             let now = MonotonicTime.millisecondsExcludingSuspend()
             let gateway = rows.first { $0.workload == .gateway }
-            guard let waiting = firstUnopenedPort(of: spec, in: portsPublished(by: gateway), on: "this host")
+            guard
+                let waiting = firstUnopenedPort(
+                    of: spec, in: queryPublishedPorts(of: gateway), on: "this host")
             else {
                 return true
             }
@@ -126,12 +130,12 @@ package struct GatewayPortWaiter {
                 return true
             }
             return gateway.state != .ending
-                && !portsPublished(by: gateway).contains { $0.line.callee.map(names.contains) == true }
+                && !queryPublishedPorts(of: gateway).contains { $0.line.callee.map(names.contains) == true }
         }
     }
 
     /// Returns the ports that the gateway sidecar reports, or an empty array if it doesn't respond.
-    private func portsPublished(by gateway: ManagedWorkload?) -> [GatewayPortStatus] {
+    private func queryPublishedPorts(of gateway: ManagedWorkload?) -> [GatewayPortStatus] {
         guard let gateway, gateway.state == .running,
             let directory = Instance.directory(ofLauncher: gateway.process, in: hosts.runner.paths),
             case .success(let answer) = AdminClient.send(
@@ -150,13 +154,13 @@ package struct GatewayPortWaiter {
 
     /// Returns the state of the spec's first port that isn't open, or nil if all are open.
     private func firstUnopenedPort(of spec: WorkloadSpec, in ports: [GatewayPortStatus], on host: String)
-        -> UnopenedPort?
+        -> UnopenedPortState?
     {
-        spec.gatewayPublications.lazy.compactMap { unopenedState(of: $0, in: ports, on: host) }.first
+        spec.gatewayPublications.lazy.compactMap { stateIfNotOpen(of: $0, in: ports, on: host) }.first
     }
 
-    private func unopenedState(of line: PortPublication, in ports: [GatewayPortStatus], on host: String)
-        -> UnopenedPort?
+    private func stateIfNotOpen(of line: PortPublication, in ports: [GatewayPortStatus], on host: String)
+        -> UnopenedPortState?
     {
         let what = "port \(line.port) of \(host) can't be published"
         guard let port = ports.first(where: { $0.line.collides(with: line) }) else {

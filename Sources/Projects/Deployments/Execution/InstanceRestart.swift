@@ -9,7 +9,7 @@ import SystemIO
 import Workloads
 
 enum InstanceRestart {
-    static func restartInstance(_ slot: Slot, _ runner: RunnerClient, _ outcomes: inout WorkloadOutcomes)
+    static func restartAndWait(_ slot: Slot, runner: RunnerClient, outcomes: inout WorkloadOutcomes)
         throws(CommandError)
     {
         let name: String = "instance \(slot.number + 1)"

@@ -39,7 +39,7 @@ extension OneOffRunList {
         }
     }
 
-    static func stop(_ runs: [OneOffRun], timeout: MonotonicTime.Duration, _ paths: MeshPaths)
+    static func stopOnTheirHosts(_ runs: [OneOffRun], timeout: MonotonicTime.Duration, paths: MeshPaths)
         throws(CommandError)
     {
         let milliseconds = Int(clamping: timeout.milliseconds)

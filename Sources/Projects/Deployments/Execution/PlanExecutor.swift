@@ -43,43 +43,45 @@ package struct PlanExecutor {
     /// Lines for standard error, besides the plan's notes.
     package private(set) var remarks: [String] = []
     private let directories: MeshDirectories
-    private let source: (any ProjectSource)?
+    private let source: (any ProjectFileProvider)?
     private var archives: [String: [UInt8]] = [:]
     private var scopes: [DeploymentOrderScope: DomainHosts] = [:]
     /// The PIDs that each workload had running on this host before the executor submitted the plan's first deployment order.
     private var processes: [WorkloadName: Set<Int32>]?
 
-    package init(_ directories: MeshDirectories, source: (any ProjectSource)? = nil) {
+    package init(_ directories: MeshDirectories, source: (any ProjectFileProvider)? = nil) {
         self.directories = directories
         self.source = source
     }
 
     /// Plans a command without running it.
-    package mutating func makePlan(for intent: Intent) throws -> ChangePlan {
+    package mutating func makePlan(for intent: PlannerRequest) throws -> ChangePlan {
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + PlanExecutor.statusMilliseconds
         var gatherer = try PlannerFactGatherer(directories, source: source)
-        var facts: DomainFacts = try gatherer.facts(for: intent)
+        var facts: PlannerInputFacts = try gatherer.gatherPlannerInput(for: intent)
         while true {
-            switch Planner().plan(intent, facts) {
+            switch OperationPlanner().plan(intent, facts) {
             case .operations(let found):
                 archives.merge(gatherer.archives) { $1 }
                 return found
             case .needs(let questions):
-                for question in questions { facts.answers[question] = try gatherer.answer(question) }
+                for question in questions {
+                    facts.answers[question] = try gatherer.answerPlannerQuestion(question)
+                }
             case .refusal(let refusal):
                 guard refusal.mayBeTransient, MonotonicTime.millisecondsExcludingSuspend() < deadline else {
                     throw refusal.commandError(directories.paths)
                 }
                 usleep(UInt32(RunnerClient.clockRecheck) * 1_000)
-                let answers: [PlanQuestion: PlanAnswer] = facts.answers
-                facts = try gatherer.facts(for: intent)
+                let answers: [PlannerQuery: PlannerQueryResult] = facts.answers
+                facts = try gatherer.gatherPlannerInput(for: intent)
                 facts.answers = answers
             }
         }
     }
 
-    package mutating func planAndExecute(_ first: Intent) throws {
-        var (intent, conflicts, preparations): (Intent, Int, Int) = (first, 0, 0)
+    package mutating func planAndExecute(_ first: PlannerRequest) throws {
+        var (intent, conflicts, preparations): (PlannerRequest, Int, Int) = (first, 0, 0)
         let earlier: WorkloadOutcomes = outcomes
         if case .run = intent {} else { try RunnerClient.replaceRunnerIfOutdated(directories) }
         while true {
@@ -107,7 +109,7 @@ package struct PlanExecutor {
                 }
                 UserNotices.send("mesh: another command has just changed one of \(subject); planning again\n")
             }
-            intent = try source?.intent() ?? intent
+            intent = try source?.commandIntent() ?? intent
         }
     }
 
@@ -136,7 +138,7 @@ package struct PlanExecutor {
             let domain = try DomainHosts(try RunnerClient.connectOrStart(directories), begins: true)
             // Ignore a timeout here, because the next plan reports an unreachable domain if it needs the domain.
             try? domain?.waitForFirstHostStatuses()
-        case .project(let step): try source?.perform(step, &outcomes)
+        case .project(let step): try source?.performProjectOperation(step, outcomes: &outcomes)
         case .makeDirectory(let path): try BindMountSourceDirectory.createDirectory(path, paths)
         case .storeKey(let key, let volumes, let notice):
             try BackupKey(text: key).save(for: volumes, paths)
@@ -145,35 +147,39 @@ package struct PlanExecutor {
             try ProjectFileArchiveStore(paths).store(archives[digest] ?? [], as: digest)
         case .deliverEdits(let bind): try BindMountEditSender(bind, paths).deliverEditsToHomeHost()
         case .offerFiles(let archives, let isForManagers):
-            offerArchives(archives, isForManagers: isForManagers)
+            pushProjectArchives(archives, toOneManagerOnly: isForManagers)
         case .place(let orders, let scope):
-            guard try submitOrders(orders, in: scope) else { return .outdated(orders.map(\.name)) }
+            guard try submitDeploymentOrders(orders, in: scope) else { return .outdated(orders.map(\.name)) }
         case .placeHost(let name, let duty, let labels, let scope):
-            try hostsClient(for: scope).changeHostSettings(name) { ($0.duty, $0.labels) = (duty, labels) }
+            try cachedDomainHosts(for: scope).changeHostSettings(name) {
+                ($0.duty, $0.labels) = (duty, labels)
+            }
         case .restartInstance(let slot):
-            try InstanceRestart.restartInstance(slot, try hostsClient(for: .host).runner, &outcomes)
+            try InstanceRestart.restartAndWait(
+                slot, runner: try cachedDomainHosts(for: .host).runner, outcomes: &outcomes)
         case .acceptVolumes(let name, let scope, let notice):
-            let hosts: DomainHosts = try hostsClient(for: scope)
+            let hosts: DomainHosts = try cachedDomainHosts(for: scope)
             if let group = try hosts.volumeGroup(of: name) {
                 try VolumeRecovery.unblockVolumesWithCurrentData(of: group, hosts)
             }
             UserNotices.send(Table.sanitized(notice) + "\n")
         case .awaitState(let state): try wait(for: state)
         case .awaitEnd(let names, let scope):
-            try hostsClient(for: scope).waitUntilInstancesExit(names)
-            try GatewayPortWaiter(hosts: try hostsClient(for: scope)).waitUntilPortsClosed(names)
+            try cachedDomainHosts(for: scope).waitUntilInstancesExit(names)
+            try GatewayPortWaiter(hosts: try cachedDomainHosts(for: scope)).waitUntilPortsClosed(names)
         case .confirmEnd(let name, let scope, let report, let isRemark):
-            try confirmStopped(name, in: scope, report: report, isRemark: isRemark)
-        case .endRuns(let runs, let timeout): try OneOffRunList.stop(runs, timeout: timeout, paths)
-        case .awaitNeed(let need, let scope): try wait(for: need, in: scope)
+            try reportStopOutcome(of: name, in: scope, report: report, asRemark: isRemark)
+        case .endRuns(let runs, let timeout):
+            try OneOffRunList.stopOnTheirHosts(runs, timeout: timeout, paths: paths)
+        case .awaitNeed(let need, let scope): try waitForDependency(need, in: scope)
         case .discardData(let data, nil): remarks += try data.removeOrSetAsideLocalData(directories)
         case .discardData(let data, let host?):
-            remarks += try hostsClient(for: .domain).discard(data, on: host)
-        case .awaitDiscard(let volumes): try hostsClient(for: .domain).waitUntilNoHostReports(volumes)
+            remarks += try cachedDomainHosts(for: .domain).requestDataDiscard(data, onHost: host)
+        case .awaitDiscard(let volumes): try cachedDomainHosts(for: .domain).waitUntilNoHostReports(volumes)
         case .sweepArchives(let specs):
             ProjectFileArchiveStore(paths).removeUnreferencedArchives(skippingGracePeriodFor: specs)
         case .removeFiles(let specs):
-            SecretAndConfigTracking.removeUnusedSecrets(of: specs, in: paths)
+            SecretAndConfigChangeTracker.removeUnusedSecrets(of: specs, in: paths)
             ProjectFileArchiveStore(paths).removeUnreferencedArchives(skippingGracePeriodFor: specs)
             RegistryCredentialStore(paths).removeUnusedEntries(after: specs)
         case .report(let name, let text): outcomes.add(name, text)
@@ -193,10 +199,12 @@ package struct PlanExecutor {
         return .done
     }
 
-    private mutating func confirmStopped(
-        _ name: WorkloadName, in scope: DeploymentOrderScope, report: OutcomeText, isRemark: Bool
+    private mutating func reportStopOutcome(
+        of name: WorkloadName, in scope: DeploymentOrderScope, report: OutcomeText, asRemark isRemark: Bool
     ) throws {
-        if scope == .domain, let host = try hostsClient(for: scope).unresponsiveHosts(running: name).first {
+        if scope == .domain,
+            let host = try cachedDomainHosts(for: scope).unresponsiveHosts(running: name).first
+        {
             outcomes.addFailure(
                 name,
                 "may still run on \(host), which doesn't answer; it ends once that host is reachable",
@@ -208,15 +216,15 @@ package struct PlanExecutor {
         }
     }
 
-    private mutating func wait(for need: StartDependency, in scope: DeploymentOrderScope) throws {
-        guard let reason = try hostsClient(for: scope).waitForDependency(need) else { return }
+    private mutating func waitForDependency(_ need: StartDependency, in scope: DeploymentOrderScope) throws {
+        guard let reason = try cachedDomainHosts(for: scope).waitForDependency(need) else { return }
         outcomes.addFailure(
             need.workload, "is a dependency, and waiting \(reason) cannot succeed",
             fix: "see mesh logs \(need.workload)")
     }
 
     /// Returns the cached `DomainHosts` for a scope, starting the runner if it isn't running.
-    private mutating func hostsClient(for scope: DeploymentOrderScope) throws -> DomainHosts {
+    private mutating func cachedDomainHosts(for scope: DeploymentOrderScope) throws -> DomainHosts {
         if let hosts = scopes[scope] { return hosts }
         let runner: RunnerClient = try scopes.values.first?.runner ?? RunnerClient.connectOrStart(directories)
         guard let hosts = scope == .host ? DomainHosts(own: runner) : try DomainHosts(runner) else {
@@ -227,7 +235,9 @@ package struct PlanExecutor {
         return hosts
     }
 
-    private func offerArchives(_ archives: [String: [WorkloadName]], isForManagers: Bool) {
+    private func pushProjectArchives(
+        _ archives: [String: [WorkloadName]], toOneManagerOnly isForManagers: Bool
+    ) {
         for failure in ProjectArchiveTransfer(directories.paths).pushArchivesToAuthorizedHosts(
             archives, toOneManagerOnly: isForManagers)
         {
@@ -239,11 +249,13 @@ package struct PlanExecutor {
         }
     }
 
-    private mutating func submitOrders(_ orders: [PlannedOrder], in scope: DeploymentOrderScope) throws
+    private mutating func submitDeploymentOrders(
+        _ orders: [PlannedDeploymentOrder], in scope: DeploymentOrderScope
+    ) throws
         -> Bool
     {
-        let hosts: DomainHosts = try hostsClient(for: scope)
-        processes = try processes ?? hosts.runner.runningProcesses()
+        let hosts: DomainHosts = try cachedDomainHosts(for: scope)
+        processes = try processes ?? hosts.runner.runningProcessIDsByWorkload()
         let entries: [DomainHosts.OrderBatchEntry] = try orders.map { order in
             var entry = DomainHosts.OrderBatchEntry(order.subject, expecting: order.expected)
             (entry.stopTimeout, entry.isUnstarted) = (order.stopTimeout, order.isUnstarted)
@@ -263,9 +275,9 @@ package struct PlanExecutor {
         return try hosts.submitBatch(entries)
     }
 
-    private mutating func wait(for state: AwaitedState) throws {
-        let hosts: DomainHosts = try hostsClient(for: state.scope)
-        processes = try processes ?? hosts.runner.runningProcesses()
+    private mutating func wait(for state: WorkloadStartWait) throws {
+        let hosts: DomainHosts = try cachedDomainHosts(for: state.scope)
+        processes = try processes ?? hosts.runner.runningProcessIDsByWorkload()
         let wait = WorkloadStateWaiter(
             state, hosts, formerProcesses: processes?[state.name] ?? [], deadline: deadline)
         var outcome: DomainHosts.DeploymentOutcome = try wait.waitForOutcome()
@@ -285,7 +297,7 @@ package struct PlanExecutor {
         {
             outcome = try wait.waitForOutcome()
         }
-        try wait.report(outcome, &outcomes)
+        try wait.recordOutcome(outcome, &outcomes)
     }
 }
 
@@ -295,8 +307,9 @@ extension PlanRefusal {
         case .invalid(let what, let fix, let exitCode): CommandError(what, fix: fix, exitCode: exitCode)
         case .noHome(let reason, let spec): reason.commandError(for: spec)
         case .blockedEdits(let edits, let bind, let mount):
-            BlockedEditAdvice(bind, mount, here: ImageServerWorkload.localHostName(paths) ?? "").error(
-                of: edits)
+            BlockedBindMountEditAdvice(bind, mount, here: ImageServerWorkload.localHostName(paths) ?? "")
+                .blockedEditsError(
+                    for: edits)
         case .alertsNeedManager:
             CommandError(
                 "alerts apply to the whole domain, and this host is not a manager; nothing was changed",
@@ -313,7 +326,7 @@ extension PlanRefusal {
 
 extension ChangePlan {
     /// Returns whether other hosts may have to fetch images from this host.
-    fileprivate func needsImageServer(for intent: Intent) -> Bool {
+    fileprivate func needsImageServer(for intent: PlannerRequest) -> Bool {
         if case .apply = intent { return true }
         guard case .project(.runOnce(let run))? = operations.last else { return false }
         return run.host != nil

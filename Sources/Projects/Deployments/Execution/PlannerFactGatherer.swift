@@ -19,7 +19,7 @@ import Workloads
 
 struct PlannerFactGatherer {
     private let directories: MeshDirectories
-    private let source: (any ProjectSource)?
+    private let source: (any ProjectFileProvider)?
     /// The connection to this host's runner, or nil if no workload is managed yet.
     private let runner: RunnerClient?
     private let domain: DomainHosts?
@@ -29,25 +29,25 @@ struct PlannerFactGatherer {
     private(set) var archives: [String: [UInt8]] = [:]
     private var paths: MeshPaths { directories.paths }
 
-    init(_ directories: MeshDirectories, source: (any ProjectSource)?) throws {
+    init(_ directories: MeshDirectories, source: (any ProjectFileProvider)?) throws {
         self.directories = directories
         self.source = source
         runner = try RunnerClient.connectOrStartIfWorkloadsExist(directories)
         domain = try runner.flatMap { try DomainHosts($0) }
     }
 
-    func facts(for intent: Intent) throws -> DomainFacts {
+    func gatherPlannerInput(for intent: PlannerRequest) throws -> PlannerInputFacts {
         let trust: StoredTrustState? = try StoredTrustState(paths)
         let issued: [IdentityPattern]? = trust?.issuer?.contents.names
         // Only a host that joined by invitation is limited to the workload names that its issuer certificate permits. A host with
         // the root key may deploy anything. Only invited hosts know of other hosts' workloads.
         let invited: [IdentityPattern]? =
             trust?.hasRootKey == false && issued?.contains(.meshOwn) == true ? issued : nil
-        try waitForDomainOrders(for: intent, isInvited: invited != nil)
-        var facts = DomainFacts(
-            own: try runner.map { try scopeFacts(DomainHosts(own: $0)) }
-                ?? .empty(on: ImageServerWorkload.localHostName(paths) ?? ""),
-            domain: try domain.map(scopeFacts), now: WallTime.current(),
+        try waitForDomainDeploymentOrders(for: intent, isInvited: invited != nil)
+        var facts = PlannerInputFacts(
+            own: try runner.map { try fetchOrdersAndHostStatuses(from: DomainHosts(own: $0)) }
+                ?? .empty(forHost: ImageServerWorkload.localHostName(paths) ?? ""),
+            domain: try domain.map(fetchOrdersAndHostStatuses), now: WallTime.current(),
             entropy: try KeyFiles.randomKey().withUnsafeBytes { Array($0) })
         facts.couldJoin = domain == nil && DomainHosts.isEligibleForDomainScheduling(paths)
         facts.operatorNames = domain?.key?.certificate.contents.names
@@ -63,7 +63,7 @@ struct PlannerFactGatherer {
 
     /// Waits until the runner has received the domain's deployment orders; a runner that has just started doesn't have them yet.
     /// Doesn't wait if the command affects only workloads that are deployed locally on this host.
-    private func waitForDomainOrders(for intent: Intent, isInvited: Bool) throws {
+    private func waitForDomainDeploymentOrders(for intent: PlannerRequest, isInvited: Bool) throws {
         guard let domain else { return }
         switch intent {
         case .apply(let project, _):
@@ -92,7 +92,7 @@ struct PlannerFactGatherer {
         }
     }
 
-    private func scopeFacts(_ hosts: DomainHosts) throws -> ScopeFacts {
+    private func fetchOrdersAndHostStatuses(from hosts: DomainHosts) throws -> DeploymentScopeFacts {
         let view: VolumePlacementView = try hosts.fetchDomainVolumeView()
         var orders: [WorkloadName: PlacementOrder] = [:]
         for name in view.list.works.map(\.workload) {
@@ -100,7 +100,7 @@ struct PlannerFactGatherer {
                 orders[name] = order
             }
         }
-        return ScopeFacts(hosts.scope, view, orders: orders)
+        return DeploymentScopeFacts(hosts.scope, view, orders: orders)
     }
 
     private func blockedVolumes(of name: WorkloadName, _ hosts: DomainHosts) throws -> [VolumeBlockDetails] {
@@ -115,29 +115,29 @@ struct PlannerFactGatherer {
         }
     }
 
-    private func hostsClient(for scope: DeploymentOrderScope) -> DomainHosts? {
+    private func domainHosts(inScope scope: DeploymentOrderScope) -> DomainHosts? {
         scope == .domain ? domain : runner.map(DomainHosts.init(own:))
     }
 
     // MARK: Planner queries
 
-    mutating func answer(_ question: PlanQuestion) throws -> PlanAnswer {
+    mutating func answerPlannerQuestion(_ question: PlannerQuery) throws -> PlannerQueryResult {
         switch question {
-        case .path(let path): return .path(state(of: readablePath(for: path)))
+        case .path(let path): return .path(fileSystemState(at: locallyReadablePath(for: path)))
         case .marks(let path): return .marks(PastVolumeUseEvidence.volumeMarkers(along: path, paths))
         case .edits(let bind): return .edits(BindMountEditSender(bind, paths).previewEditsAndConflicts())
         case .holds(let name, let scope):
-            return .holds(try hostsClient(for: scope).map { try blockedVolumes(of: name, $0) } ?? [])
+            return .holds(try domainHosts(inScope: scope).map { try blockedVolumes(of: name, $0) } ?? [])
         case .pathOwners(let asked):
-            return .pathOwners(try domain.map { try PathOwners(of: asked, $0) } ?? PathOwners())
+            return .pathOwners(try domain.map { try HostsByPath(of: asked, $0) } ?? HostsByPath())
         case .file(let path, let confinement):
             // Don't apply `confinement` to a file that was received but isn't installed yet, because such a file can't escape a
             // bind mount of this host.
-            let place: String = readablePath(for: path)
+            let place: String = locallyReadablePath(for: path)
             let file: EmbeddedFile? = EmbeddedFile(
                 at: place, confinement: place == path ? confinement : nil, paths)
             return .files(file.map { [$0] } ?? [])
-        case .storedVolume(let title): return .files(EmbeddedFile.all(ofVolume: title, paths))
+        case .storedVolume(let title): return .files(EmbeddedFile.readEmbeddableFiles(ofVolume: title, paths))
         case .generatedVolume(let title): return .files(try source?.generatedFiles(of: title) ?? [])
         case .hasVolume(let title): return .flag(FileStatus(ManagedVolume(title, in: paths).directory) != nil)
         case .bindDirectory(let title): return .text(ManagedVolume(title, in: paths).linkTarget)
@@ -149,15 +149,15 @@ struct PlannerFactGatherer {
             return .text(BackupKey.storedKey(settings, of: volume, paths)?.text)
         case .lastBackupKey(let volumes): return .text(BackupKey.lastSavedKey(of: volumes, paths)?.text)
         case .formerOrder(let name, let scope):
-            return .order(try hostsClient(for: scope)?.deploymentOrder(of: name, previous: true))
+            return .order(try domainHosts(inScope: scope)?.deploymentOrder(of: name, previous: true))
         case .configuration(let text, let source):
             let domain: String? = StoredTrustState.trustDomainName(paths)
             return .configuration(
                 (try? ConfigurationCompiler.compile(text, file: source, trustDomain: domain))?.configuration)
         case .hasImage(let name, let digest):
             return .flag(ImageStore(paths: paths).image(name, digest: digest) != nil)
-        case .lasts(let name, let scope): return .flag(try keepsRunning(name, in: scope))
-        case .knowsDomain: return .flag(try domain?.hasCompleteDomainView() ?? true)
+        case .lasts(let name, let scope): return .flag(try waitToSeeIfWorkloadStaysUp(name, in: scope))
+        case .knowsDomain: return .flag(try domain?.waitForCompleteDomainView() ?? true)
         case .managerAdvice: return .text((try? DomainManagers(paths))?.takeoverAdvice)
         case .runs(let namespace): return .runs(try OneOffRunList(in: namespace, domain, paths))
         case .addressBook: return .addressBook(VirtualAddressDirectory(paths))
@@ -165,9 +165,11 @@ struct PlannerFactGatherer {
         }
     }
 
-    private func readablePath(for path: String) -> String { source?.readablePath(for: path) ?? path }
+    private func locallyReadablePath(for path: String) -> String {
+        source?.currentContentPath(for: path) ?? path
+    }
 
-    private func state(of path: String) -> PathState {
+    private func fileSystemState(at path: String) -> PathContentState {
         guard let status = FileStatus(path) else {
             var parent: String = FilePath.directory(of: path)
             while parent != "/", FileStatus(parent, followsLink: false) == nil {
@@ -184,25 +186,26 @@ struct PlannerFactGatherer {
             ? .emptyDirectory : .filled
     }
 
-    private mutating func archiveDirectory(_ path: String) throws(CommandError) -> DirectoryArchive? {
-        guard FileStatus(readablePath(for: path)) != nil else { return nil }
+    private mutating func archiveDirectory(_ path: String) throws(CommandError) -> DirectoryArchiveSummary? {
+        guard FileStatus(locallyReadablePath(for: path)) != nil else { return nil }
         let archive: FileArchive
-        do { archive = try FileArchive(directory: readablePath(for: path)) } catch {
+        do { archive = try FileArchive(directory: locallyReadablePath(for: path)) } catch {
             throw CommandError(
                 "cannot send \(path) to other hosts: \(error.what)", fix: "apply it again", exitCode: 2)
         }
         let bytes: [UInt8] = archive.encoded()
         let digest: String = FileArchive.digest(of: bytes)
         archives[digest] = bytes
-        return DirectoryArchive(digest: digest, isEmpty: archive.entries.isEmpty)
+        return DirectoryArchiveSummary(digest: digest, isEmpty: archive.entries.isEmpty)
     }
 
     /// Returns whether a workload keeps running. Waits for a few seconds if an instance has just started or was just adopted by a
     /// new runner. Returns true if the result is still unknown after that.
-    private func keepsRunning(_ name: WorkloadName, in scope: DeploymentOrderScope) throws(CommandError)
+    private func waitToSeeIfWorkloadStaysUp(_ name: WorkloadName, in scope: DeploymentOrderScope)
+        throws(CommandError)
         -> Bool
     {
-        guard let hosts = hostsClient(for: scope) else { return true }
+        guard let hosts = domainHosts(inScope: scope) else { return true }
         var lasts: Bool?
         try hosts.runner.wait(deadline: startDeadline) { () throws(CommandError) in
             lasts = try hosts.schedulerSnapshot().isRunningStablyIfKnown(name, in: scope)

@@ -22,7 +22,7 @@ package struct WorkloadOutcomes {
 
     package init() {}
 
-    package mutating func add(alerts outcome: OutcomeText) {
+    package mutating func addAlertsOutcome(_ outcome: OutcomeText) {
         lines.append("alerts: \(Table.sanitized(outcome.text))\n")
         alerts = [JSON.Member(key: "alerts", value: .text(outcome.json))]
     }
@@ -39,8 +39,8 @@ package struct WorkloadOutcomes {
             ]))
     }
 
-    package mutating func add(
-        _ workload: WorkloadName, _ outcome: DomainHosts.DeploymentOutcome, _ hosts: DomainHosts,
+    package mutating func addDeploymentOutcome(
+        of workload: WorkloadName, _ outcome: DomainHosts.DeploymentOutcome, hosts: DomainHosts,
         after change: OutcomeText? = nil
     ) {
         switch outcome {

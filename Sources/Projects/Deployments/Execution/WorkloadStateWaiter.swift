@@ -11,14 +11,14 @@ import Primitives
 import Workloads
 
 struct WorkloadStateWaiter {
-    private let state: AwaitedState
+    private let state: WorkloadStartWait
     private let hosts: DomainHosts
     /// The ids of the workload's processes that were running on this host before the command.
     private let formerProcesses: Set<Int32>
     private let deadline: Int?
     private var name: WorkloadName { state.name }
 
-    init(_ state: AwaitedState, _ hosts: DomainHosts, formerProcesses: Set<Int32>, deadline: Int?) {
+    init(_ state: WorkloadStartWait, _ hosts: DomainHosts, formerProcesses: Set<Int32>, deadline: Int?) {
         self.deadline = deadline
         self.state = state
         self.hosts = hosts
@@ -37,19 +37,21 @@ struct WorkloadStateWaiter {
             fix: "make a service depend on its completion, or omit --wait")
     }
 
-    func report(_ outcome: DomainHosts.DeploymentOutcome, _ outcomes: inout WorkloadOutcomes) throws {
+    func recordOutcome(_ outcome: DomainHosts.DeploymentOutcome, _ outcomes: inout WorkloadOutcomes) throws {
         switch state.reason {
         case .linked: return
-        case .restarted: outcomes.add(name, try verifyStarted(outcome), hosts)
+        case .restarted:
+            outcomes.addDeploymentOutcome(of: name, try outcomeAfterExitAndPortChecks(outcome), hosts: hosts)
         case .rolledBack:
-            outcomes.add(
-                name, try verifyStarted(outcome), hosts,
+            outcomes.addDeploymentOutcome(
+                of: name, try outcomeAfterExitAndPortChecks(outcome), hosts: hosts,
                 after: OutcomeText("rolled back", json: "is as before"))
-        case .applied(let change, let isSame): try report(outcome, change, isSame: isSame, &outcomes)
+        case .applied(let change, let isSame):
+            try recordApplyOutcome(outcome, change, isSame: isSame, &outcomes)
         }
     }
 
-    private func verifyStarted(_ outcome: DomainHosts.DeploymentOutcome) throws
+    private func outcomeAfterExitAndPortChecks(_ outcome: DomainHosts.DeploymentOutcome) throws
         -> DomainHosts.DeploymentOutcome
     {
         guard case .runs(let instances) = outcome else { return outcome }
@@ -61,20 +63,22 @@ struct WorkloadStateWaiter {
                 try hosts.instanceFailureText(of: ended), fix: "see mesh ps and the workload's output")
         }
         guard let spec = try hosts.fetchDeploymentOrderFromRunner(.order(name))?.spec else { return outcome }
-        return try GatewayPortWaiter(hosts: hosts).waitForPorts(of: spec) ?? outcome
+        return try GatewayPortWaiter(hosts: hosts).waitForPublishedPortsToOpen(of: spec) ?? outcome
     }
 
-    private func report(
+    private func recordApplyOutcome(
         _ outcome: DomainHosts.DeploymentOutcome, _ change: SpecChange, isSame: Bool,
         _ outcomes: inout WorkloadOutcomes
     ) throws {
         guard let order = try hosts.fetchDeploymentOrderFromRunner(.order(name)), let spec = order.spec else {
-            return outcomes.add(name, outcome, hosts)
+            return outcomes.addDeploymentOutcome(of: name, outcome, hosts: hosts)
         }
         guard case .runs(let instances) = outcome else {
             let waits: WaitingWorkload? =
                 spec.placement.home.isEmpty ? nil : try WaitingWorkload.all(hosts, of: name).first
-            guard let waits, !waits.advice.isEmpty else { return outcomes.add(name, outcome, hosts) }
+            guard let waits, !waits.advice.isEmpty else {
+                return outcomes.addDeploymentOutcome(of: name, outcome, hosts: hosts)
+            }
             return outcomes.addFailure(
                 name, "waits: \(waits.reason)", fix: waits.advice.joined(separator: "; "))
         }
@@ -85,8 +89,8 @@ struct WorkloadStateWaiter {
         if state.endsFallback, !isOver, order.version == state.version {
             _ = try hosts.submitBatch([DomainHosts.OrderBatchEntry(order.subject, expecting: order.subject)])
         }
-        if let failure = try GatewayPortWaiter(hosts: hosts).waitForPorts(of: spec) {
-            return outcomes.add(name, failure, hosts)
+        if let failure = try GatewayPortWaiter(hosts: hosts).waitForPublishedPortsToOpen(of: spec) {
+            return outcomes.addDeploymentOutcome(of: name, failure, hosts: hosts)
         }
         guard state.scope == .host else {
             let applied: OutcomeText? =
@@ -96,14 +100,14 @@ struct WorkloadStateWaiter {
                 case .live(let keys): OutcomeText.updatedWithoutRestart(keys: keys)
                 case .none, .kept, .restart: OutcomeText("updated", json: "was changed")
                 }
-            return outcomes.add(name, outcome, hosts, after: applied)
+            return outcomes.addDeploymentOutcome(of: name, outcome, hosts: hosts, after: applied)
         }
-        if let next = try ScheduleValidation.nextRunOutcome(spec, hosts.runner) {
+        if let next = try ScheduleValidation.nextScheduledRunText(for: spec, runner: hosts.runner) {
             return outcomes.add(name, next, on: instances.hosts)
         }
         let keepsRunning: Bool =
             try !formerProcesses.isEmpty
-            && !formerProcesses.isDisjoint(with: hosts.runner.runningProcesses()[name] ?? [])
+            && !formerProcesses.isDisjoint(with: hosts.runner.runningProcessIDsByWorkload()[name] ?? [])
         switch change {
         case .none where keepsRunning:
             let running: OutcomeText = OutcomeText("running", json: "runs")
@@ -114,15 +118,16 @@ struct WorkloadStateWaiter {
             outcomes.add(name, .updatedWithoutRestart(keys: keys), on: instances.hosts)
         default:
             let isFresh: Bool = !formerProcesses.isEmpty && !instances.isEmpty
-            outcomes.add(
-                name, outcome, hosts, after: isFresh ? OutcomeText("restarted", json: "was restarted") : nil)
+            outcomes.addDeploymentOutcome(
+                of: name, outcome, hosts: hosts,
+                after: isFresh ? OutcomeText("restarted", json: "was restarted") : nil)
         }
     }
 }
 
 extension RunnerClient {
     /// Returns the process ids of the instances running on this host, by workload.
-    func runningProcesses() throws(CommandError) -> [WorkloadName: Set<Int32>] {
+    func runningProcessIDsByWorkload() throws(CommandError) -> [WorkloadName: Set<Int32>] {
         var processes: [WorkloadName: Set<Int32>] = [:]
         for instance in try listInstances() where instance.state == .running {
             processes[instance.workload, default: []].insert(instance.process)

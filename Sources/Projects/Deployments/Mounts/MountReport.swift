@@ -4,23 +4,23 @@ import HostSupport
 import Identity
 import Workloads
 
-extension MountClassification {
+extension MountRoleAssignment {
     /// Returns a table of all mounts and their roles.
     ///
     /// - Parameter data: the data settings of each workload.
-    package func table(_ data: [WorkloadName: VolumeDataSettings]) -> String {
+    package func mountRolesTable(dataSettings data: [WorkloadName: VolumeDataSettings]) -> String {
         guard !all.isEmpty else { return "" }
         var table = Table(["WORKLOAD", "MOUNT", "FROM", "ROLE"])
         for (workload, mount) in all {
             table.addRow([
                 workload.description, mount.target, sourceDescription(of: mount),
-                roleDescription(of: mount, data[workload] ?? VolumeDataSettings()),
+                describeMountRole(of: mount, dataSettings: data[workload] ?? VolumeDataSettings()),
             ])
         }
         return table.text
     }
 
-    package func json(_ data: [WorkloadName: VolumeDataSettings]) -> JSON {
+    package func mountRolesJSON(dataSettings data: [WorkloadName: VolumeDataSettings]) -> JSON {
         .list(
             all.map { workload, mount in
                 let volume: String = if case .named(let name) = mount.source { name } else { mount.volume }
@@ -29,20 +29,21 @@ extension MountClassification {
                     "source": .text(sourceDescription(of: mount)),
                     "role": .text(mount.role.rawValue),
                     "volume": volume.isEmpty ? .null : .text("\(workload.namespace)/\(volume)"),
-                    "says": .text(roleDescription(of: mount, data[workload] ?? VolumeDataSettings())),
+                    "says": .text(
+                        describeMountRole(of: mount, dataSettings: data[workload] ?? VolumeDataSettings())),
                 ])
             })
     }
 
     /// Returns warnings for mounts that are implicitly excluded from copies and backups, and for mounts that a heuristic has
     /// classified as shared.
-    package func warnings(_ data: [WorkloadName: VolumeDataSettings]) -> [String] {
+    package func mountRoleWarnings(dataSettings data: [WorkloadName: VolumeDataSettings]) -> [String] {
         all.compactMap { workload, mount in
             guard let path = mount.path, reasons[path] != nil,
                 mount.role == .shared || data[workload]?.isProtected == true
             else { return nil }
             return
-                "warning: \(workload): \(path) is \(roleDescription(of: mount, data[workload] ?? VolumeDataSettings()))"
+                "warning: \(workload): \(path) is \(describeMountRole(of: mount, dataSettings: data[workload] ?? VolumeDataSettings()))"
         }
     }
 
@@ -50,7 +51,7 @@ extension MountClassification {
         if case .named(let name) = mount.source { name } else { mount.path ?? "the image" }
     }
 
-    private func roleDescription(of mount: Mount, _ data: VolumeDataSettings) -> String {
+    private func describeMountRole(of mount: Mount, dataSettings data: VolumeDataSettings) -> String {
         let reason: String = mount.path.flatMap { reasons[$0] }.map { ", since \($0)" } ?? ""
         switch mount.role {
         case .data:

@@ -17,7 +17,7 @@ package struct VolumeDataWarnings {
     /// The time limit for measuring directory sizes, because a large media library would take minutes.
     private static let countingMilliseconds = 5_000
 
-    private let workloads: [AppliedWorkload]
+    private let workloads: [WorkloadToApply]
     private let paths: MeshPaths
     /// The volumes that exist on any host, as an original or as a copy.
     private var stored: Set<String> = []
@@ -25,8 +25,8 @@ package struct VolumeDataWarnings {
 
     private let losses: [String]
 
-    package init(_ workloads: [AppliedWorkload], _ paths: MeshPaths) {
-        losses = VolumeProtectionLoss.warnings(for: workloads.map(\.specWithDataVolumes), paths)
+    package init(_ workloads: [WorkloadToApply], _ paths: MeshPaths) {
+        losses = VolumeProtectionLoss.warnings(forChangedSpecs: workloads.map(\.specWithDataVolumes), paths)
         self.workloads = workloads.filter { !$0.dataVolumes.isEmpty }
         self.paths = paths
         guard !self.workloads.isEmpty else { return }
@@ -40,7 +40,7 @@ package struct VolumeDataWarnings {
 
     /// Returns a warning for each external volume that no host has. docker rejects a compose file with such a volume, but earlier
     /// releases of mesh accepted it. The workload therefore still runs, but fails `mesh check` until the file is applied again.
-    package func missingExternalVolumes(of workload: AppliedWorkload, in project: ComposeProject)
+    package func missingExternalVolumes(of workload: WorkloadToApply, in project: ComposeProject)
         -> [ConfigurationError]
     {
         project.namedVolumes.filter(\.isExternal).map { workload.spec.qualifiedName(ofVolume: $0.meshName) }
@@ -54,11 +54,11 @@ package struct VolumeDataWarnings {
     }
 
     package var lines: [String] {
-        losses + Set(workloads.flatMap(renamedVolumeNotes)).sorted() + largeBindWarnings
+        losses + Set(workloads.flatMap(notesForVolumesEmptiedByRename)).sorted() + largeBindWarnings
     }
 
     /// Returns a note for each volume that will start empty because it or its project's directory was renamed.
-    private func renamedVolumeNotes(of workload: AppliedWorkload) -> [String] {
+    private func notesForVolumesEmptiedByRename(of workload: WorkloadToApply) -> [String] {
         let name: WorkloadName = workload.spec.workload
         let former: WorkloadSpec? =
             standing[name]

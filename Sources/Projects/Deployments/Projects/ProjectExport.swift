@@ -61,7 +61,8 @@ package struct ProjectExport {
         }
         var seen: Set<String> = []
         for source in applied where seen.insert(source.digest).inserted {
-            try addArchive(source.digest, usedBy: specs.filter { $0.appliedSource?.digest == source.digest })
+            try addArchiveUnlessConflicting(
+                digest: source.digest, usedBy: specs.filter { $0.appliedSource?.digest == source.digest })
         }
         for spec in specs where spec.appliedSource == nil {
             notes.append("the files of \(spec.workload) are not stored")
@@ -70,13 +71,16 @@ package struct ProjectExport {
 
     /// Adds the files of one archive. If one of these files differs from a file that was already added, skips the whole archive
     /// and adds a note. Files can differ because a namespace may hold workloads from several runs of `mesh apply`.
-    private mutating func addArchive(_ digest: String, usedBy specs: [WorkloadSpec]) throws(CommandError) {
+    private mutating func addArchiveUnlessConflicting(digest: String, usedBy specs: [WorkloadSpec])
+        throws(CommandError)
+    {
         let names: String = specs.map(\.workload.description).joined(separator: ", ")
         guard let archive = store.archive(digest), let source = archive.source else {
             return notes.append("no reachable host has the files of \(names)")
         }
         let taken: [String: [UInt8]] = Dictionary(entries.map { ($0.path, $0.content) }) { first, _ in first }
-        let current: [FileArchive.Entry] = withEdits(archive.entries, of: specs, in: source.directory)
+        let current: [FileArchive.Entry] = entriesWithEditsApplied(
+            archive.entries, of: specs, in: source.directory)
         guard current.allSatisfy({ taken[$0.path] ?? $0.content == $0.content }) else {
             return notes.append("an earlier version of these files is deployed for \(names)")
         }
@@ -101,14 +105,17 @@ package struct ProjectExport {
 
     /// Returns the archive's entries, updated with the files that were edited later. The archive lacks these edits, because a
     /// restart sends edited files inside the deployment orders without updating the archive.
-    private func withEdits(_ applied: [FileArchive.Entry], of specs: [WorkloadSpec], in directory: String)
+    private func entriesWithEditsApplied(
+        _ applied: [FileArchive.Entry], of specs: [WorkloadSpec], in directory: String
+    )
         -> [FileArchive.Entry]
     {
         var edited: [FileArchive.Entry] = applied
         for spec in specs {
             for origin in spec.fileOrigins {
-                let inside: String = MountRoles.absolutePath(
-                    MountRoles.relativePath(origin.path, to: spec.sourceDirectory), in: "/" + directory)
+                let inside: String = MountRoleAssigner.absolutePath(
+                    MountRoleAssigner.relativePath(origin.path, to: spec.sourceDirectory), in: "/" + directory
+                )
                 let paths: [String] = [
                     ProjectSourceArchiver.outsideDirectory + origin.path, String(inside.dropFirst()),
                 ]
@@ -165,7 +172,7 @@ package struct ProjectExport {
     }
 
     /// Returns the shell commands that apply the exported files.
-    package func applyCommands(in directory: String) -> [String] {
+    package func shellCommandsToApply(in directory: String) -> [String] {
         sources.map { source in
             let place: String = source.directory.isEmpty ? directory : "\(directory)/\(source.directory)"
             return

@@ -33,7 +33,7 @@ package struct ProjectSourceArchiver {
     ///
     /// - Parameter options: the command-line arguments that can't be expressed in a file.
     package static func archivers(
-        for workloads: [AppliedWorkload], compose: LoadedComposeProject?, manifests: LoadedManifests?,
+        for workloads: [WorkloadToApply], compose: LoadedComposeProject?, manifests: LoadedManifests?,
         projectName: String?, options: [String]
     )
         -> [ProjectSourceArchiver]
@@ -43,14 +43,14 @@ package struct ProjectSourceArchiver {
             found.append(
                 ProjectSourceArchiver(compose, workloads.filter { $0.spec.source == compose.source }))
         }
-        let others: [AppliedWorkload] = workloads.filter { $0.spec.source != compose?.source }
+        let others: [WorkloadToApply] = workloads.filter { $0.spec.source != compose?.source }
         let files: [String] = Set(others.map(\.spec.source) + (manifests?.files ?? [])).sorted()
         if !others.isEmpty {
             var sources = ProjectSourceArchiver(
                 others, files: files, directory: commonDirectory(of: files.map(FilePath.directory(of:))))
             sources.fixedPaths = sources.files.filter { !$0.isWithin(path: sources.directory) }
             sources.arguments =
-                files.map { MountRoles.relativePath($0, to: sources.directory) }
+                files.map { MountRoleAssigner.relativePath($0, to: sources.directory) }
                 + (projectName.map { ["-p", $0] } ?? [])
             found.append(sources)
         }
@@ -58,26 +58,27 @@ package struct ProjectSourceArchiver {
         return found
     }
 
-    private init(_ workloads: [AppliedWorkload], files: [String], directory: String) {
+    private init(_ workloads: [WorkloadToApply], files: [String], directory: String) {
         names = workloads.map(\.spec.workload).sorted()
         self.directory = directory
         self.files = Set(files + workloads.flatMap(\.inputFiles))
     }
 
-    private init(_ compose: LoadedComposeProject, _ workloads: [AppliedWorkload]) {
+    private init(_ compose: LoadedComposeProject, _ workloads: [WorkloadToApply]) {
         let project: ComposeProject = compose.plan.project
         self.init(workloads, files: Array(compose.inputs.files), directory: project.directory)
         let texts: [String] = project.root.allStrings
-        variables = compose.inputs.usedVariables(usesHome: texts.contains { $0.hasPrefix("~") })
+        variables = compose.inputs.referencedShellVariables(
+            includingHome: texts.contains { $0.hasPrefix("~") })
         fixedPaths = files.union([directory]).filter { path in
             (path == directory || !path.isWithin(path: directory)) && path != "/"
-                && compose.refersByAbsolutePath(to: path, in: texts)
+                && compose.mentionsAbsoluteOrTildePath(to: path, in: texts)
         }
         if compose.inputs.usesWorkingDirectory { fixedPaths.remove(directory) }
-        variables[ComposeInputTracker.exportVariable] = compose.plan.namespace
+        variables[ComposeReaderInputs.exportVariable] = compose.plan.namespace
         if project.root["name"]?.text != project.name { variables["COMPOSE_PROJECT_NAME"] = project.name }
         for (name, paths, separator) in compose.inputs.choices where !paths.isEmpty {
-            variables[name] = paths.map { MountRoles.relativePath($0, to: project.directory) }.joined(
+            variables[name] = paths.map { MountRoleAssigner.relativePath($0, to: project.directory) }.joined(
                 separator: separator)
         }
     }
@@ -91,20 +92,20 @@ package struct ProjectSourceArchiver {
             do throws(CommandError) {
                 try ProjectFileArchiveStore(paths).store(bytes, as: FileArchive.digest(of: bytes))
             } catch {
-                return ProjectSourceArchiver.warning(error)
+                return ProjectSourceArchiver.exportWarningText(for: error)
             }
             return nil
         }
     }
 
-    private static func warning(_ failure: CommandError) -> String {
+    private static func exportWarningText(for failure: CommandError) -> String {
         "warning: mesh config export won't include these files: \(failure.what)"
     }
 
     /// Archives the source files, and records the archive's digest in the workloads' specs. Returns nil if there is nothing to
     /// archive, or after adding a failure to `warnings`.
     package func makeArchiveAndRecordDigest(
-        for workloads: inout [AppliedWorkload], _ paths: MeshPaths, warnings: inout [String]
+        for workloads: inout [WorkloadToApply], _ paths: MeshPaths, warnings: inout [String]
     )
         -> PendingArchive?
     {
@@ -136,7 +137,7 @@ package struct ProjectSourceArchiver {
             }
         } catch {
             source = nil
-            warnings.append(ProjectSourceArchiver.warning(error))
+            warnings.append(ProjectSourceArchiver.exportWarningText(for: error))
         }
         for index in workloads.indices where names.contains(workloads[index].spec.workload) {
             workloads[index].spec.appliedSource = source
@@ -156,7 +157,7 @@ package struct ProjectSourceArchiver {
         let apart: Set<String> = fixedPaths.subtracting([directory])
         let top: String = ProjectSourceArchiver.commonDirectory(
             of: [directory] + files.subtracting(apart).map(FilePath.directory(of:)))
-        func pathInArchive(_ path: String) -> String {
+        func archiveRelativePath(_ path: String) -> String {
             String(path.dropFirst(top == "/" ? 1 : top.count + 1))
         }
         var entries: [FileArchive.Entry] = []
@@ -166,7 +167,7 @@ package struct ProjectSourceArchiver {
                 let entry = try FileArchive.Entry(
                     file: file,
                     as: apart.contains(file)
-                        ? ProjectSourceArchiver.outsideDirectory + file : pathInArchive(file))
+                        ? ProjectSourceArchiver.outsideDirectory + file : archiveRelativePath(file))
             else { continue }
             entries.append(entry)
             size += entry.content.count
@@ -179,14 +180,14 @@ package struct ProjectSourceArchiver {
         }
         guard !entries.isEmpty else { return nil }
         if !variables.isEmpty {
-            let path: String = pathInArchive(
-                MountRoles.absolutePath(FileArchive.exportedVariablesName, in: directory))
+            let path: String = archiveRelativePath(
+                MountRoleAssigner.absolutePath(FileArchive.exportedVariablesName, in: directory))
             entries.append(
                 FileArchive.Entry(path: path, kind: .file, mode: 0o600, content: Array(variablesText.utf8)))
         }
         var source = FileArchive.ApplyCommandMetadata()
         source.workloads = names.map(\.description)
-        source.directory = pathInArchive(directory)
+        source.directory = archiveRelativePath(directory)
         source.arguments = arguments
         source.fixedPaths = fixedPaths.sorted()
         return FileArchive(entries, source: source)
@@ -208,16 +209,16 @@ package struct ProjectSourceArchiver {
     }
 }
 
-extension AppliedWorkload {
+extension WorkloadToApply {
     /// The individual host files that the workload receives: read-only mounts, secrets, configs and certificates.
     package var inputFiles: [String] {
         let mounted: [String] = configuration.images.flatMap(\.volumes).compactMap { volume in
             guard volume.isReadOnly, case .path(let given) = volume.source else { return nil }
-            let path: String = MountRoles.absolutePath(given, in: spec.directory)
+            let path: String = MountRoleAssigner.absolutePath(given, in: spec.directory)
             guard !spec.mounts.contains(where: { $0.path == path }),
                 FileStatus(path).map({ !$0.isDirectory && $0.size <= Limits.carriedBytesMaximum })
                     == true,
-                !MountRoles.isSystemPath(
+                !MountRoleAssigner.isSystemPath(
                     path, isReadOnly: true, isInProject: path.isWithin(path: spec.directory))
             else { return nil }
             return path
@@ -231,7 +232,9 @@ extension AppliedWorkload {
         }
         let base: String = FilePath.directory(of: compose?.file ?? spec.source)
         return mounted + granted
-            + spec.placement.sites.flatMap(\.files.values).map { MountRoles.absolutePath($0, in: base) }
+            + spec.placement.sites.flatMap(\.files.values).map {
+                MountRoleAssigner.absolutePath($0, in: base)
+            }
     }
 }
 
@@ -239,7 +242,7 @@ extension LoadedComposeProject {
     /// Returns whether the compose files refer to `path` by an absolute path or by `~`, so that it is the same in every checkout.
     ///
     /// - Parameter texts: all strings in the project, if the caller has already collected them.
-    func refersByAbsolutePath(to path: String, in texts: [String]? = nil) -> Bool {
+    func mentionsAbsoluteOrTildePath(to path: String, in texts: [String]? = nil) -> Bool {
         let home: String = inputs.shell["HOME"] ?? "/"
         let spellings: [String] =
             [path] + (path.isWithin(path: home) ? ["~" + path.dropFirst(home.count)] : [])

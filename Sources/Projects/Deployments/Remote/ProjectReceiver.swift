@@ -21,7 +21,7 @@ import Volumes
 import Workloads
 
 package final class ProjectReceiver {
-    package let project: SentProject
+    package let project: SentProjectMetadata
     /// `top` is the project's permanent directory, and `coming` is the staging directory for incoming files.
     package let top: String
     private let coming: String
@@ -36,8 +36,8 @@ package final class ProjectReceiver {
     private var stagingDirectory: String { coming + "/kept" }
 
     /// A description of the received project, with the paths at which its files can currently be read.
-    package var receivedProject: ReceivedProject {
-        ReceivedProject(
+    package var receivedProject: ReceivedProjectContext {
+        ReceivedProjectContext(
             variables: project.variables, top: top, currentTop: isInstalled ? top : stagingDirectory,
             contexts: coming + "/context", directory: "\(top)/\(project.directory)",
             origin: project.origin, identity: project.identity)
@@ -45,7 +45,7 @@ package final class ProjectReceiver {
 
     /// Reads the whole project from standard input. Blocks while another command holds the project's lock.
     package init() throws {
-        project = try SentProject(canonical: try ProjectReceiver.readFrame())
+        project = try SentProjectMetadata(canonical: try ProjectReceiver.readFrame())
         guard let home = ProcessEnvironment.environment()["HOME"], home.hasPrefix("/") else {
             throw CommandError("this user has no home directory", fix: "create a home directory for the user")
         }
@@ -88,7 +88,7 @@ package final class ProjectReceiver {
     private func receiveFiles() throws {
         try Directory.createWithParents("\(coming)/kept/\(project.directory)", mode: 0o755, parentMode: 0o755)
         while case let frame = try ProjectReceiver.readFrame(),
-            let part = frame.first.flatMap(SentProject.FrameKind.init),
+            let part = frame.first.flatMap(SentProjectMetadata.ArchiveFrameKind.init),
             part != .end
         {
             let entries: [FileArchive.Entry] = try FileArchive(canonical: Array(frame.dropFirst())).entries
@@ -118,12 +118,12 @@ package final class ProjectReceiver {
     /// sender did.
     ///
     /// - Returns: a note to the user for each writable bind mount, which says where its data is.
-    package func enterStagingDirectory(_ paths: MeshPaths) throws -> [String] {
+    package func prepareAndEnterStagingDirectory(_ paths: MeshPaths) throws -> [String] {
         let specs: [WorkloadSpec] = DeploymentOrderDiskReader.specs(in: paths).values.filter {
             $0.workload.namespace == project.namespace || $0.source.isWithin(path: top)
         }
-        newBinds = project.binds.filter { isNewBind($0, among: specs, paths) }
-        spared = project.unsent + unsentMounts(of: specs)
+        newBinds = project.binds.filter { isBindMountWithoutData($0, among: specs, paths: paths) }
+        spared = project.unsent + unsentReadOnlyBindMounts(of: specs)
         // The sender omitted some read-only bind mounts and secrets. Link their paths in the staging directory to this host's
         // existing copies, so that the command finds them.
         for path in project.unsent
@@ -132,9 +132,9 @@ package final class ProjectReceiver {
                 FilePath.directory(of: "\(stagingDirectory)/\(path)"), mode: 0o755, parentMode: 0o755)
             symlink("\(top)/\(path)", "\(stagingDirectory)/\(path)")
         }
-        try enterProjectDirectory(under: stagingDirectory)
+        try enterProjectAndCacheSecrets(under: stagingDirectory)
         return project.binds.map { bind in
-            let name: String = MountRoles.relativePath("/" + bind, to: "/" + project.directory)
+            let name: String = MountRoleAssigner.relativePath("/" + bind, to: "/" + project.directory)
             return "note: ./\(name) "
                 + (newBinds.contains(bind)
                     ? "is created as \(top)/\(bind) from your local files; later applies don't overwrite them"
@@ -147,9 +147,9 @@ package final class ProjectReceiver {
 
     /// Moves the staged files into the project's permanent directory, from which the command reads them afterwards.
     package func installStagedFiles() throws {
-        try installFiles(initializingBinds: newBinds, preserving: spared)
+        try syncStagedFilesIntoProject(initializingBinds: newBinds, preserving: spared)
         isInstalled = true
-        try enterProjectDirectory(under: top)
+        try enterProjectAndCacheSecrets(under: top)
     }
 
     /// Installs the files that the sender has edited since the last `mesh apply`. Prints a note instead if no deployed workload
@@ -163,19 +163,19 @@ package final class ProjectReceiver {
             return UserNotices.send(
                 "note: \(project.name) wasn't sent to this host, so edits of your files aren't sent either\n")
         }
-        try installFiles(initializingBinds: [], preserving: spared, keepsOwnEdits: true)
+        try syncStagedFilesIntoProject(initializingBinds: [], preserving: spared, keepsLocalEdits: true)
     }
 
     /// Returns where the content of `path` can currently be read: in the staging directory, if the file was sent but isn't
     /// installed yet.
-    package func readablePath(of path: String) -> String {
+    package func stagedOrInstalledPath(of path: String) -> String {
         guard !isInstalled, path.hasPrefix(top + "/") else { return path }
         let inner = String(path.dropFirst(top.count + 1))
         return kept[inner] != nil || newBinds.contains(where: inner.isWithin(path:))
             ? "\(stagingDirectory)/\(inner)" : path
     }
 
-    private func enterProjectDirectory(under currentTop: String) throws {
+    private func enterProjectAndCacheSecrets(under currentTop: String) throws {
         let directory: String = "\(currentTop)/\(project.directory)"
         guard chdir(directory) == 0 else { throw FileWriteErrors.unwritable(directory) }
         func moved(_ text: String) -> String {
@@ -196,28 +196,31 @@ package final class ProjectReceiver {
 
     /// Returns whether a writable bind mount has no data yet. If the project was earlier applied from another directory, the
     /// mount already has data, even if its path is missing in this directory.
-    private func isNewBind(_ bind: String, among specs: [WorkloadSpec], _ paths: MeshPaths) -> Bool {
+    private func isBindMountWithoutData(_ bind: String, among specs: [WorkloadSpec], paths: MeshPaths) -> Bool
+    {
         let (path, directory): (String, String) = ("\(top)/\(bind)", "\(top)/\(project.directory)")
         let enclosing: [String] = path.split(separator: "/").map { String(path[..<$0.endIndex]) }
             .filter { $0.hasPrefix(top + "/") }
         let isMounted: Bool = specs.contains { spec in
             spec.mounts.filter { !$0.isReadOnly }.compactMap(\.path).contains { own in
-                enclosing.contains { spec.isSameBind(own, as: $0, in: directory) }
+                enclosing.contains {
+                    spec.bindMount(at: own, correspondsTo: $0, inProjectDirectory: directory)
+                }
             }
         }
         let volume = ManagedVolume(
-            "\(project.namespace)/\(MountRoles.volumeName(ofBind: path, in: directory))", in: paths)
+            "\(project.namespace)/\(MountRoleAssigner.volumeName(ofBind: path, in: directory))", in: paths)
         return !isMounted
             && [path, volume.directory].allSatisfy { FileStatus($0, followsLink: false) == nil }
     }
 
     /// Returns the read-only bind mounts that deployed workloads use, but that weren't sent this time. Such a mount belongs to
     /// another profile or compose file, or the sender runs release 0.3.0 and omitted it.
-    private func unsentMounts(of specs: [WorkloadSpec]) -> [String] {
+    private func unsentReadOnlyBindMounts(of specs: [WorkloadSpec]) -> [String] {
         specs.flatMap { spec -> [String] in
             (spec.configurationWithoutPeers?.images.flatMap(\.volumes) ?? []).compactMap { volume in
                 guard case .path(let given) = volume.source,
-                    case let path = MountRoles.absolutePath(given, in: spec.directory),
+                    case let path = MountRoleAssigner.absolutePath(given, in: spec.directory),
                     path.hasPrefix(top + "/"),
                     volume.isReadOnly
                 else { return nil }
@@ -236,8 +239,9 @@ package final class ProjectReceiver {
     /// Moves the staged files into the permanent directory, and deletes unmodified files that are no longer sent.
     ///
     /// - Parameter keepsOwnEdits: whether to preserve a file that was changed only on this host, instead of failing the command.
-    private func installFiles(
-        initializingBinds binds: [String], preserving unsent: [String], keepsOwnEdits: Bool = false
+    private func syncStagedFilesIntoProject(
+        initializingBinds binds: [String], preserving unsent: [String],
+        keepsLocalEdits keepsOwnEdits: Bool = false
     )
         throws
     {
@@ -246,7 +250,7 @@ package final class ProjectReceiver {
             (FileBytes.read(list, limit: Limits.projectBytesMaximum) ?? []).split(separator: 0).map {
                 String(decoding: $0, as: UTF8.self)
             })
-        func isUnchangedSinceSent(_ path: String) -> Bool {
+        func matchesPreviouslySentContent(_ path: String) -> Bool {
             contentHash(at: path).map { former.contains("\($0) \(path)") } == true
         }
         let files: [String: String] = kept.filter { !$0.value.isDirectory }.mapValues(\.hash)
@@ -262,7 +266,7 @@ package final class ProjectReceiver {
             let location: String = "\(top)/\(path)"
             guard resolvesInsideProject(path),
                 files[path] == nil || FileStatus(location, followsLink: false) == nil
-                    || isUnchangedSinceSent(path)
+                    || matchesPreviouslySentContent(path)
             else {
                 throw CommandError(
                     "\(location) was changed on this host, so nothing was applied",
@@ -281,10 +285,10 @@ package final class ProjectReceiver {
         try KeyFiles.writeAtomically(list, former.union(present).flatMap { $0.utf8 + [0] })
         try Directory.createWithParents("\(top)/\(project.directory)", mode: 0o755, parentMode: 0o755)
         for bind in binds where FileStatus("\(stagingDirectory)/\(bind)") != nil {
-            try installInitialFiles(bind)
+            try installInitialFiles(ofBindMount: bind)
         }
         for gone in former.subtracting(present).map(path(in:)) where files[gone] == nil {
-            if resolvesInsideProject(gone), isUnchangedSinceSent(gone) { unlink("\(top)/\(gone)") }
+            if resolvesInsideProject(gone), matchesPreviouslySentContent(gone) { unlink("\(top)/\(gone)") }
         }
         for (path, entry) in kept where entry.isDirectory && resolvesInsideProject(path) {
             try Directory.createWithParents("\(top)/\(path)", mode: 0o755, parentMode: 0o755)
@@ -300,10 +304,10 @@ package final class ProjectReceiver {
 
     /// Moves the initial files of a writable bind mount into place. If the mount contains the project's directory, which already
     /// exists, its entries are moved individually.
-    private func installInitialFiles(_ bind: String) throws {
+    private func installInitialFiles(ofBindMount bind: String) throws {
         guard !project.directory.isWithin(path: bind) else {
             for name in FileBytes.entryNames(inDirectory: "\(stagingDirectory)/\(bind)") {
-                try installInitialFiles("\(bind)/\(name)")
+                try installInitialFiles(ofBindMount: "\(bind)/\(name)")
             }
             return
         }

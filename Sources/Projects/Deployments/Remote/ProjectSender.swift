@@ -16,9 +16,10 @@ package struct ProjectSender {
     package private(set) var notes: [String] = []
     /// The read-only bind mounts and secrets that aren't sent, because they are missing here or too large.
     package private(set) var unsent: [String] = []
-    package private(set) var project: SentProject
+    package private(set) var project: SentProjectMetadata
     /// The files and directories to send, each with its ignore patterns.
-    private var sources: [(part: SentProject.FrameKind, path: String, ignored: IgnoredFiles)] = []
+    private var sources:
+        [(part: SentProjectMetadata.ArchiveFrameKind, path: String, ignored: DockerIgnoreRules)] = []
     @Boxed private var compose: LoadedComposeProject?
     private var writable: [String] = []
 
@@ -28,8 +29,8 @@ package struct ProjectSender {
     ///   - named: the absolute paths of the files on the command line or, if none were given, of the files found by default.
     ///   - runs: whether the command runs the project, and therefore needs its secrets and build contexts.
     package init(
-        _ workloads: [AppliedWorkload], compose: LoadedComposeProject?, otherFiles: [String],
-        named: SentProject.CommandLineFiles,
+        _ workloads: [WorkloadToApply], compose: LoadedComposeProject?, otherFiles: [String],
+        named: SentProjectMetadata.CommandLineFilePaths,
         words: [String], runs: Bool
     ) throws(CommandError) {
         self.compose = compose
@@ -42,28 +43,29 @@ package struct ProjectSender {
         // those paths must not change when the project is renamed.
         let written: String? = compose.map { ComposeProjectIdentity.normalized($0.plan.project.name) }
         let name: String = (written?.isEmpty == true ? compose?.plan.namespace : written) ?? last
-        project = SentProject(
+        project = SentProjectMetadata(
             name: name, namespace: compose?.plan.namespace ?? "", words: words, origin: origin)
         project.identity = compose?.plan.project.identity
-        project.named = SentProject.CommandLineFiles(
+        project.named = SentProjectMetadata.CommandLineFilePaths(
             files: try named.files.map(relativePath), composeFiles: try named.composeFiles.map(relativePath),
-            envFiles: named.envFiles.map { MountRoles.relativePath(uploadPath(of: $0), to: origin) })
+            envFiles: named.envFiles.map { MountRoleAssigner.relativePath(pathToSendAs(for: $0), to: origin) }
+        )
         let mounted: Set<String> = addBindMounts(of: workloads)
         let read = Set(others + (compose?.inputs.files ?? []) + workloads.flatMap(\.inputFiles))
         for path in read.subtracting(mounted).sorted() where FileStatus(path)?.isDirectory == false {
             if !named.envFiles.contains(path) { _ = try relativePath(path) }
-            sources.append((.kept, path, IgnoredFiles("")))
+            sources.append((.kept, path, DockerIgnoreRules("")))
         }
         for path in Set(workloads.flatMap(\.inputFiles)).sorted()
         where isSentWithProject(path) && FileStatus(path) == nil {
-            markUnsent(path, because: "it doesn't exist here")
+            skipFileWithWarning(path, because: "it doesn't exist here")
         }
         project.unsent = unsent.compactMap(project.remotePath)
         let users: [Substring] = workloads.map { $0.configuration.user.spelling.prefix { $0 != ":" } }
         project.ownUser = users.contains("\(geteuid())") ? nil : geteuid()
-        if let compose { addVariables(of: compose) }
+        if let compose { addUsedEnvironmentVariables(of: compose) }
         let services: [ComposeWorkload] = runs ? workloads.compactMap(\.compose).flatMap(\.services) : []
-        for case let build? in services.map(\.build) { try addBuildFiles(build) }
+        for case let build? in services.map(\.build) { try addImageBuildInputs(of: build) }
         for case .output(let command) in services.flatMap({
             $0.files.map(\.content) + ($0.build.map { Array($0.secrets.values) } ?? [])
         }) {
@@ -74,13 +76,13 @@ package struct ProjectSender {
 
     /// Returns whether `path` is sent with the project, rather than referring to a file of the remote host.
     private func isSentWithProject(_ path: String) -> Bool {
-        pathUnderProjectOrigin(path).isWithin(path: project.origin)
-            || project.remotePath(of: path) != nil && compose?.refersByAbsolutePath(to: path) == false
+        pathViaProjectDirectorySymlink(path).isWithin(path: project.origin)
+            || project.remotePath(of: path) != nil && compose?.mentionsAbsoluteOrTildePath(to: path) == false
     }
 
     /// Rewrites a real (symlink-free) path so that it starts with the project's directory, `project.origin`. That directory may
     /// be a symbolic link, whereas non-compose files are identified by their real paths.
-    private func pathUnderProjectOrigin(_ path: String) -> String {
+    private func pathViaProjectDirectorySymlink(_ path: String) -> String {
         let real: String = FilePath.resolvingSymlinks(project.origin)
         return real != project.origin && path.isWithin(path: real)
             ? project.origin + path.dropFirst(real.count) : path
@@ -92,26 +94,27 @@ package struct ProjectSender {
                 "cannot send \(path) to another host with the project",
                 fix: "use a path relative to the project directory, with at most two ../", exitCode: 2)
         }
-        return MountRoles.relativePath(pathUnderProjectOrigin(path), to: project.origin).nonEmpty ?? "."
+        return MountRoleAssigner.relativePath(pathViaProjectDirectorySymlink(path), to: project.origin)
+            .nonEmpty ?? "."
     }
 
     /// Returns the path under which a file is sent. A file given by `--env-file` may be anywhere, so if necessary it is placed
     /// next to the project's directory.
-    private func uploadPath(of path: String) -> String {
+    private func pathToSendAs(for path: String) -> String {
         isSentWithProject(path)
-            ? pathUnderProjectOrigin(path)
-            : MountRoles.absolutePath("../env" + path.replacing("/", with: "_"), in: project.origin)
+            ? pathViaProjectDirectorySymlink(path)
+            : MountRoleAssigner.absolutePath("../env" + path.replacing("/", with: "_"), in: project.origin)
     }
 
     /// Adds the sources of the workloads' bind mounts to the files to send.
     ///
     /// - Returns: the source paths that are single files, or that refer to the remote host's own files.
-    private mutating func addBindMounts(of workloads: [AppliedWorkload]) -> Set<String> {
+    private mutating func addBindMounts(of workloads: [WorkloadToApply]) -> Set<String> {
         var isReadOnly: [String: Bool] = [:]
         for workload in workloads {
             for volume in workload.configuration.images.flatMap(\.volumes) {
                 guard case .path(let given) = volume.source else { continue }
-                let path: String = MountRoles.absolutePath(given, in: workload.spec.directory)
+                let path: String = MountRoleAssigner.absolutePath(given, in: workload.spec.directory)
                 isReadOnly[path] = isReadOnly[path] != false && volume.isReadOnly
             }
         }
@@ -126,9 +129,9 @@ package struct ProjectSender {
             let status: FileStatus? = FileStatus(path)
             let obstacle: String? = status?.isDirectory == true ? FileArchive.archivingProblem(in: path) : nil
             if status != nil, obstacle == nil {
-                sources.append((isReadOnly[path] == true ? .kept : .seed, path, IgnoredFiles("")))
+                sources.append((isReadOnly[path] == true ? .kept : .seed, path, DockerIgnoreRules("")))
             } else if isReadOnly[path] == true, !isWritten {
-                markUnsent(path, because: obstacle ?? "it doesn't exist here")
+                skipFileWithWarning(path, because: obstacle ?? "it doesn't exist here")
             } else if let obstacle {
                 notes.append("warning: the files of \(path) stay here, since \(obstacle)")
             }
@@ -136,21 +139,21 @@ package struct ProjectSender {
         return Set(isReadOnly.keys.filter { !isSentWithProject($0) || FileStatus($0)?.isDirectory == false })
     }
 
-    private mutating func markUnsent(_ path: String, because reason: String) {
+    private mutating func skipFileWithWarning(_ path: String, because reason: String) {
         unsent.append(path)
         notes.append(
             "warning: \(path) isn't sent, since \(reason); the other host keeps its existing files")
     }
 
-    private mutating func addVariables(of compose: LoadedComposeProject) {
-        project.variables = compose.inputs.usedVariables(usesHome: false)
+    private mutating func addUsedEnvironmentVariables(of compose: LoadedComposeProject) {
+        project.variables = compose.inputs.referencedShellVariables(includingHome: false)
         project.variables["HOME"] = nil
-        for name in ["COMPOSE_PROJECT_NAME", ComposeInputTracker.exportVariable] {
+        for name in ["COMPOSE_PROJECT_NAME", ComposeReaderInputs.exportVariable] {
             project.variables[name] = compose.inputs.shell[name]
         }
     }
 
-    private mutating func addBuildFiles(_ build: ComposeBuild) throws(CommandError) {
+    private mutating func addImageBuildInputs(of build: ComposeBuild) throws(CommandError) {
         var files: [String] = build.directories.values.filter { $0.hasPrefix("/") }
         for case .copy(let path) in build.secrets.values { files.append(path) }
         if build.isLocal {
@@ -162,17 +165,18 @@ package struct ProjectSender {
                 + [".containerignore", ".dockerignore"].map { "\(build.context)/\($0)" }
             let list: [UInt8] = lists.lazy.compactMap { FileBytes.read($0) }.first ?? []
             _ = try relativePath(build.context)
-            sources.append((.context, build.context, IgnoredFiles(String(decoding: list, as: UTF8.self))))
+            sources.append(
+                (.context, build.context, DockerIgnoreRules(String(decoding: list, as: UTF8.self))))
             files += dockerfiles + lists
         }
         for path in files where FileStatus(path) != nil {
             _ = try relativePath(path)
-            sources.append((.context, path, IgnoredFiles("")))
+            sources.append((.context, path, DockerIgnoreRules("")))
         }
     }
 
     /// Removes the initial content of writable bind mounts from the files to send. Only an apply uses that content.
-    package mutating func omitInitialBindContent() { sources.removeAll { $0.part == .seed } }
+    package mutating func omitWritableBindMountContents() { sources.removeAll { $0.part == .seed } }
 
     /// The world-writable bind mounts whose initial content is sent. Release 0.3.0 drops that permission.
     package var worldWritableBinds: [String] {
@@ -182,10 +186,10 @@ package struct ProjectSender {
 
     /// Returns a `DIGEST PATH` line for each sent file that the workload reads or mounts read-only. The lines have the format of
     /// the file `sent` on the receiving host.
-    package func sentFileManifest(of workload: AppliedWorkload) throws(CommandError) -> Set<String> {
+    package func sentFileManifest(of workload: WorkloadToApply) throws(CommandError) -> Set<String> {
         var read = Set(workload.inputFiles)
         for case .path(let path) in workload.configuration.images.flatMap(\.volumes).map(\.source) {
-            read.insert(MountRoles.absolutePath(path, in: workload.spec.directory))
+            read.insert(MountRoleAssigner.absolutePath(path, in: workload.spec.directory))
         }
         var lines: Set<String> = []
         for source in sources where source.part == .kept && read.contains(source.path) {
@@ -209,11 +213,11 @@ package struct ProjectSender {
         // Track the sent paths to avoid sending a file twice: a file that mesh reads may also be part of a writable bind mount's
         // initial content.
         var sent: Set<String> = []
-        for part in [SentProject.FrameKind.kept, .seed, .context] {
+        for part in [SentProjectMetadata.ArchiveFrameKind.kept, .seed, .context] {
             if part == .context { sent = [] }
             var (batch, bytes): ([FileArchive.Entry], Int) = ([], 0)
             for source in sources where source.part == part {
-                guard let top = project.remotePath(of: uploadPath(of: source.path)) else { continue }
+                guard let top = project.remotePath(of: pathToSendAs(for: source.path)) else { continue }
                 try forEachArchiveEntry(source.path, as: top, source.ignored, part) {
                     (entry) throws(CommandError) in
                     guard entry.kind == .directory || sent.insert(entry.path).inserted else { return }
@@ -226,11 +230,12 @@ package struct ProjectSender {
             }
             try send([part.rawValue] + FileArchive(batch).encoded())
         }
-        try send([SentProject.FrameKind.end.rawValue])
+        try send([SentProjectMetadata.ArchiveFrameKind.end.rawValue])
     }
 
     private func forEachArchiveEntry(
-        _ root: String, as top: String, _ ignored: IgnoredFiles, _ part: SentProject.FrameKind,
+        _ root: String, as top: String, _ ignored: DockerIgnoreRules,
+        _ part: SentProjectMetadata.ArchiveFrameKind,
         _ take: (FileArchive.Entry) throws(CommandError) -> Void
     ) throws(CommandError) {
         var open: [String] = [""]

@@ -63,7 +63,7 @@ package struct SOPSFile {
     }
 
     /// Decrypts an env file with the semantics of `sops exec-env`: quotes, `$` and `#` are literal characters, and `\n` is a newline.
-    private func decryptAsLiteralEnvFile() throws(CommandError) -> [UInt8] {
+    private func decryptEnvFileLikeSOPSExecEnv() throws(CommandError) -> [UInt8] {
         var text = ""
         var changed: [String] = []
         for line in String(decoding: try SecretCommandExecutor.output(of: decryptionCommand()), as: UTF8.self)
@@ -93,7 +93,7 @@ package struct SOPSFile {
     /// env file syntax.
     static func decryptEnvFile(_ bytes: [UInt8], at path: String) throws(CommandError) -> [UInt8] {
         let file = SOPSFile(bytes, at: path)
-        if let file, file.format == .dotenv { return try file.decryptAsLiteralEnvFile() }
+        if let file, file.format == .dotenv { return try file.decryptEnvFileLikeSOPSExecEnv() }
         guard let file, [.yaml, .json].contains(file.format) else {
             return try decryptIfNeeded(bytes, at: path)
         }

@@ -7,24 +7,27 @@ import Primitives
 import Workloads
 
 struct FileEmbedder {
-    private let draft: PlanDraft
+    private let draft: ChangePlanBuilder
 
-    init(_ draft: PlanDraft) { self.draft = draft }
+    init(_ draft: ChangePlanBuilder) { self.draft = draft }
 
-    func withFilesAdded(to workload: AppliedWorkload, in scope: DeploymentOrderScope) -> AppliedWorkload {
-        var result: AppliedWorkload =
-            scope == .host ? withFilesEmbeddedForHost(workload) : withFilesEmbeddedForDomain(workload)
+    func embeddingFilesAndPinningImages(of workload: WorkloadToApply, in scope: DeploymentOrderScope)
+        -> WorkloadToApply
+    {
+        var result: WorkloadToApply =
+            scope == .host
+            ? embeddingFilesForStandaloneHost(workload) : embeddingFilesForAnyDomainHost(workload)
         // Pin the image digests in each deployment order, so that a crash or a restart can't change the image.
         result.spec.pinImagesToRecordedDigests()
-        result.spec.fileOrigins = embeddedFileOrigins(
+        result.spec.fileOrigins = originalLocationsOfEmbeddedFiles(
             original: workload, embedded: result,
             on: scope == .host ? "" : draft.facts.domain?.localHostName ?? "")
         return result
     }
 
     /// Returns the original locations of the user's files that were embedded in the spec as volumes.
-    private func embeddedFileOrigins(
-        original applied: AppliedWorkload, embedded carrying: AppliedWorkload, on host: String
+    private func originalLocationsOfEmbeddedFiles(
+        original applied: WorkloadToApply, embedded carrying: WorkloadToApply, on host: String
     )
         -> [EmbeddedFileSource]
     {
@@ -37,7 +40,7 @@ struct FileEmbedder {
                 guard case .named(let name) = carried.source else { continue }
                 var path: String?
                 if case .path(let given) = volume.source {
-                    path = MountRoles.absolutePath(given, in: spec.directory)
+                    path = MountRoleAssigner.absolutePath(given, in: spec.directory)
                 }
                 if case .copy(let file)? = applied.compose?.files.first(where: { $0.name == name })?.content {
                     path = file
@@ -54,29 +57,33 @@ struct FileEmbedder {
 
     /// Embeds the files for a standalone host, which needs only the files that mesh generates. A file with a non-root owner is
     /// embedded only if mesh runs as root, because only root can recreate a file with that owner.
-    private func withFilesEmbeddedForHost(_ applied: AppliedWorkload) -> AppliedWorkload {
-        var workload: AppliedWorkload = applied
+    private func embeddingFilesForStandaloneHost(_ applied: WorkloadToApply) -> WorkloadToApply {
+        var workload: WorkloadToApply = applied
         var room: Int = Limits.carriedBytesMaximum / 16
         for file in applied.compose?.files ?? [] where draft.facts.isRoot || file.owner ?? "0:0" == "0:0" {
-            let found: [EmbeddedFile] = draft.filesAnswer(
+            let found: [EmbeddedFile] = draft.queryFiles(
                 .generatedVolume(applied.spec.qualifiedName(ofVolume: file.name)))
-            if reserveSpace(found, from: &room) { workload.spec.files += found }
+            if deductSizeIfFilesFit(found, fromBudget: &room) { workload.spec.files += found }
         }
         return workload
     }
 
     /// Embeds the files for a domain. Paths that aren't embedded must exist on the workload's host. A named volume with data is
     /// never embedded, even if it is mounted read-only.
-    private func withFilesEmbeddedForDomain(_ applied: AppliedWorkload) -> AppliedWorkload {
-        var workload: AppliedWorkload = applied
+    private func embeddingFilesForAnyDomainHost(_ applied: WorkloadToApply) -> WorkloadToApply {
+        var workload: WorkloadToApply = applied
         workload.spec.paths += workload.configuration.devices.map(\.hostDeviceName)
         guard !workload.configuration.images.isEmpty else { return workload }
         var room: Int = Limits.carriedBytesMaximum
         let generated: Set<String>? = applied.generatedVolumes
         var spec: WorkloadSpec = workload.spec
-        embedFiles(&workload.configuration.image.volumes, generated, of: &spec, &room)
+        embedReadOnlyMounts(
+            &workload.configuration.image.volumes, generatedVolumes: generated, into: &spec,
+            remainingBytes: &room)
         for index in workload.configuration.programs.indices {
-            embedFiles(&workload.configuration.programs[index].image.volumes, generated, of: &spec, &room)
+            embedReadOnlyMounts(
+                &workload.configuration.programs[index].image.volumes, generatedVolumes: generated,
+                into: &spec, remainingBytes: &room)
         }
         workload.spec = spec
         // Only mounts with relative paths depend on the spec's directory. If there are none, reset the directory to `/`.
@@ -91,8 +98,9 @@ struct FileEmbedder {
     ///
     /// - Parameter generated: the names of the volumes that mesh generates (see `GeneratedVolumeNaming`). Nil if the workload was read
     ///   from a deployment order, in which case the volumes' files are already on disk.
-    private func embedFiles(
-        _ volumes: inout [Volume], _ generated: Set<String>?, of spec: inout WorkloadSpec, _ room: inout Int
+    private func embedReadOnlyMounts(
+        _ volumes: inout [Volume], generatedVolumes generated: Set<String>?, into spec: inout WorkloadSpec,
+        remainingBytes room: inout Int
     ) {
         for (index, volume) in volumes.enumerated() {
             switch volume.source {
@@ -104,10 +112,10 @@ struct FileEmbedder {
                     continue
                 }
                 let title: String = spec.qualifiedName(ofVolume: name)
-                let found: [EmbeddedFile] = draft.filesAnswer(
+                let found: [EmbeddedFile] = draft.queryFiles(
                     generated == nil ? .storedVolume(title) : .generatedVolume(title))
                 guard GeneratedVolumeNaming.isGeneratedVolume(named: name, files: found),
-                    reserveSpace(found, from: &room)
+                    deductSizeIfFilesFit(found, fromBudget: &room)
                 else {
                     continue
                 }
@@ -116,12 +124,13 @@ struct FileEmbedder {
             case .path(let path):
                 let whole: String = path.hasPrefix("/") ? path : "\(spec.directory)/\(path)"
                 let stated: Mount? = spec.mounts.first {
-                    $0.target == volume.target && $0.path == MountRoles.absolutePath(path, in: spec.directory)
+                    $0.target == volume.target
+                        && $0.path == MountRoleAssigner.absolutePath(path, in: spec.directory)
                 }
                 // A writable path is never embedded; it is mounted from the host.
                 guard volume.isReadOnly, stated == nil || stated?.role == .carried,
-                    var file = draft.filesAnswer(.file(whole, confinement: stated?.confiningDirectory)).first,
-                    reserveSpace([file], from: &room)
+                    var file = draft.queryFiles(.file(whole, confinement: stated?.confiningDirectory)).first,
+                    deductSizeIfFilesFit([file], fromBudget: &room)
                 else {
                     spec.paths.append(stated?.path ?? whole)
                     continue
@@ -135,7 +144,7 @@ struct FileEmbedder {
     }
 
     /// Subtracts the files' size from the byte budget `room`. Returns false if there are no files, or if they don't fit.
-    private func reserveSpace(_ files: [EmbeddedFile], from room: inout Int) -> Bool {
+    private func deductSizeIfFilesFit(_ files: [EmbeddedFile], fromBudget room: inout Int) -> Bool {
         let size: Int = files.reduce(0) { $0 + $1.content.count }
         guard !files.isEmpty, size <= room else { return false }
         room -= size

@@ -11,10 +11,10 @@ import Placement
 import Workloads
 
 struct NameOwnershipCheck {
-    private let draft: PlanDraft
-    private var facts: DomainFacts { draft.facts }
+    private let draft: ChangePlanBuilder
+    private var facts: PlannerInputFacts { draft.facts }
 
-    init(_ draft: PlanDraft) { self.draft = draft }
+    init(_ draft: ChangePlanBuilder) { self.draft = draft }
 
     func validate(_ applied: [WorkloadSpec]) throws(PlanRefusal) {
         guard let invited = facts.invitedNames else { return }
@@ -36,7 +36,9 @@ struct NameOwnershipCheck {
         }
     }
 
-    private func rejectNamesInUse(_ specs: [WorkloadSpec], by domain: ScopeFacts) throws(PlanRefusal) {
+    private func rejectNamesInUse(_ specs: [WorkloadSpec], by domain: DeploymentScopeFacts)
+        throws(PlanRefusal)
+    {
         let names = Set(specs.map(\.workload))
         let taken: [DeployedWorkloadList.PlacedWorkload] = domain.view.list.works.filter {
             names.contains($0.workload)
@@ -45,7 +47,7 @@ struct NameOwnershipCheck {
         // Look for a workload that must never run twice. Ignore those already deployed on this host, because this command doesn't
         // start them.
         guard let first = specs.first(where: { $0.needsHome && facts.own.orders[$0.workload] == nil }),
-            !draft.boolAnswer(.knowsDomain)
+            !draft.queryBool(.knowsDomain)
         else { return }
         throw .invalid(
             "too few hosts are reachable to rule out that \(first.workload) runs elsewhere; it must never"
@@ -65,12 +67,12 @@ struct NameOwnershipCheck {
             : "; this host also has a local duplicate, which you can remove with mesh rm "
                 + "\(own.joined(separator: " "))"
         return .invalid(
-            "the domain \(works.map { statusDescription(of: $0, hosts) }.joined(separator: ", and ")); nothing was changed",
-            fix: operatorAdvice(of: works, hosts) + rest)
+            "the domain \(works.map { describeWhereDomainRuns($0, hosts: hosts) }.joined(separator: ", and ")); nothing was changed",
+            fix: adviceOnWhereToApply(works, hosts: hosts) + rest)
     }
 
-    private func statusDescription(
-        of work: DeployedWorkloadList.PlacedWorkload, _ hosts: [HostStatusAndLiveness]
+    private func describeWhereDomainRuns(
+        _ work: DeployedWorkloadList.PlacedWorkload, hosts: [HostStatusAndLiveness]
     )
         -> String
     {
@@ -85,8 +87,8 @@ struct NameOwnershipCheck {
     }
 
     /// Returns advice that names a host from which these workloads can be changed.
-    private func operatorAdvice(
-        of works: [DeployedWorkloadList.PlacedWorkload], _ hosts: [HostStatusAndLiveness]
+    private func adviceOnWhereToApply(
+        _ works: [DeployedWorkloadList.PlacedWorkload], hosts: [HostStatusAndLiveness]
     )
         -> String
     {
@@ -95,7 +97,7 @@ struct NameOwnershipCheck {
         }
         let key: String = "give this host an operator key: mesh trust operator-key"
         if let host = able.first(where: \.isAlive) { return "apply it on \(host.hostStatus.host), or \(key)" }
-        if let advice = draft.textAnswer(.managerAdvice) { return advice }
+        if let advice = draft.queryText(.managerAdvice) { return advice }
         guard let host = able.first else { return "apply it on the host that invited this one, or \(key)" }
         return "apply it on \(host.hostStatus.host) once that host is reachable, or \(key)"
     }

@@ -9,23 +9,23 @@ struct ProjectDirectoryArchiver {
     /// refer to it.
     private(set) var new: [String: [WorkloadName]] = [:]
     private var stored: Set<String> = []
-    private let draft: PlanDraft
+    private let draft: ChangePlanBuilder
 
-    init(_ draft: PlanDraft) { self.draft = draft }
+    init(_ draft: ChangePlanBuilder) { self.draft = draft }
 
     /// Attaches an archive to each mount of a read-only project directory. On a standalone host, or for an empty directory, the
     /// mount stays an ordinary bind mount.
-    mutating func attachArchives(
-        _ spec: inout WorkloadSpec, previousSpec current: WorkloadSpec?, in scope: DeploymentOrderScope
+    mutating func attachArchivesToMounts(
+        of spec: inout WorkloadSpec, previousSpec current: WorkloadSpec?, in scope: DeploymentOrderScope
     ) {
         for (index, mount) in spec.mounts.enumerated() where mount.role == .project && scope == .domain {
-            spec.mounts[index].files = archiveReference(
+            spec.mounts[index].files = makeOrReuseArchiveReference(
                 for: mount, in: spec, previous: current?.mount(withSameTargetAs: mount)?.files)
         }
         spec.mounts.removeAll { $0.role == .project && $0.files == nil }
     }
 
-    private mutating func archiveReference(
+    private mutating func makeOrReuseArchiveReference(
         for mount: Mount, in spec: WorkloadSpec, previous current: ArchivedProjectDirectory?
     )
         -> ArchivedProjectDirectory?
@@ -33,7 +33,7 @@ struct ProjectDirectoryArchiver {
         guard let path = mount.path, let here = draft.facts.domain?.localHostName else { return nil }
         let relative = String(path.dropFirst(spec.directory.count + 1))
         let former: ArchivedProjectDirectory? = current?.relativePath == relative ? current : nil
-        let archive: DirectoryArchive? = draft.archive(of: path)
+        let archive: DirectoryArchiveSummary? = draft.queryArchive(of: path)
         // If the directory is missing or empty in this checkout of the project, keep the previously applied files, because a
         // second checkout may simply be incomplete.
         guard let archive, !archive.isEmpty || former?.host == here && former?.path == path else {

@@ -12,24 +12,24 @@ import Primitives
 import Workloads
 
 struct ProjectPlanner {
-    private let draft: PlanDraft
-    private let project: Project
+    private let draft: ChangePlanBuilder
+    private let project: ResolvedProject
     private let options: ApplyOptions
-    private var facts: DomainFacts { draft.facts }
+    private var facts: PlannerInputFacts { draft.facts }
 
-    init(_ draft: PlanDraft, _ project: Project, _ options: ApplyOptions) {
+    init(_ draft: ChangePlanBuilder, _ project: ResolvedProject, _ options: ApplyOptions) {
         self.draft = draft
         self.project = project
         self.options = options
     }
 
     func plan() throws(PlanRefusal) {
-        var workloads: [AppliedWorkload] = project.workloads.filter {
+        var workloads: [WorkloadToApply] = project.workloads.filter {
             options.selection?.contains($0.spec.workload) != false || draft.defect == .ignoresSelection
         }
         let selected: Set<WorkloadName> = Set(workloads.map(\.spec.workload))
         for index in workloads.indices where options.ignoresMissingNeeds {
-            workloads[index].spec.needs = draft.satisfiableDependencies(
+            workloads[index].spec.needs = draft.dependenciesMetOrStarting(
                 workloads[index].spec.needs, starting: selected)
         }
         if options.lifecycle.stopTimeout != nil { try draft.requireStopTimeoutSupport(of: selected.sorted()) }
@@ -37,95 +37,103 @@ struct ProjectPlanner {
             throw .alertsNeedManager
         }
         try NameOwnershipCheck(draft).validate(project.workloads.map(\.spec))
-        try addPreparatoryOperations(workloads)
+        try addOperationsThatRequireReplanning(workloads)
         let kept: [WorkloadSpec] = workloads.map(\.spec).filter {
             options.keepsExisting && currentSpec(of: $0.workload) != nil
         }
         workloads.removeAll { options.keepsExisting && currentSpec(of: $0.spec.workload) != nil }
-        draft.addFileOperations(for: workloads.map(\.spec.workload), in: project)
+        draft.planSecretsConfigsAndBindDirectories(for: workloads.map(\.spec.workload), in: project)
         draft.add(.project(.keepSources))
-        try StaleDirectoryCheck(draft).validateMounts(of: workloads)
-        BindDirectoryRetention(draft, isReceived: project.isReceived).retainDirectories(&workloads)
-        var homes: VolumeHomeAssignments = try findHomes(of: &workloads)
+        try StaleBindDirectoryValidator(draft).rejectStaleBindDirectories(in: workloads)
+        BindMountDirectoryPreserver(draft, isReceived: project.isReceived).keepPreviousDirectories(
+            of: &workloads)
+        var homes: VolumeHomeAssignments = try determineVolumeHomeHosts(of: &workloads)
         guard draft.openQuestions.isEmpty else { return }
 
         let orphans: [WorkloadName] = options.removesOrphans ? project.departed : []
-        try NetworkLinks.linkToDeployedServices(&workloads, excluding: orphans, draft)
+        try SharedNetworkLinker.allowCallsWithDeployedServices(&workloads, excluding: orphans, draft)
         var directories = ProjectDirectoryArchiver(draft)
-        let parts: [ScopedWorkload] = scopedWorkloads(workloads, &directories)
+        let parts: [WorkloadWithOrderScope] = prepareWorkloadsForDeployment(workloads, archiver: &directories)
         guard draft.openQuestions.isEmpty else { return }
         var rollout = Rollout(draft, options)
-        rollout.computeGroupKeys(parts.filter { $0.scope == .domain }.map(\.workload.spec), homes)
+        rollout.computeVolumeGroupKeys(
+            for: parts.filter { $0.scope == .domain }.map(\.workload.spec), homeHosts: homes)
         for spec in StartDependency.sorted(kept, by: { $0 }) {
-            try rollout.addStepsWithDeployedSpec(for: spec, in: scope(of: spec.workload))
+            try rollout.addStepsReusingDeployedSpec(for: spec, in: deploymentScope(of: spec.workload))
         }
-        for part in parts { try rollout.addStep(for: part.workload, in: part.scope, &homes) }
+        for part in parts {
+            try rollout.addWorkloadStep(for: part.workload, in: part.scope, homeHosts: &homes)
+        }
         for scope in DeploymentOrderScope.allCases {
-            try BindEditDeliveryPlanner(draft, scope).planDeliveries(for: rollout.specs(in: scope)) { spec in
+            try BindMountEditPlanner(draft, scope).planEditDeliveries(for: rollout.specs(in: scope)) { spec in
                 project.workloads.first { $0.spec.workload == spec.workload }?.spec.sourceDirectory
             }
         }
 
-        try NetworkLinks(project.workloads.map(\.spec)).addOrders(for: project.neighbours, draft)
+        try SharedNetworkLinker(project.workloads.map(\.spec)).planNetworkRuleUpdates(
+            for: project.neighbours, draft)
         // Send the directories before the deployment orders, because a host rejects a workload whose directory it lacks.
         if !directories.new.isEmpty { draft.add(.offerFiles(directories.new, isForManagers: false)) }
-        let displaced: [WorkloadName] = orphans.filter { hasAddressConflict($0, of: workloads) }
+        let displaced: [WorkloadName] = orphans.filter { holdsPortOrSiteAddress($0, neededBy: workloads) }
         var cleanup: [PlannedOperation] = []
         for operation in try removalOperations(of: displaced) {
             // Defer deleting the secrets and archives of the service that was removed from the file. The service that replaces it
             // may need them, but has no deployment order yet that would prevent their deletion.
             if case .removeFiles = operation { cleanup.append(operation) } else { draft.add(operation) }
         }
-        stopOrphansWriting(to: rollout.newVolumes)
+        stopRemovedServicesWriting(toVolumes: rollout.newVolumes)
         removeUnneededPortRelays(of: parts)
-        rollout.addOperations()
+        rollout.addDeployAndWaitOperationsToPlan()
         let waits: [PlannedOperation] = (options.awaitedNeeds + rollout.dependenciesOfUnchanged).map {
-            .awaitNeed($0, scope(of: $0.workload))
+            .awaitNeed($0, deploymentScope(of: $0.workload))
         }
         if !waits.isEmpty { draft.add(.unlessFailed(nil, subject: nil, waits)) }
-        addFinalOperations(workloads)
+        addPostDeploymentOperations(workloads)
         draft.plan.operations += cleanup
         let rest: [PlannedOperation] = try removalOperations(of: orphans.filter { !displaced.contains($0) })
         if !rest.isEmpty { draft.add(.unlessFailed(nil, subject: nil, rest)) }
     }
 
-    private func scope(of name: WorkloadName) -> DeploymentOrderScope {
-        facts.mayOperate(name) ? .domain : .host
+    private func deploymentScope(of name: WorkloadName) -> DeploymentOrderScope {
+        facts.mayDeployDomainWide(name) ? .domain : .host
     }
 
     private func currentSpec(of name: WorkloadName) -> WorkloadSpec? {
-        facts[scope(of: name)]?.orders[name]?.spec ?? facts.own.orders[name]?.spec
+        facts[deploymentScope(of: name)]?.orders[name]?.spec ?? facts.own.orders[name]?.spec
     }
 
     /// Adds the operations that must run before the deployment, such as joining a domain or importing from Docker. These change
     /// the project or the domain, so each is followed by `planAgain`.
-    private func addPreparatoryOperations(_ workloads: [AppliedWorkload]) throws(PlanRefusal) {
-        func addThenReplan(_ operations: PlannedOperation...) {
+    private func addOperationsThatRequireReplanning(_ workloads: [WorkloadToApply]) throws(PlanRefusal) {
+        func addOperationsThenPlanAgain(_ operations: PlannedOperation...) {
             draft.plan.operations += operations + [.planAgain]
         }
-        if project.isStaged { addThenReplan(.project(.installFiles)) }
-        if facts.couldJoin { addThenReplan(.joinDomain) }
+        if project.isStaged { addOperationsThenPlanAgain(.project(.installFiles)) }
+        if facts.couldJoin { addOperationsThenPlanAgain(.joinDomain) }
         if let docker = options.docker {
-            let move = try DockerImportPlan(docker, started: Set(workloads.map(\.spec.workload)), draft)
-            addThenReplan(.project(.stopDocker(move)), .project(.copyFromDocker(move)))
+            let move = try DockerMigrationPlan(docker, started: Set(workloads.map(\.spec.workload)), draft)
+            addOperationsThenPlanAgain(.project(.stopDocker(move)), .project(.copyFromDocker(move)))
         }
-        if options.invitations > 0 { addThenReplan(.project(.invite(hosts: options.invitations))) }
+        if options.invitations > 0 {
+            addOperationsThenPlanAgain(.project(.invite(hosts: options.invitations)))
+        }
 
-        let operated: [AppliedWorkload] = workloads.filter { facts.mayOperate($0.spec.workload) }
-        noteLocalOnlyWorkloads(workloads.map(\.spec.workload).filter { !facts.mayOperate($0) })
+        let operated: [WorkloadToApply] = workloads.filter { facts.mayDeployDomainWide($0.spec.workload) }
+        addNoteThatWorkloadsRunOnlyHere(
+            workloads.map(\.spec.workload).filter { !facts.mayDeployDomainWide($0) })
         guard !operated.isEmpty else { return }
         let names = Set(operated.map(\.spec.workload))
-        let sharing = WorkloadDomainTransfer(
+        let sharing = StandaloneToDomainMigration(
             names.union(operated.flatMap(\.spec.needs).map(\.workload)), draft)
         if let name = sharing.duplicates.first(where: names.contains) {
             throw .invalid(
                 "this host has a local duplicate of \(name), which the domain also runs; nothing was changed",
                 fix: "remove the duplicate first: mesh rm \(name)")
         }
-        if try sharing.addOperations() { addThenReplan() }
+        if try sharing.addTransferOperationsToPlan() { addOperationsThenPlanAgain() }
     }
 
-    private func noteLocalOnlyWorkloads(_ names: [WorkloadName]) {
+    private func addNoteThatWorkloadsRunOnlyHere(_ names: [WorkloadName]) {
         guard facts.domain != nil, !names.isEmpty else { return }
         guard facts.operatorNames == nil else {
             return draft.plan.notes.append(
@@ -136,26 +144,27 @@ struct ProjectPlanner {
         draft.plan.notes.append(
             "note: this host has no operator key, so the workloads run only here; apply them on a manager"
                 + " to let any host run them")
-        if let advice = draft.textAnswer(.managerAdvice) { draft.plan.notes.append("note: \(advice)") }
+        if let advice = draft.queryText(.managerAdvice) { draft.plan.notes.append("note: \(advice)") }
     }
 
     /// Determines the volumes' home hosts from the current deployment orders and from the origin hosts of bind mounts.
-    private func findHomes(of workloads: inout [AppliedWorkload]) throws(PlanRefusal) -> VolumeHomeAssignments
+    private func determineVolumeHomeHosts(of workloads: inout [WorkloadToApply]) throws(PlanRefusal)
+        -> VolumeHomeAssignments
     {
-        func domainScopedSpecs(of workloads: [AppliedWorkload]) -> [WorkloadSpec] {
-            workloads.filter { facts.mayOperate($0.spec.workload) }.map(\.specWithDataVolumes)
+        func specsDeployedToDomain(of workloads: [WorkloadToApply]) -> [WorkloadSpec] {
+            workloads.filter { facts.mayDeployDomainWide($0.spec.workload) }.map(\.specWithDataVolumes)
         }
         let works: [DeployedWorkloadList.PlacedWorkload] = facts.domain?.view.list.works ?? []
-        let applied: [WorkloadSpec] = domainScopedSpecs(of: workloads)
+        let applied: [WorkloadSpec] = specsDeployedToDomain(of: workloads)
         var homes = VolumeHomeAssignments(standing: works, applied: applied)
         if let domain = facts.domain {
             homes.findProjectGroups(deployedSpecs: draft.domainSpecs, hosts: domain.view.hosts)
         }
         if let domain = facts.domain, applied.contains(where: { !$0.mounts.isEmpty }) {
-            var origins = BindOrigins(domain, applied: applied.map(\.workload), draft)
-            try origins.validateMergedBinds(project.absorbed)
+            var origins = BindMountOriginResolver(domain, applied: applied.map(\.workload), draft)
+            try origins.validateEnclosingBindsKeepData(project.absorbed)
             origins.resolveOrigins(&workloads, &homes)
-            homes.updateAppliedSpecs(domainScopedSpecs(of: workloads))
+            homes.updateAppliedSpecs(specsDeployedToDomain(of: workloads))
         }
         let volumes = Set(applied.flatMap(\.volumes))
         for split in SplitHomeVolume.conflicts(in: works) where volumes.contains(split.volume) {
@@ -165,41 +174,45 @@ struct ProjectPlanner {
     }
 
     /// A workload or its port relay, with the scope of its deployment order.
-    private struct ScopedWorkload {
-        let workload: AppliedWorkload
+    private struct WorkloadWithOrderScope {
+        let workload: WorkloadToApply
         let scope: DeploymentOrderScope
     }
 
-    private func scopedWorkloads(
-        _ workloads: [AppliedWorkload], _ directories: inout ProjectDirectoryArchiver
+    private func prepareWorkloadsForDeployment(
+        _ workloads: [WorkloadToApply], archiver directories: inout ProjectDirectoryArchiver
     )
-        -> [ScopedWorkload]
+        -> [WorkloadWithOrderScope]
     {
-        var keys = BackupKeyChoice(applied: workloads.map(\.spec), draft)
-        var addresses = InstanceAddressChoice(applied: workloads.map(\.spec), draft)
-        var parts: [ScopedWorkload] = []
+        var keys = BackupKeyAssigner(applied: workloads.map(\.spec), draft)
+        var addresses = InstanceAddressingPlanner(applied: workloads.map(\.spec), draft)
+        var parts: [WorkloadWithOrderScope] = []
         for var workload in StartDependency.sorted(workloads, by: \.spec) {
-            let scope: DeploymentOrderScope = scope(of: workload.spec.workload)
+            let scope: DeploymentOrderScope = deploymentScope(of: workload.spec.workload)
             let current: WorkloadSpec? = currentSpec(of: workload.spec.workload)
-            keys.assignKey(&workload.spec, previousSpec: current)
-            directories.attachArchives(&workload.spec, previousSpec: current, in: scope)
-            addresses.assignAddressing(&workload, previousSpec: current, in: scope)
-            let carrying: AppliedWorkload = FileEmbedder(draft).withFilesAdded(to: workload, in: scope)
-            parts += PortPublishing(scope: scope, draft: draft).splitOffPortRelay(carrying, after: current)
-                .map {
-                    ScopedWorkload(workload: $0, scope: scope)
-                }
+            keys.assignBackupKeyID(to: &workload.spec, previousSpec: current)
+            directories.attachArchivesToMounts(of: &workload.spec, previousSpec: current, in: scope)
+            addresses.assignSharedOrInstanceAddresses(to: &workload, previousSpec: current, in: scope)
+            let carrying: WorkloadToApply = FileEmbedder(draft).embeddingFilesAndPinningImages(
+                of: workload, in: scope)
+            parts += PortPublishingPlanner(scope: scope, draft: draft).workloadAndPortRelayToDeploy(
+                for: carrying, replacing: current
+            )
+            .map {
+                WorkloadWithOrderScope(workload: $0, scope: scope)
+            }
         }
         return parts
     }
 
     /// Stops services that were removed from the file if a new service uses their volumes. Otherwise the old and new instances of
     /// a renamed service would write to the same data.
-    private func stopOrphansWriting(to taken: Set<String>) {
+    private func stopRemovedServicesWriting(toVolumes taken: Set<String>) {
         for scope in DeploymentOrderScope.allCases where !taken.isEmpty {
-            var orders: [PlannedOrder] = []
-            for name in project.departed where scope == .host || facts.mayOperate(name) {
-                guard case .run(let spec, false, let turn)? = draft.plannedSubject(of: name, in: scope) else {
+            var orders: [PlannedDeploymentOrder] = []
+            for name in project.departed where scope == .host || facts.mayDeployDomainWide(name) {
+                guard case .run(let spec, false, let turn)? = draft.plannedOrderSubject(of: name, in: scope)
+                else {
                     continue
                 }
                 let written: [String] =
@@ -215,32 +228,34 @@ struct ProjectPlanner {
                     continue
                 }
                 let cause: String = "it is no longer in the file, and a new service uses \(volume)"
-                orders.append(PlannedOrder(name, .run(spec, isStopped: true, turn: turn), because: cause))
+                orders.append(
+                    PlannedDeploymentOrder(name, .run(spec, isStopped: true, turn: turn), because: cause))
                 draft.plan.notes.append("note: \(name) is stopped, since \(cause)")
             }
-            draft.addOrders(orders, in: scope)
+            draft.addDeploymentOrders(orders, in: scope)
             if !orders.isEmpty { draft.add(.awaitEnd(orders.map(\.name), scope)) }
         }
     }
 
     /// Removes the port relays of workloads that no longer publish ports, or that now open their ports directly.
-    private func removeUnneededPortRelays(of parts: [ScopedWorkload]) {
+    private func removeUnneededPortRelays(of parts: [WorkloadWithOrderScope]) {
         let kept = Set(parts.map(\.workload.spec.workload))
         for scope in DeploymentOrderScope.allCases {
             let relays: [WorkloadName] = parts.filter {
                 $0.scope == scope && $0.workload.spec.published.isEmpty
             }
             .map(\.workload.spec.workload.portRelay)
-            .filter { !kept.contains($0) && draft.plannedSubject(of: $0, in: scope) != nil }
-            draft.addOrders(
-                relays.map { PlannedOrder($0, .remove($0), because: "no port needs it") }, in: scope)
+            .filter { !kept.contains($0) && draft.plannedOrderSubject(of: $0, in: scope) != nil }
+            draft.addDeploymentOrders(
+                relays.map { PlannedDeploymentOrder($0, .remove($0), because: "no port needs it") }, in: scope
+            )
             if !relays.isEmpty { draft.add(.awaitEnd(relays, scope)) }
         }
     }
 
-    private func addFinalOperations(_ workloads: [AppliedWorkload]) {
+    private func addPostDeploymentOperations(_ workloads: [WorkloadToApply]) {
         var sources: [String: [WorkloadName]] = [:]
-        for spec in workloads.map(\.spec) where scope(of: spec.workload) == .domain {
+        for spec in workloads.map(\.spec) where deploymentScope(of: spec.workload) == .domain {
             guard let digest = spec.appliedSource?.digest,
                 digest != currentSpec(of: spec.workload)?.appliedSource?.digest
             else { continue }
@@ -257,8 +272,8 @@ struct ProjectPlanner {
 
     private func removalOperations(of orphans: [WorkloadName]) throws(PlanRefusal) -> [PlannedOperation] {
         guard !orphans.isEmpty else { return [] }
-        return try draft.captureOperations { () throws(PlanRefusal) in
-            try LifecyclePlanner(draft, options.lifecycle).planDown(orphans, volumes: [])
+        return try draft.extractOperationsAdded { () throws(PlanRefusal) in
+            try LifecyclePlanner(draft, options.lifecycle).planDownCommand(orphans, removingVolumes: [])
         }.map { operation in
             // Report the removal of these services on standard error, because scripts parse standard output and expect only the
             // services that are in the file.
@@ -268,25 +283,27 @@ struct ProjectPlanner {
     }
 
     /// Returns whether an orphaned service holds a port or site address that one of the applied workloads needs.
-    private func hasAddressConflict(_ orphan: WorkloadName, of workloads: [AppliedWorkload]) -> Bool {
-        func claims(_ sites: [WebsiteConfiguration], _ lines: [PortPublication]) -> [PortOrSiteClaim] {
+    private func holdsPortOrSiteAddress(_ orphan: WorkloadName, neededBy workloads: [WorkloadToApply]) -> Bool
+    {
+        func ingressClaims(_ sites: [WebsiteConfiguration], _ lines: [PortPublication]) -> [PortOrSiteClaim] {
             lines.map { .published($0.port) } + sites.flatMap { $0.names.map($0.claimOnSiteAddress) }
         }
-        let wanted = Set(workloads.flatMap { claims($0.spec.placement.sites, $0.configuration.publish) })
+        let wanted = Set(
+            workloads.flatMap { ingressClaims($0.spec.placement.sites, $0.configuration.publish) })
         return [orphan, orphan.portRelay].compactMap(currentSpec).contains { spec in
             let lines: [PortPublication] = spec.published + (spec.configurationWithoutPeers?.publish ?? [])
-            return !wanted.isDisjoint(with: claims(spec.placement.sites, lines))
+            return !wanted.isDisjoint(with: ingressClaims(spec.placement.sites, lines))
         }
     }
 }
 
-extension PlanDraft {
+extension ChangePlanBuilder {
     /// Plans writing secrets and configs, and creating the missing directories of bind mounts. A directory that a deployment
     /// order already refers to isn't created, because its data may be on another host.
-    func addFileOperations(for names: [WorkloadName], in project: Project) {
+    func planSecretsConfigsAndBindDirectories(for names: [WorkloadName], in project: ResolvedProject) {
         add(.project(.writeFiles(names)))
         let missing: [String] = names.flatMap { project.bindDirectories[$0] ?? [] }.filter {
-            state(of: $0) == .missing(isCreatable: true)
+            plannedPathState(of: $0) == .missing(isCreatable: true)
         }
         let ordered: Set<String> = missing.isEmpty ? [] : Set(facts.specs.flatMap(\.paths))
         for path in missing where !ordered.contains(path) { planDirectoryCreation(path) }

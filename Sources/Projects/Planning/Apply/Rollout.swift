@@ -9,7 +9,7 @@ import Primitives
 import Workloads
 
 struct Rollout {
-    private struct Step {
+    private struct WorkloadStep {
         let scope: DeploymentOrderScope
         @Boxed private(set) var spec: WorkloadSpec
         let turn: UInt64
@@ -32,8 +32,8 @@ struct Rollout {
         var name: WorkloadName { spec.workload }
         var isPortRelay: Bool { IdentityPattern.meshOwn.matches(name) }
 
-        var order: PlannedOrder {
-            var order = PlannedOrder(
+        var order: PlannedDeploymentOrder {
+            var order = PlannedDeploymentOrder(
                 name, .run(spec, isStopped: isStopped, turn: turn), because: change.cause)
             (order.stopTimeout, order.isUnstarted) = (stopTimeout, isUnstarted)
             if let fallback { order.former = .fallback(fallback) }
@@ -41,16 +41,16 @@ struct Rollout {
         }
     }
 
-    private let draft: PlanDraft
+    private let draft: ChangePlanBuilder
     private let options: ApplyOptions
-    private var steps: [Step] = []
+    private var steps: [WorkloadStep] = []
     private var groupKeys: [WorkloadName: String] = [:]
     /// The timestamp with which workloads claim new ports and site names. To tolerate clock skew, the timestamp is later than
     /// that of every claim that this host knows of.
     private let claimTime: UInt64
-    private var facts: DomainFacts { draft.facts }
+    private var facts: PlannerInputFacts { draft.facts }
 
-    init(_ draft: PlanDraft, _ options: ApplyOptions = ApplyOptions()) {
+    init(_ draft: ChangePlanBuilder, _ options: ApplyOptions = ApplyOptions()) {
         self.draft = draft
         self.options = options
         claimTime = (draft.facts.domain?.view.list.works ?? []).flatMap(\.placement.claims.values)
@@ -80,36 +80,41 @@ struct Rollout {
 
     /// Computes the key that identifies each workload's volume group. The key depends on the home hosts of the whole project, so
     /// this function first makes a trial choice of home hosts, on copies of the specs.
-    mutating func computeGroupKeys(_ applied: [WorkloadSpec], _ homes: VolumeHomeAssignments) {
+    mutating func computeVolumeGroupKeys(for applied: [WorkloadSpec], homeHosts homes: VolumeHomeAssignments)
+    {
         var (specs, trial): ([WorkloadSpec], VolumeHomeAssignments) = (applied, homes)
         for index in specs.indices
         where specs[index].placement.data.isProtected || !specs[index].volumes.isEmpty {
-            try? assignHomeHost(
-                of: &specs[index], after: draft.spec(of: specs[index].workload, in: .domain), &trial)
+            try? assignVolumeHomeHost(
+                to: &specs[index], previousSpec: draft.spec(of: specs[index].workload, in: .domain),
+                homeHosts: &trial)
         }
-        groupKeys = draft.volumeGroupKeys(with: specs)
+        groupKeys = draft.volumeGroupKeys(afterApplying: specs)
     }
 
-    mutating func addStep(
-        for applied: AppliedWorkload, in scope: DeploymentOrderScope, _ homes: inout VolumeHomeAssignments
+    mutating func addWorkloadStep(
+        for applied: WorkloadToApply, in scope: DeploymentOrderScope,
+        homeHosts homes: inout VolumeHomeAssignments
     )
         throws(PlanRefusal)
     {
-        var workload: AppliedWorkload = applied
-        let current: PlacementOrder.DeploymentAction? = draft.plannedSubject(
+        var workload: WorkloadToApply = applied
+        let current: PlacementOrder.DeploymentAction? = draft.plannedOrderSubject(
             of: applied.spec.workload, in: scope)
         let old: WorkloadSpec? = current?.spec
         let isStopped: Bool = current?.isStopped == true
         let before: WorkloadConfiguration? = old.flatMap(draft.configuration)
         if scope == .domain {
-            try assignHomeHost(of: &workload.spec, after: old, &homes)
-            if let old, let before, !old.compiled.isEmpty { workload.keepDeployedPaths(of: old, before) }
+            try assignVolumeHomeHost(to: &workload.spec, previousSpec: old, homeHosts: &homes)
+            if let old, let before, !old.compiled.isEmpty {
+                workload.preserveDeployedMountPaths(from: old, configuration: before)
+            }
         }
-        carryOverSettings(of: &workload, after: old, wasStopped: isStopped, in: scope)
+        carryOverDeploymentSettings(to: &workload, previousSpec: old, wasStopped: isStopped, in: scope)
 
         var change = SpecChange(from: old, before, to: workload)
         if draft.defect == .restartsUnchanged, change == .none { change = .restart(["its config"]) }
-        var spec: WorkloadSpec = workload.spec(continuing: change.needsStart ? nil : old)
+        var spec: WorkloadSpec = workload.specWithEmbeddedConfig(runningSpec: change.needsStart ? nil : old)
         try draft.requireEnforceableHTTPRules(of: spec, plannedSpecs: specs(in: scope), in: scope)
         // A change of the `init` setting or of the instance addresses doesn't change the spec's version by itself. In that case,
         // add a new salt to the spec to force a new version.
@@ -118,9 +123,10 @@ struct Rollout {
                 $0.runsAsProcessOne != spec.runsAsProcessOne || spec.hasDifferentInstanceAddresses(from: $0)
             }
             ?? false
-        if scope == .domain || needsSalt, change.needsStart { spec = draft.salted(spec) }
+        if scope == .domain || needsSalt, change.needsStart { spec = draft.addingSaltIfMissing(to: spec) }
 
-        var step: Step = self.makeStep(to: spec, change, currentOrder: current, in: scope)
+        var step: WorkloadStep = self.makeWorkloadStep(
+            newSpec: spec, change: change, currentOrder: current, in: scope)
         step.hasOrigin = applied.spec.mounts.contains { $0.origin?.host.isEmpty == false }
         // StatefulSet members restart one at a time, but only those that are running. A member that is down needn't wait, and the
         // other members may be unable to become ready without it.
@@ -130,38 +136,39 @@ struct Rollout {
 
     /// Adds steps that start a workload with its currently deployed spec, updating only the instance count and the dependencies
     /// from its file.
-    mutating func addStepsWithDeployedSpec(for applied: WorkloadSpec, in scope: DeploymentOrderScope)
+    mutating func addStepsReusingDeployedSpec(for applied: WorkloadSpec, in scope: DeploymentOrderScope)
         throws(PlanRefusal)
     {
         for name in [applied.workload, applied.workload.portRelay] {
-            guard let current = draft.plannedSubject(of: name, in: scope), var spec = current.spec else {
+            guard let current = draft.plannedOrderSubject(of: name, in: scope), var spec = current.spec else {
                 continue
             }
             if name == applied.workload {
                 (spec.placement.count, spec.needs) = (applied.placement.count, applied.needs)
                 if current.isStopped, options.starts {
-                    spec = try EmbeddedFileRefresher(draft, scope, checkout: nil).specWithRefreshedFiles(spec)
+                    spec = try DeployedFileRefresher(draft, scope, checkout: nil).specWithRefreshedFiles(spec)
                 }
             }
             if current.isStopped {
                 spec.updateIngressClaimTimes(after: spec, wasStopped: true, at: claimTime)
             }
-            steps.append(makeStep(to: spec, .none, currentOrder: current, in: scope))
+            steps.append(makeWorkloadStep(newSpec: spec, change: .none, currentOrder: current, in: scope))
         }
     }
 
-    private func makeStep(
-        to spec: WorkloadSpec, _ change: SpecChange, currentOrder current: PlacementOrder.DeploymentAction?,
+    private func makeWorkloadStep(
+        newSpec spec: WorkloadSpec, change: SpecChange,
+        currentOrder current: PlacementOrder.DeploymentAction?,
         in scope: DeploymentOrderScope
-    ) -> Step {
+    ) -> WorkloadStep {
         var (old, isStopped, turn): (WorkloadSpec?, Bool, UInt64) = (nil, false, 0)
         if case .run(let spec, let stopped, let last)? = current {
             (old, isStopped, turn) = (spec, stopped, last)
         }
         let goesOn: Bool = !change.needsStart && !isStopped
-        let hasEnded: Bool = goesOn && hasEndedInstance(of: spec, in: scope)
+        let hasEnded: Bool = goesOn && hasExitedInstanceToRestart(of: spec, in: scope)
         let follows: Bool =
-            goesOn && !hasEnded && options.follows[spec.workload]?.contains(where: isReplaced) == true
+            goesOn && !hasEnded && options.follows[spec.workload]?.contains(where: replacesInstances) == true
         // To run a stopped job again, increase its run number (`turn`). The domain remembers a job's run even after a stop,
         // because a job is also stopped when its data moves.
         let repeatsRun: Bool =
@@ -172,12 +179,12 @@ struct Rollout {
             scope == .domain || options.lifecycle.followsCompose && spec.placement.count == .number(1)
         if options.starts, repeatsRun || follows || hasEnded && needsTurn { turn += 1 }
 
-        var step = Step(scope: scope, spec: spec, turn: turn, change: change)
+        var step = WorkloadStep(scope: scope, spec: spec, turn: turn, change: change)
         step.isSame =
             change == .none && !isStopped && !hasEnded && !follows
             && facts[scope]?.orphans.contains(spec.workload) != true
             && old?.placement == spec.placement && old?.mounts == spec.mounts
-        step.needsOrder = !step.isSame || needsOrderDespiteSameSpec(step, currentOrder: current)
+        step.needsOrder = !step.isSame || mustRedeployDespiteSameSpec(step, currentOrder: current)
         if draft.defect == .previewsCrashedAsSame, hasEnded { step.isSame = true }
         if old != nil, change.needsStart || follows { step.stopTimeout = options.lifecycle.stopTimeout }
         if !options.starts {
@@ -185,12 +192,12 @@ struct Rollout {
             step.isUnstarted = change.needsStart || facts[scope]?.orders[spec.workload]?.isUnstarted == true
             step.needsOrder = change != .none || follows || old?.placement.count != spec.placement.count
         } else if let old, change.needsStart, !step.isPortRelay {
-            step.fallback = fallbackOrder(for: step, previousSpec: old)
+            step.fallback = deploymentToRestoreOnFailure(for: step, previousSpec: old)
         }
         return step
     }
 
-    private func isReplaced(_ name: WorkloadName) -> Bool {
+    private func replacesInstances(of name: WorkloadName) -> Bool {
         guard let step = steps.first(where: { $0.name == name }) else { return false }
         guard case .restart(let keys) = step.change else {
             return step.change == .new && options.recreated.contains(name)
@@ -201,8 +208,9 @@ struct Rollout {
             || facts[step.scope]?.orders[name]?.spec.map(step.spec.hasDifferentInstanceAddresses) != true
     }
 
-    private func assignHomeHost(
-        of spec: inout WorkloadSpec, after old: WorkloadSpec?, _ homes: inout VolumeHomeAssignments
+    private func assignVolumeHomeHost(
+        to spec: inout WorkloadSpec, previousSpec old: WorkloadSpec?,
+        homeHosts homes: inout VolumeHomeAssignments
     )
         throws(PlanRefusal)
     {
@@ -217,12 +225,12 @@ struct Rollout {
             }
         }
         if let key = groupKeys[spec.workload] { spec.placement.data.group = key }
-        BindOrigins.defaultOriginsToHome(&spec)
+        BindMountOriginResolver.setOriginHostsToHomeHost(in: &spec)
     }
 
     /// Carries over the settings that depend on the workload's previous deployment.
-    private func carryOverSettings(
-        of workload: inout AppliedWorkload, after old: WorkloadSpec?, wasStopped: Bool,
+    private func carryOverDeploymentSettings(
+        to workload: inout WorkloadToApply, previousSpec old: WorkloadSpec?, wasStopped: Bool,
         in scope: DeploymentOrderScope
     ) {
         // Don't infer that a workload with data volumes is a job: a database may also set `restart: "no"`, and has to run
@@ -237,7 +245,7 @@ struct Rollout {
         }
         workload.spec.hasPrivateAddresses = old?.hasPrivateAddresses ?? true
         if workload.spec.hasInit == nil, !workload.configuration.images.isEmpty,
-            !keepsInitProcess(old, in: scope)
+            !shouldKeepLegacyInitProcess(previousSpec: old, in: scope)
         {
             workload.spec.hasInit = false
         }
@@ -245,26 +253,28 @@ struct Rollout {
 
     /// Returns whether a service that an earlier release started should keep running under an init process. The service keeps its
     /// init process unless it fails to start that way, as a service that uses s6-overlay does.
-    private func keepsInitProcess(_ former: WorkloadSpec?, in scope: DeploymentOrderScope) -> Bool {
+    private func shouldKeepLegacyInitProcess(
+        previousSpec former: WorkloadSpec?, in scope: DeploymentOrderScope
+    ) -> Bool {
         guard let former, former.hasInit == nil, former.configurationWithoutPeers?.images.isEmpty != true
         else {
             return false
         }
         guard !former.job.isDeclared, !former.schedule.isSet else { return true }
         return facts[scope]?.placer.isRunningStablyIfKnown(former.workload, in: scope)
-            ?? draft.boolAnswer(.lasts(former.workload, scope))
+            ?? draft.queryBool(.lasts(former.workload, scope))
     }
 
     /// Returns whether the workload has an exited instance that should be started again. A standalone host reruns a job at each
     /// apply, as docker compose does. A domain reruns a job only once per change.
-    private func hasEndedInstance(of spec: WorkloadSpec, in scope: DeploymentOrderScope) -> Bool {
+    private func hasExitedInstanceToRestart(of spec: WorkloadSpec, in scope: DeploymentOrderScope) -> Bool {
         if draft.defect == .leavesCrashedInDomain, scope == .domain { return false }
-        return facts[scope]?.hasExitedInstance(
+        return facts[scope]?.hasExitedInstanceNotRestarting(
             of: spec, includesJobs: scope == .host || options.lifecycle.followsCompose) == true
     }
 
-    private func needsOrderDespiteSameSpec(
-        _ step: Step, currentOrder current: PlacementOrder.DeploymentAction?
+    private func mustRedeployDespiteSameSpec(
+        _ step: WorkloadStep, currentOrder current: PlacementOrder.DeploymentAction?
     )
         -> Bool
     {
@@ -281,12 +291,15 @@ struct Rollout {
         return old.appliedSource != spec.appliedSource || old.imageOrigins != spec.imageOrigins
             || old.job != spec.job || old.hasInit != spec.hasInit || old.addressing != spec.addressing
             || old.needs != spec.needs || old.composeOrigin != spec.composeOrigin
-            || old.environment != spec.environment || hasSourcePathChanged(from: old, to: spec)
+            || old.environment != spec.environment
+            || wasAppliedFromDifferentPath(previousSpec: old, newSpec: spec)
     }
 
     /// Returns whether this host previously applied the files from a different path. Identical files applied on another host
     /// don't count as a move.
-    private func hasSourcePathChanged(from old: WorkloadSpec, to spec: WorkloadSpec) -> Bool {
+    private func wasAppliedFromDifferentPath(previousSpec old: WorkloadSpec, newSpec spec: WorkloadSpec)
+        -> Bool
+    {
         let here: String? = facts.domain?.localHostName
         return old.source != spec.source && old.appliedSource?.host == here
             || old.fileOrigins != spec.fileOrigins && old.fileOrigins.allSatisfy { $0.host == here }
@@ -297,7 +310,8 @@ struct Rollout {
     /// - A scheduled job: its previous version would run again and count as completed.
     /// - A previous spec with `frozenVolumes`: an earlier release would overwrite the volumes' data with the files embedded in
     ///   that spec.
-    private func fallbackOrder(for step: Step, previousSpec former: WorkloadSpec) -> PlacementOrder
+    private func deploymentToRestoreOnFailure(for step: WorkloadStep, previousSpec former: WorkloadSpec)
+        -> PlacementOrder
         .DeploymentAction?
     {
         guard !former.isOutline, !former.schedule.isSet, !step.spec.schedule.isSet,
@@ -311,7 +325,7 @@ struct Rollout {
         // deployments need this: deployments to the domain always pin their images.
         if step.scope == .host, old.images.differs(from: step.spec.images) {
             let isStored: Bool = old.imageNames.allSatisfy { name in
-                old.images[name].map { draft.boolAnswer(.hasImage(name, digest: $0)) } == true
+                old.images[name].map { draft.queryBool(.hasImage(name, digest: $0)) } == true
             }
             guard isStored else { return nil }
             old.statedLaunchVersion = old.launchVersion
@@ -322,7 +336,7 @@ struct Rollout {
 
     // MARK: Operations
 
-    func addOperations() {
+    func addDeployAndWaitOperationsToPlan() {
         // If a workload publishes its ports through the gateway, don't wait for its port relay (the older way to publish ports).
         // That relay runs only on hosts of earlier releases.
         let idle = Set(steps.filter { !$0.spec.published.isEmpty }.map(\.name.portRelay))
@@ -331,8 +345,8 @@ struct Rollout {
         // workload has released the port.
         for part in [steps.filter { !$0.isPortRelay }, steps.filter(\.isPortRelay)] {
             for scope in DeploymentOrderScope.allCases {
-                let due: [Step] = part.filter { $0.scope == scope && $0.set == nil && $0.needsOrder }
-                draft.addOrders(due.map(\.order), in: scope)
+                let due: [WorkloadStep] = part.filter { $0.scope == scope && $0.set == nil && $0.needsOrder }
+                draft.addDeploymentOrders(due.map(\.order), in: scope)
             }
             var members: [String: [WorkloadName]] = [:]
             for step in part where !options.starts {
@@ -345,12 +359,13 @@ struct Rollout {
                             : OutcomeText("already exists", json: "exists")))
             }
             for step in part where !idle.contains(step.name) && options.starts {
-                let wait: PlannedOperation = .awaitState(awaitedState(step, movable: movable))
+                let wait: PlannedOperation = .awaitState(
+                    stateToWaitFor(after: step, movableWorkloads: movable))
                 guard let set = step.set else {
                     draft.add(wait)
                     continue
                 }
-                draft.addOrders([step.order], in: step.scope)
+                draft.addDeploymentOrders([step.order], in: step.scope)
                 let order: PlannedOperation = draft.plan.operations.removeLast()
                 draft.add(.unlessFailed(members[set] ?? [], subject: step.name, [order, wait]))
                 members[set, default: []].append(step.name)
@@ -358,8 +373,10 @@ struct Rollout {
         }
     }
 
-    private func awaitedState(_ step: Step, movable: Set<WorkloadName>) -> AwaitedState {
-        var state = AwaitedState(step.name, step.scope, .applied(step.change, isSame: step.isSame))
+    private func stateToWaitFor(after step: WorkloadStep, movableWorkloads movable: Set<WorkloadName>)
+        -> WorkloadStartWait
+    {
+        var state = WorkloadStartWait(step.name, step.scope, .applied(step.change, isSame: step.isSame))
         state.version =
             step.isSame && step.scope == .domain ? nil : step.spec.versionHash(restartCount: step.turn)
         state.isChange =
@@ -368,11 +385,11 @@ struct Rollout {
         state.endsFallback = step.fallback != nil
         state.hasOtherFiles = !draft.volumesWithOtherFiles.isDisjoint(with: step.spec.volumes)
         if draft.defect != .skipsHealthWait {
-            state.applyOptions(
-                options.lifecycle, for: step.spec,
+            state.configureWait(
+                from: options.lifecycle, for: step.spec,
                 possibleDependents: options.lifecycle.followsCompose ? steps.map(\.spec) : [])
         }
-        draft.acceptReplacedDirectories(of: step.spec, for: &state)
+        draft.allowStartWithReplacedDirectories(of: step.spec, in: &state)
         if movable.contains(step.name), !step.spec.placement.home.isEmpty { state.movable = movable }
         return state
     }
@@ -380,28 +397,32 @@ struct Rollout {
     // MARK: Image updates and home host changes
 
     /// Replaces the specs of running workloads with specs that have newer images.
-    static func planImageUpdate(_ specs: [WorkloadSpec], in scope: DeploymentOrderScope, _ draft: PlanDraft) {
+    static func planImageUpdate(
+        _ specs: [WorkloadSpec], in scope: DeploymentOrderScope, _ draft: ChangePlanBuilder
+    ) {
         var rollout = Rollout(draft)
         for spec in StartDependency.sorted(specs, by: { $0 }) {
-            guard case .run(let old, false, let turn)? = draft.plannedSubject(of: spec.workload, in: scope)
+            guard
+                case .run(let old, false, let turn)? = draft.plannedOrderSubject(of: spec.workload, in: scope)
             else {
                 continue
             }
-            var step = Step(scope: scope, spec: spec, turn: turn, change: .restart(["its image"]))
-            step.fallback = rollout.fallbackOrder(for: step, previousSpec: old)
+            var step = WorkloadStep(scope: scope, spec: spec, turn: turn, change: .restart(["its image"]))
+            step.fallback = rollout.deploymentToRestoreOnFailure(for: step, previousSpec: old)
             rollout.steps.append(step)
         }
         // Don't retry after a conflict with another command. These specs were derived from the old deployment orders, so a retry
         // would undo that command's change.
         draft.plan.mayRepeat = false
-        rollout.addOperations()
+        rollout.addDeployAndWaitOperationsToPlan()
     }
 
     /// Chooses a new home host for a workload's volume group if the current home host refuses to run the workload. A workload
     /// that must never run twice is offered to only one host.
-    static func planHomeHostChange(
-        _ name: WorkloadName, movable: Set<WorkloadName>, refusingHosts refused: Set<String>,
-        _ draft: PlanDraft
+    static func planNewHomeHostIfRefused(
+        for name: WorkloadName, movableWorkloads movable: Set<WorkloadName>,
+        refusingHosts refused: Set<String>,
+        draft: ChangePlanBuilder
     ) {
         guard let domain = draft.facts.domain else { return }
         let members: [VolumeGroup.Member] = domain.view.list.works.compactMap { work in
@@ -410,7 +431,7 @@ struct Rollout {
             else { return nil }
             return VolumeGroup.Member(spec: spec, isStopped: isStopped, turn: turn)
         }
-        func nextHome(of group: VolumeGroup) -> String? {
+        func replacementHomeHost(of group: VolumeGroup) -> String? {
             guard group.workloads.contains(name.description),
                 group.members.allSatisfy({ movable.contains($0.spec.workload) }),
                 domain.placer.placementReports(for: name).contains(where: {
@@ -426,18 +447,20 @@ struct Rollout {
         let groups: [VolumeGroup] =
             VolumeGroup.groups(of: members) + VolumeGroup.volumeSharingSubgroups(of: members)
         guard
-            let (group, next) = groups.lazy.compactMap({ group in nextHome(of: group).map { (group, $0) } })
-                .first
+            let (group, next) = groups.lazy.compactMap({ group in
+                replacementHomeHost(of: group).map { (group, $0) }
+            })
+            .first
         else { return }
-        let orders: [PlannedOrder] = group.members.map { member in
+        let orders: [PlannedDeploymentOrder] = group.members.map { member in
             var spec: WorkloadSpec = member.spec
             spec.setHome(to: next, knownHosts: domain.view.hosts)
-            BindOrigins.defaultOriginsToHome(&spec, after: group.home)
-            return PlannedOrder(
+            BindMountOriginResolver.setOriginHostsToHomeHost(in: &spec, replacing: group.home)
+            return PlannedDeploymentOrder(
                 spec.workload, .run(spec, isStopped: false, turn: member.turn),
                 because: "rejected by its home host"
             )
         }
-        draft.addOrders(orders, in: .domain, isAtomic: true)
+        draft.addDeploymentOrders(orders, in: .domain, isAtomic: true)
     }
 }

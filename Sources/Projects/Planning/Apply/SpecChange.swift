@@ -15,7 +15,7 @@ package enum SpecChange: Equatable {
     case restart([String])
 
     /// - Parameter before: the old spec's config; nil if it can't be read.
-    init(from old: WorkloadSpec?, _ before: WorkloadConfiguration?, to new: AppliedWorkload) {
+    init(from old: WorkloadSpec?, _ before: WorkloadConfiguration?, to new: WorkloadToApply) {
         guard let old else {
             self = .new
             return

@@ -4,26 +4,28 @@
 import Applications
 import Workloads
 
-extension AppliedWorkload {
-    mutating func keepDeployedPaths(of standing: WorkloadSpec, _ standingConfiguration: WorkloadConfiguration)
-    {
+extension WorkloadToApply {
+    mutating func preserveDeployedMountPaths(
+        from standing: WorkloadSpec, configuration standingConfiguration: WorkloadConfiguration
+    ) {
         let before: [(program: String, image: ImageSettings)] = standingConfiguration.programImages
         let leader: String? = configuration.primaryProgram?.name
         func deployedVolumes(_ program: String) -> [Volume] {
             before.first { $0.program == program }?.image.volumes ?? []
         }
         configuration.image.volumes = configuration.image.volumes.map {
-            withDeployedPath($0, of: "", deployedVolumes: deployedVolumes(""), standing)
+            substituteDeployedPathIfEquivalent($0, of: "", deployedVolumes: deployedVolumes(""), standing)
         }
         for (index, program) in configuration.programs.enumerated() {
             let name: String = program.name == leader ? "" : program.name
             configuration.programs[index].image.volumes = program.image.volumes.map {
-                withDeployedPath($0, of: name, deployedVolumes: deployedVolumes(name), standing)
+                substituteDeployedPathIfEquivalent(
+                    $0, of: name, deployedVolumes: deployedVolumes(name), standing)
             }
         }
     }
 
-    private mutating func withDeployedPath(
+    private mutating func substituteDeployedPathIfEquivalent(
         _ volume: Volume, of program: String, deployedVolumes former: [Volume], _ standing: WorkloadSpec
     ) -> Volume {
         guard let old = former.first(where: { $0.target == volume.target }),

@@ -31,7 +31,7 @@ package struct DockerCleanupPlan {
         }
     }
 
-    package enum Reason: Equatable {
+    package enum ReasonToKeep: Equatable {
         case notImported
         case lostInMesh(title: String)
         case changed
@@ -44,10 +44,10 @@ package struct DockerCleanupPlan {
         case containerStays
     }
 
-    package private(set) var removedContainers: [ComposeContainer] = []
+    package private(set) var removedContainers: [DockerComposeContainer] = []
     package private(set) var removedVolumes: [String] = []
-    package private(set) var keptContainers: [(name: String, reason: Reason)] = []
-    package private(set) var keptVolumes: [(name: String, reason: Reason)] = []
+    package private(set) var keptContainers: [(name: String, reason: ReasonToKeep)] = []
+    package private(set) var keptVolumes: [(name: String, reason: ReasonToKeep)] = []
 
     /// Whether the only leftovers are volumes that were never imported, and their containers.
     package var isComplete: Bool {
@@ -60,12 +60,12 @@ package struct DockerCleanupPlan {
     ///   - meshVolumes: the volumes that mesh has on any host.
     ///   - ownData: maps a container's id to a directory in which it has data outside its volumes.
     package init(
-        containers: [ComposeContainer], volumes: [Volume], runs: [String], imports: [ImportedVolume],
+        containers: [DockerComposeContainer], volumes: [Volume], runs: [String], imports: [ImportedVolume],
         meshVolumes: Set<String>, ownData: [String: String] = [:]
     ) {
-        let idle: [ComposeContainer] = containers.filter { !$0.isRunning && runs.contains($0.run) }
+        let idle: [DockerComposeContainer] = containers.filter { !$0.isRunning && runs.contains($0.run) }
         for volume in volumes {
-            let reason: Reason?
+            let reason: ReasonToKeep?
             if let imported = imports.first(where: { $0.name == volume.name }) {
                 let isUsed: Bool = !Set(volume.users).isSubset(of: idle.map(\.id))
                 reason =

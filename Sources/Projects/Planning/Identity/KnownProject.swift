@@ -63,12 +63,12 @@ package struct KnownProject: Hashable {
         return directory?.lowercased() == name ? directory : name
     }
 
-    func mayBeDeployedFrom(_ directory: String) -> Bool {
+    func mayHaveBeenDeployedFrom(_ directory: String) -> Bool {
         directories.isEmpty || directories.contains { $0.isWithin(path: directory) }
     }
 
     /// Returns whether the project was, or could have been, created under this name.
-    func wasCreated(as writtenName: String) -> Bool {
+    func mayHaveBeenCreated(as writtenName: String) -> Bool {
         let name: String = ComposeProjectIdentity.effectiveName(forWrittenName: writtenName)
         guard evidence == .namespace else {
             return ComposeProjectIdentity.effectiveName(forWrittenName: identity.writtenName) == name
@@ -76,7 +76,7 @@ package struct KnownProject: Hashable {
         // Accept the normalized name too, because earlier releases used the normalized name for projects sent over ssh.
         return [
             ProgramName.sanitized(writtenName), ProgramName.sanitized(name),
-            ProjectIdentityResolver.separateNamespace(for: name),
+            ProjectIdentityResolver.hashSuffixedNamespace(for: name),
         ]
         .contains(identity.namespace)
     }

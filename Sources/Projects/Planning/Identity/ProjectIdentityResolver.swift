@@ -48,7 +48,7 @@ package struct ProjectIdentityResolver {
 
     /// Returns whether the stored identity `recorded` is enough to identify the project, so that the other existing projects
     /// needn't be considered.
-    package func isDetermined(by recorded: ComposeProjectIdentity) -> Bool {
+    package func canResolveProjectSolely(from recorded: ComposeProjectIdentity) -> Bool {
         resolved == nil && recorded.writtenName == writtenName
     }
 
@@ -57,7 +57,8 @@ package struct ProjectIdentityResolver {
         ComposeProjectIdentity(writtenName: resolved?.name ?? writtenName, followsLinks: true)
     }
 
-    package func resolveIdentity(among projects: [KnownProject]) throws(PlanRefusal) -> ComposeProjectIdentity
+    package func resolveProjectIdentity(among projects: [KnownProject]) throws(PlanRefusal)
+        -> ComposeProjectIdentity
     {
         if resolved != nil, typedDirectory != nil,
             let same = projects.first(where: {
@@ -66,7 +67,9 @@ package struct ProjectIdentityResolver {
         {
             return same.identity
         }
-        if let found = try projectOfEarlierRelease(matching: [resolved].compactMap { $0 }, among: projects) {
+        if let found = try legacyProjectFromSymlinkTarget(
+            matching: [resolved].compactMap { $0 }, among: projects)
+        {
             return found
         }
         // Skip a project whose name is an alias for a different symbolic link. Many applications call their symbolic link
@@ -74,34 +77,35 @@ package struct ProjectIdentityResolver {
         let named: [KnownProject] = projects.filter {
             $0.identity.name == name
                 && !(linkTarget != nil && $0.identity.isAlias && $0.typedDirectory != nil)
-                || $0.wasCreated(as: writtenName)
+                || $0.mayHaveBeenCreated(as: writtenName)
                 || $0.identity.namespace == name && name != ProgramName.sanitized($0.identity.writtenName)
         }
         let mayBeOwn: Bool = named.contains { !$0.identity.isAlias && $0.typedDirectory == nil }
-        if !mayBeOwn, let found = try projectOfEarlierRelease(matching: otherReleases, among: projects) {
+        if !mayBeOwn, let found = try legacyProjectFromSymlinkTarget(matching: otherReleases, among: projects)
+        {
             return found
         }
         // When the project is applied over ssh, the match is ambiguous. Nothing records whether this symbolic link refers to a
         // project from an earlier release, or to a later project that was named after the link.
         let aliases: [KnownProject] = named.filter { $0.identity.isAlias && $0.typedDirectory == nil }
-        if mayBeOwn, try projectOfEarlierRelease(matching: otherReleases, among: aliases) != nil {
+        if mayBeOwn, try legacyProjectFromSymlinkTarget(matching: otherReleases, among: aliases) != nil {
             throw ambiguityError(named)
         }
-        if let found = try preferredProject(among: named, createdAs: writtenName) {
-            try rejectNameCollision(of: found)
-            return updatedIdentity(found, as: writtenName)
+        if let found = try pickAmongMatchingProjects(named, createdAs: writtenName) {
+            try rejectNormalizedNameCollision(with: found)
+            return identityAdoptingNameSpelling(of: found, spelling: writtenName)
         }
-        try rejectRetargetedLink(among: projects)
+        try rejectPossiblyRetargetedSymlink(among: projects)
         try rejectChangedProjectName(among: projects)
 
         var identity = ComposeProjectIdentity(writtenName: writtenName)
         if projects.contains(where: { $0.isInUse && $0.identity.namespace == identity.namespace }) {
-            identity.namespace = ProjectIdentityResolver.separateNamespace(for: name)
+            identity.namespace = ProjectIdentityResolver.hashSuffixedNamespace(for: name)
         }
         return identity
     }
 
-    static func separateNamespace(for name: String) -> String {
+    static func hashSuffixedNamespace(for name: String) -> String {
         let suffix: String = "-" + SHA256.hash(Array(name.utf8)).prefix(3).hex
         return ProgramName.sanitized(
             String(ProgramName.sanitized(name).prefix(Limits.nameBytesMaximum - suffix.count)))
@@ -109,24 +113,28 @@ package struct ProjectIdentityResolver {
     }
 
     /// Returns the project that an earlier release created from a symbolic link's target, if any.
-    private func projectOfEarlierRelease(matching readings: [Candidate], among projects: [KnownProject])
+    private func legacyProjectFromSymlinkTarget(
+        matching readings: [Candidate], among projects: [KnownProject]
+    )
         throws(PlanRefusal)
         -> ComposeProjectIdentity?
     {
         var found: [(project: KnownProject, writtenName: String)] = []
         for reading in readings {
             let matches: [KnownProject] = projects.filter { project in
-                project.isInUse && project.identity.followsLinks && project.wasCreated(as: reading.name)
+                project.isInUse && project.identity.followsLinks
+                    && project.mayHaveBeenCreated(as: reading.name)
                     && (!project.identity.isAlias || project.identity.name == name)
-                    && (reading.directory.map(project.mayBeDeployedFrom) ?? true)
+                    && (reading.directory.map(project.mayHaveBeenDeployedFrom) ?? true)
             }
-            if let project = try preferredProject(among: matches, createdAs: reading.name) {
+            if let project = try pickAmongMatchingProjects(matches, createdAs: reading.name) {
                 found.append((project, reading.name))
             }
         }
         guard found.count <= 1 else { throw ambiguityError(found.map(\.project)) }
         return found.first.map {
-            var identity: ComposeProjectIdentity = updatedIdentity($0.project, as: $0.writtenName)
+            var identity: ComposeProjectIdentity = identityAdoptingNameSpelling(
+                of: $0.project, spelling: $0.writtenName)
             identity.name = name
             return identity
         }
@@ -134,7 +142,7 @@ package struct ProjectIdentityResolver {
 
     /// Picks one of several matching projects. Prefers the project whose namespace earlier releases would derive from `spelling`,
     /// the project's name as written.
-    private func preferredProject(among matches: [KnownProject], createdAs spelling: String)
+    private func pickAmongMatchingProjects(_ matches: [KnownProject], createdAs spelling: String)
         throws(PlanRefusal)
         -> KnownProject?
     {
@@ -149,7 +157,9 @@ package struct ProjectIdentityResolver {
         return used.first ?? matches[0]
     }
 
-    private func updatedIdentity(_ project: KnownProject, as spelling: String) -> ComposeProjectIdentity {
+    private func identityAdoptingNameSpelling(of project: KnownProject, spelling: String)
+        -> ComposeProjectIdentity
+    {
         var identity: ComposeProjectIdentity = project.identity
         let isOwnSpelling: Bool =
             project.evidence == .namespace || identity.writtenName.lowercased() == spelling.lowercased()
@@ -175,7 +185,7 @@ package struct ProjectIdentityResolver {
 
     /// Throws if two different names normalize to the same one. For example, compose turns both `магазин-prod` and `склад-prod`
     /// into `prod`, and they may be two projects or one that was renamed.
-    private func rejectNameCollision(of project: KnownProject) throws(PlanRefusal) {
+    private func rejectNormalizedNameCollision(with project: KnownProject) throws(PlanRefusal) {
         let own: String = ComposeProjectIdentity(writtenName: writtenName).nonASCIILetters
         let other: String = project.identity.nonASCIILetters
         guard project.isInUse, !project.identity.isAlias, !own.isEmpty, !other.isEmpty, own != other else {
@@ -191,15 +201,17 @@ package struct ProjectIdentityResolver {
 
     /// Throws if the project's symbolic link may previously have pointed to the directory of an existing project, such as
     /// `crm-1.0` before `crm-1.1`. The existing project may also be unrelated, so the user has to decide.
-    private func rejectRetargetedLink(among projects: [KnownProject]) throws(PlanRefusal) {
+    private func rejectPossiblyRetargetedSymlink(among projects: [KnownProject]) throws(PlanRefusal) {
         guard let linkTarget else { return }
-        func lettersOfName(_ name: String) -> String { ProgramName.sanitized("a" + name).filter(\.isLetter) }
-        let parent: String = MountRoles.absolutePath("..", in: linkTarget)
+        func sanitizedLettersOnly(_ name: String) -> String {
+            ProgramName.sanitized("a" + name).filter(\.isLetter)
+        }
+        let parent: String = MountRoleAssigner.absolutePath("..", in: linkTarget)
         let names: [String] = projects.filter { project in
             project.isInUse && project.identity.followsLinks && !project.identity.isAlias
-                && project.mayBeDeployedFrom(parent)
-                && lettersOfName(project.identity.namespace)
-                    == lettersOfName(String(linkTarget.dropFirst(parent.count)))
+                && project.mayHaveBeenDeployedFrom(parent)
+                && sanitizedLettersOnly(project.identity.namespace)
+                    == sanitizedLettersOnly(String(linkTarget.dropFirst(parent.count)))
         }.map(\.identity.name).sorted()
         guard let first = names.first else { return }
         throw .invalid(
@@ -213,7 +225,7 @@ package struct ProjectIdentityResolver {
     /// Throws if an earlier release resolved this same command to a different project, whose data the user may expect.
     private func rejectChangedProjectName(among projects: [KnownProject]) throws(PlanRefusal) {
         guard let former = nameWithoutVariables.map(ComposeProjectIdentity.effectiveName),
-            projects.contains(where: { $0.evidence != .recorded && $0.wasCreated(as: former) })
+            projects.contains(where: { $0.evidence != .recorded && $0.mayHaveBeenCreated(as: former) })
         else { return }
         throw .invalid(
             "compose's variables choose the new project \(name), but an earlier release ignored them, and may have "

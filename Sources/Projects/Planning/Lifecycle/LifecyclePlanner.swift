@@ -8,19 +8,20 @@ import Primitives
 import Workloads
 
 struct LifecyclePlanner {
-    private let draft: PlanDraft
+    private let draft: ChangePlanBuilder
     private let options: LifecycleOptions
-    private var facts: DomainFacts { draft.facts }
+    private var facts: PlannerInputFacts { draft.facts }
 
-    init(_ draft: PlanDraft, _ options: LifecycleOptions = LifecycleOptions()) {
+    init(_ draft: ChangePlanBuilder, _ options: LifecycleOptions = LifecycleOptions()) {
         self.draft = draft
         self.options = options
     }
 
-    func plan(_ change: LifecycleChange, _ selection: WorkloadSelection) throws(PlanRefusal) {
-        let groups: [[WorkloadName]] = try selection.groups + resolveInstanceArguments(for: change, selection)
+    func plan(_ change: LifecycleAction, _ selection: WorkloadSelection) throws(PlanRefusal) {
+        let groups: [[WorkloadName]] =
+            try selection.groups + planSingleInstanceArguments(for: change, selection: selection)
         let scopes: [DeploymentOrderScope: [WorkloadName]] =
-            selection.scope.map { [$0: groups.flatMap { $0 }] } ?? groupByScope(groups, for: change)
+            selection.scope.map { [$0: groups.flatMap { $0 }] } ?? groupByDeploymentScope(groups, for: change)
         let grouped = Set(groups.filter { $0.count > 1 }.joined())
         for scope in DeploymentOrderScope.allCases {
             guard let names = scopes[scope], !names.isEmpty else { continue }
@@ -30,44 +31,47 @@ struct LifecyclePlanner {
             case .stop: planStop(names, in: scope)
             case .remove: planRemoval(names, in: scope)
             case .restart: try planRestart(names, in: scope) { _, _ in true }
-            case .rollback: try RollbackPlanner(draft, scope).plan(names, grouped: grouped)
+            case .rollback:
+                try RollbackPlanner(draft, scope).planRollback(of: names, skippableWorkloads: grouped)
             }
         }
     }
 
     func planStart(_ names: [WorkloadName], explicitlyNamed named: Set<WorkloadName>) throws(PlanRefusal) {
-        let existing: [WorkloadName] = names.filter(hasOrder)
+        let existing: [WorkloadName] = names.filter(hasDeploymentOrder)
         guard !existing.isEmpty else {
             throw .invalid("there is no service to start", fix: "create the services with mesh up -d")
         }
-        let scopes: [DeploymentOrderScope: [WorkloadName]] = groupByScope(
+        let scopes: [DeploymentOrderScope: [WorkloadName]] = groupByDeploymentScope(
             existing.map { [$0] }, for: .restart)
         for scope in DeploymentOrderScope.allCases {
             let due: [WorkloadName] = (scopes[scope] ?? []).filter { name in
-                guard case .run(let spec, let isStopped, _)? = draft.plannedSubject(of: name, in: scope)
+                guard case .run(let spec, let isStopped, _)? = draft.plannedOrderSubject(of: name, in: scope)
                 else {
                     return false
                 }
                 return isStopped
-                    || facts[scope]?.hasExitedInstance(of: spec, includesJobs: named.contains(name)) == true
+                    || facts[scope]?.hasExitedInstanceNotRestarting(
+                        of: spec, includesJobs: named.contains(name)) == true
             }
             if scope == .domain { try requireOperatorKey(due) }
             // A new run number restarts all instances, and isn't always needed. For a workload in host scope, submitting the same
             // deployment order again starts only the instances that have exited.
-            try planRestart(due, in: scope, awaiting: Set(existing)) { spec, isStopped in
+            try planRestart(due, in: scope, keepingDependencies: Set(existing)) { spec, isStopped in
                 isStopped || scope == .domain || options.followsCompose && spec.placement.count == .number(1)
             }
             for name in scopes[scope] ?? [] where !due.contains(name) {
-                guard options.awaitsHealth || isOnUnreachableHost(name, in: scope) else { continue }
+                guard options.awaitsHealth || hasInstanceOnUnreachableHost(name, in: scope) else { continue }
                 if let spec = draft.spec(of: name, in: scope) {
-                    draft.addWaits(for: spec, in: scope, .restarted, options, among: facts.specs)
+                    draft.addWorkloadAndPortRelayWaits(
+                        for: spec, in: scope, .restarted, options, among: facts.specs)
                 }
             }
         }
     }
 
-    func planDown(_ names: [WorkloadName], volumes: [String]) throws(PlanRefusal) {
-        let own: [String] = volumes.filter { draft.boolAnswer(.hasVolume($0)) }
+    func planDownCommand(_ names: [WorkloadName], removingVolumes volumes: [String]) throws(PlanRefusal) {
+        let own: [String] = volumes.filter { draft.queryBool(.hasVolume($0)) }
         for host in facts.domain?.view.hosts.map(\.hostStatus) ?? [] {
             guard let title = volumes.first(where: { !own.contains($0) && host.volumes.contains($0) }) else {
                 continue
@@ -78,16 +82,17 @@ struct LifecyclePlanner {
         }
         if draft.defect != .refusesLate { try requireVolumesUnused(own, ignoring: Set(names)) }
         stopOneOffRuns()
-        try plan(.remove, WorkloadSelection(names.filter(hasOrder)))
+        try plan(.remove, WorkloadSelection(names.filter(hasDeploymentOrder)))
         // Also wait for workloads that an earlier, interrupted command has already removed. Their deployment orders are gone, but
         // their programs may still be stopping.
         for scope in DeploymentOrderScope.allCases {
             let ending: [WorkloadName] = names.filter {
-                !hasOrder(for: $0) && facts[scope]?.assignments[$0] != nil
+                !hasDeploymentOrder(for: $0) && facts[scope]?.assignments[$0] != nil
             }
             if !ending.isEmpty { draft.add(.awaitEnd(ending, scope)) }
         }
-        for name in names where !hasOrder(for: name) && isOnUnreachableHost(name, in: .domain) {
+        for name in names
+        where !hasDeploymentOrder(for: name) && hasInstanceOnUnreachableHost(name, in: .domain) {
             draft.add(.confirmEnd(name, .domain, report: .removed))
         }
         let unasked: [String] =
@@ -98,18 +103,18 @@ struct LifecyclePlanner {
         draft.add(.project(.removeData(own + unasked)))
     }
 
-    private func isOnUnreachableHost(_ name: WorkloadName, in scope: DeploymentOrderScope) -> Bool {
+    private func hasInstanceOnUnreachableHost(_ name: WorkloadName, in scope: DeploymentOrderScope) -> Bool {
         facts[scope]?.view.hosts.contains { !$0.isAlive && $0.hostStatus.hasActiveInstance(name) } == true
     }
 
     /// Returns the namespace's one-off runs that this command won't stop.
-    func remainingRuns(in namespace: String) -> [OneOffRun] {
-        options.endsRunsIn == namespace ? [] : draft.oneOffRuns(in: namespace).all
+    func oneOffRunsLeftRunning(in namespace: String) -> [OneOffRun] {
+        options.endsRunsIn == namespace ? [] : draft.queryOneOffRuns(in: namespace).all
     }
 
     func stopOneOffRuns() {
         guard let namespace = options.endsRunsIn else { return }
-        let runs: OneOffRunList = draft.oneOffRuns(in: namespace)
+        let runs: OneOffRunList = draft.queryOneOffRuns(in: namespace)
         if !runs.all.isEmpty {
             draft.add(.endRuns(runs.all, timeout: options.stopTimeout ?? Limits.endingDuration))
         }
@@ -121,13 +126,13 @@ struct LifecyclePlanner {
 
     // MARK: Names and scopes
 
-    private func hasOrder(for name: WorkloadName) -> Bool {
+    private func hasDeploymentOrder(for name: WorkloadName) -> Bool {
         facts.own.orders[name] != nil || facts.domain?.orders[name] != nil
     }
 
     /// Handles the arguments that name a single instance. For a restart, plans the restart of each such instance. For a rollback,
     /// returns the instances' workloads. For stop and remove, throws, so that naming an instance never stops its whole workload.
-    private func resolveInstanceArguments(for change: LifecycleChange, _ selection: WorkloadSelection)
+    private func planSingleInstanceArguments(for change: LifecycleAction, selection: WorkloadSelection)
         throws(PlanRefusal) -> [[WorkloadName]]
     {
         let whole = Set(selection.groups.joined())
@@ -150,11 +155,11 @@ struct LifecyclePlanner {
     }
 
     /// Groups the workloads by the scope of the deployment order to change: this host's or the domain's.
-    private func groupByScope(_ groups: [[WorkloadName]], for change: LifecycleChange)
+    private func groupByDeploymentScope(_ groups: [[WorkloadName]], for change: LifecycleAction)
         -> [DeploymentOrderScope:
         [WorkloadName]]
     {
-        func belongsToDomain(_ name: WorkloadName) -> Bool {
+        func isDomainWorkload(_ name: WorkloadName) -> Bool {
             facts.domain?.orders[name] != nil
                 || change == .remove && facts.domain?.orphans.contains(name) == true
         }
@@ -165,14 +170,14 @@ struct LifecyclePlanner {
             let names: [WorkloadName] = group.filter { seen.insert($0).inserted }
             // A workload may be deployed both locally on this host and in the domain. Stop and remove then act only on the local
             // deployment. All other changes act only on the domain's deployment.
-            let here = Set(names.filter { facts.own.orders[$0] != nil && (isEnd || !belongsToDomain($0)) })
-            let others: [WorkloadName] = names.filter { !here.contains($0) && belongsToDomain($0) }
+            let here = Set(names.filter { facts.own.orders[$0] != nil && (isEnd || !isDomainWorkload($0)) })
+            let others: [WorkloadName] = names.filter { !here.contains($0) && isDomainWorkload($0) }
             // If a file or pattern matches both local and domain workloads, change the domain workloads only if this host may
             // deploy all of them.
-            let changesOthers: Bool = here.isEmpty || others.allSatisfy(facts.mayOperate)
+            let changesOthers: Bool = here.isEmpty || others.allSatisfy(facts.mayDeployDomainWide)
             scopes[.host, default: []] += names.filter(here.contains)
             if changesOthers { scopes[.domain, default: []] += others }
-            for name in names where belongsToDomain(name) && (here.contains(name) || !changesOthers) {
+            for name in names where isDomainWorkload(name) && (here.contains(name) || !changesOthers) {
                 draft.plan.notes.append("note: \(name) keeps running in the domain")
             }
         }
@@ -180,7 +185,7 @@ struct LifecyclePlanner {
     }
 
     private func requireOperatorKey(_ names: [WorkloadName]) throws(PlanRefusal) {
-        if let name = names.first(where: { !facts.mayOperate($0) }) {
+        if let name = names.first(where: { !facts.mayDeployDomainWide($0) }) {
             throw .noOperatorKey(for: name.description)
         }
     }
@@ -201,7 +206,7 @@ struct LifecyclePlanner {
             }
         }
         for title in volumes {
-            let runs: [OneOffRun] = remainingRuns(in: String(title.prefix { $0 != "/" }))
+            let runs: [OneOffRun] = oneOffRunsLeftRunning(in: String(title.prefix { $0 != "/" }))
             guard let run = runs.first(where: { $0.volumes.contains(title) }) else { continue }
             throw .invalid(
                 "\(title) is in use by a one-off run of \(run.workload), and nothing was changed",
@@ -211,18 +216,18 @@ struct LifecyclePlanner {
 
     // MARK: Deployment orders
 
-    private func shutdownLevels(of names: [WorkloadName]) -> [[WorkloadName]] {
+    private func shutdownBatches(of names: [WorkloadName]) -> [[WorkloadName]] {
         guard draft.defect != .stopsAtOnce, options.stopTimeout?.nanoseconds != 0 else { return [names] }
         let namespaces = Set(names.map(\.namespace))
         let specs: [WorkloadSpec] = facts.specs.map {
-            namespaces.contains($0.workload.namespace) ? withAllDependencies($0) : $0
+            namespaces.contains($0.workload.namespace) ? restoringConfiguredDependencies($0) : $0
         }
         return StartDependency.shutdownLevels(of: names, among: specs)
     }
 
     /// If the command follows docker compose's rules, returns the spec with all dependencies restored from its config. The spec
     /// lacks them if the workload was started without its dependencies.
-    private func withAllDependencies(_ given: WorkloadSpec) -> WorkloadSpec {
+    private func restoringConfiguredDependencies(_ given: WorkloadSpec) -> WorkloadSpec {
         guard options.followsCompose, let needs = given.configurationWithoutPeers?.needs else { return given }
         var spec: WorkloadSpec = given
         spec.needs = needs
@@ -234,27 +239,31 @@ struct LifecyclePlanner {
         names.flatMap { [$0.portRelay, $0] }
     }
 
-    private func addStopOrders(_ names: [WorkloadName], in scope: DeploymentOrderScope, because cause: String)
-    {
-        let orders: [PlannedOrder] = withPortRelays(names).compactMap { name in
+    private func planStopDeploymentOrders(
+        _ names: [WorkloadName], in scope: DeploymentOrderScope, because cause: String
+    ) {
+        let orders: [PlannedDeploymentOrder] = withPortRelays(names).compactMap { name in
             // A workload that is already stopped gets another stop order in two cases. One is to turn a pause (a stop until a
             // command has finished) into a permanent stop. The other is to apply a timeout to a shutdown that an earlier command
             // started.
-            guard case .run(let spec, let isStopped, let turn)? = draft.plannedSubject(of: name, in: scope),
+            guard
+                case .run(let spec, let isStopped, let turn)? = draft.plannedOrderSubject(of: name, in: scope),
                 !spec.isOutline || !isStopped,
                 !isStopped || facts[scope]?.orders[name]?.isPause == true
                     || options.stopTimeout != nil && facts[scope]?.assignments[name] != nil
             else { return nil }
-            var order = PlannedOrder(name, .run(spec, isStopped: true, turn: turn), because: cause)
+            var order = PlannedDeploymentOrder(name, .run(spec, isStopped: true, turn: turn), because: cause)
             order.stopTimeout = options.stopTimeout
             return order
         }
-        draft.addOrders(orders, in: scope)
+        draft.addDeploymentOrders(orders, in: scope)
         draft.add(.awaitEnd(withPortRelays(names), scope))
     }
 
     private func planStop(_ names: [WorkloadName], in scope: DeploymentOrderScope) {
-        for level in shutdownLevels(of: names) { addStopOrders(level, in: scope, because: "stop") }
+        for level in shutdownBatches(of: names) {
+            planStopDeploymentOrders(level, in: scope, because: "stop")
+        }
         for name in names {
             draft.add(.confirmEnd(name, scope, report: OutcomeText("stopped", json: "has ended")))
         }
@@ -264,16 +273,17 @@ struct LifecyclePlanner {
     /// command can be repeated with the same names.
     private func planRemoval(_ names: [WorkloadName], in scope: DeploymentOrderScope) {
         let specs: [WorkloadSpec] = names.compactMap { draft.spec(of: $0, in: scope) }
-        for level in shutdownLevels(of: names).dropLast(options.stopTimeout == nil ? 1 : 0) {
+        for level in shutdownBatches(of: names).dropLast(options.stopTimeout == nil ? 1 : 0) {
             // Skip encrypted deployment orders that this host can't read, because it can remove them but not change them.
             let readable: [WorkloadName] = level.filter { draft.spec(of: $0, in: scope)?.isOutline == false }
-            addStopOrders(readable, in: scope, because: "stop before its dependencies")
+            planStopDeploymentOrders(readable, in: scope, because: "stop before its dependencies")
         }
         // Issue a removal even if this host knows no deployment order, because an orphaned workload may still run on other hosts.
-        let orders: [PlannedOrder] = names.flatMap { name in
-            (draft.plannedSubject(of: name.portRelay, in: scope) == nil ? [name] : [name.portRelay, name])
-        }.map { PlannedOrder($0, .remove($0), because: "remove") }
-        draft.addOrders(orders, in: scope, isAtomic: true)
+        let orders: [PlannedDeploymentOrder] = names.flatMap { name in
+            (draft.plannedOrderSubject(of: name.portRelay, in: scope) == nil
+                ? [name] : [name.portRelay, name])
+        }.map { PlannedDeploymentOrder($0, .remove($0), because: "remove") }
+        draft.addDeploymentOrders(orders, in: scope, isAtomic: true)
         draft.add(.awaitEnd(withPortRelays(names), scope))
         draft.add(.removeFiles(specs))
         for name in names { draft.add(.confirmEnd(name, scope, report: .removed)) }
@@ -285,22 +295,25 @@ struct LifecyclePlanner {
     ///   - awaited: workloads besides `names` that remain start dependencies, even if they aren't ready yet.
     ///   - startsNewTurn: returns whether all instances of a workload restart, given its spec and whether it is stopped.
     private func planRestart(
-        _ names: [WorkloadName], in scope: DeploymentOrderScope, awaiting awaited: Set<WorkloadName> = [],
-        startsNewTurn: (WorkloadSpec, Bool) -> Bool
+        _ names: [WorkloadName], in scope: DeploymentOrderScope,
+        keepingDependencies awaited: Set<WorkloadName> = [],
+        restartsAllInstances startsNewTurn: (WorkloadSpec, Bool) -> Bool
     )
         throws(PlanRefusal)
     {
         let specs: [WorkloadSpec] = StartDependency.sorted(
-            names.compactMap { draft.spec(of: $0, in: scope).map(withAllDependencies) }
+            names.compactMap { draft.spec(of: $0, in: scope).map(restoringConfiguredDependencies) }
         ) { $0 }
-        try BindEditDeliveryPlanner(draft, scope).planDeliveries(for: specs, checkout: editSourceDirectory)
+        try BindMountEditPlanner(draft, scope).planEditDeliveries(
+            for: specs, checkoutDirectory: directoryWithEditedFiles)
         for spec in specs { try requireProjectDirectory(of: spec, in: scope) }
         let starting: Set<WorkloadName> = awaited.union(names)
-        var orders: [PlannedOrder] = []
+        var orders: [PlannedDeploymentOrder] = []
         for name in specs.map(\.workload) {
             for part in [name.portRelay, name] {
                 guard
-                    case .run(var spec, let isStopped, let turn)? = draft.plannedSubject(of: part, in: scope),
+                    case .run(var spec, let isStopped, let turn)? = draft.plannedOrderSubject(
+                        of: part, in: scope),
                     isStopped || part == name
                 else { continue }
                 if isStopped {
@@ -308,30 +321,35 @@ struct LifecyclePlanner {
                         after: spec, wasStopped: true, at: UInt64(clamping: facts.now.milliseconds))
                 }
                 if options.followsCompose, part == name {
-                    spec.needs = draft.satisfiableDependencies(
-                        withAllDependencies(spec).needs, starting: starting)
+                    spec.needs = draft.dependenciesMetOrStarting(
+                        restoringConfiguredDependencies(spec).needs, starting: starting)
                 }
                 if part == name {
-                    spec = try EmbeddedFileRefresher(draft, scope, checkout: editSourceDirectory(of: spec))
-                        .specWithRefreshedFiles(
-                            spec)
+                    spec = try DeployedFileRefresher(
+                        draft, scope, checkout: directoryWithEditedFiles(of: spec)
+                    )
+                    .specWithRefreshedFiles(
+                        spec)
                 }
                 let next: UInt64 = part == name && startsNewTurn(spec, isStopped) ? turn + 1 : turn
-                var order = PlannedOrder(part, .run(spec, isStopped: false, turn: next), because: "start")
+                var order = PlannedDeploymentOrder(
+                    part, .run(spec, isStopped: false, turn: next), because: "start")
                 order.stopTimeout = options.stopTimeout
                 order.restartsInPlace = options.followsCompose && scope == .domain
                 orders.append(order)
             }
         }
-        draft.addOrders(orders, in: scope)
+        draft.addDeploymentOrders(orders, in: scope)
         let all: [WorkloadSpec] = facts.specs
-        for spec in specs { draft.addWaits(for: spec, in: scope, .restarted, options, among: all) }
+        for spec in specs {
+            draft.addWorkloadAndPortRelayWaits(for: spec, in: scope, .restarted, options, among: all)
+        }
     }
 
     /// Returns the directory from which a service's edited files are read, or nil if the command has read no compose file. If the
     /// command runs in another checkout, the directory from which the service was applied is still used, as with docker, as long
     /// as the applied file exists.
-    private func editSourceDirectory(of spec: WorkloadSpec) -> String? {
+    private func directoryWithEditedFiles(of spec: WorkloadSpec) -> String? {
         options.checkout.map {
             $0 != spec.sourceDirectory && draft.exists(spec.source) ? spec.sourceDirectory : $0
         }
@@ -360,10 +378,10 @@ struct LifecyclePlanner {
     }
 }
 
-extension PlanDraft {
+extension ChangePlanBuilder {
     /// Lets a stopped or removed workload start even if its directories have been replaced, because the workload's owner may have
     /// replaced the files on purpose.
-    func acceptReplacedDirectories(of spec: WorkloadSpec, for awaited: inout AwaitedState) {
+    func allowStartWithReplacedDirectories(of spec: WorkloadSpec, in awaited: inout WorkloadStartWait) {
         let order: PlacementOrder? = facts[awaited.scope]?.orders[spec.workload]
         awaited.acceptsOnlyInstance = order?.subject.isStopped ?? true
         awaited.isFirstStart = order?.isUnstarted ?? true
@@ -373,22 +391,22 @@ extension PlanDraft {
         // because the directory then already exists.
         awaited.newDirectories = spec.mounts.compactMap(\.origin?.path).filter {
             $0.isWithin(path: spec.sourceDirectory)
-                && (willCreateDirectory($0) || order != nil && state(of: $0) == .emptyDirectory)
+                && (willCreateDirectory($0) || order != nil && plannedPathState(of: $0) == .emptyDirectory)
         }
     }
 
     /// Adds a plan step that waits for the workload. If no gateway opens the workload's published ports, also adds one for the
     /// port relay (the workload that opens them instead).
-    func addWaits(
-        for spec: WorkloadSpec, in scope: DeploymentOrderScope, _ reason: AwaitedState.Reason,
+    func addWorkloadAndPortRelayWaits(
+        for spec: WorkloadSpec, in scope: DeploymentOrderScope, _ reason: WorkloadStartWait.WaitCause,
         _ options: LifecycleOptions = LifecycleOptions(), among others: [WorkloadSpec] = []
     ) {
-        var state = AwaitedState(spec.workload, scope, reason)
-        state.applyOptions(options, for: spec, possibleDependents: others)
-        if case .restarted = reason { acceptReplacedDirectories(of: spec, for: &state) }
+        var state = WorkloadStartWait(spec.workload, scope, reason)
+        state.configureWait(from: options, for: spec, possibleDependents: others)
+        if case .restarted = reason { allowStartWithReplacedDirectories(of: spec, in: &state) }
         add(.awaitState(state))
-        if spec.published.isEmpty, plannedSubject(of: spec.workload.portRelay, in: scope) != nil {
-            add(.awaitState(AwaitedState(spec.workload.portRelay, scope, .restarted)))
+        if spec.published.isEmpty, plannedOrderSubject(of: spec.workload.portRelay, in: scope) != nil {
+            add(.awaitState(WorkloadStartWait(spec.workload.portRelay, scope, .restarted)))
         }
     }
 }

@@ -11,10 +11,10 @@ struct RollbackPlanner {
     /// The longest time between two deployment orders that are considered part of the same `mesh apply`.
     private static let togetherDuration: MonotonicTime.Duration = .seconds(5)
 
-    private let draft: PlanDraft
+    private let draft: ChangePlanBuilder
     private let scope: DeploymentOrderScope
 
-    init(_ draft: PlanDraft, _ scope: DeploymentOrderScope) {
+    init(_ draft: ChangePlanBuilder, _ scope: DeploymentOrderScope) {
         self.draft = draft
         self.scope = scope
     }
@@ -22,12 +22,14 @@ struct RollbackPlanner {
     /// Plans the rollback of each workload in `names` to its earlier version.
     ///
     /// - Parameter grouped: the workloads selected by a file or a pattern. For these, having no earlier version isn't an error.
-    func plan(_ names: [WorkloadName], grouped: Set<WorkloadName>) throws(PlanRefusal) {
+    func planRollback(of names: [WorkloadName], skippableWorkloads grouped: Set<WorkloadName>)
+        throws(PlanRefusal)
+    {
         let current: [WorkloadSpec] = StartDependency.sorted(
             names.compactMap { draft.spec(of: $0, in: scope) }
         ) { $0 }
         let versions: [(earlier: WorkloadSpec, later: WorkloadSpec)] = current.compactMap { later in
-            draft.formerOrder(of: later.workload, in: scope)?.spec.map { ($0, later) }
+            draft.queryPreviousDeploymentOrder(of: later.workload, in: scope)?.spec.map { ($0, later) }
         }
         let earlier: [WorkloadSpec] = try rollbackSpecs(versions)
         for spec in earlier {
@@ -43,8 +45,8 @@ struct RollbackPlanner {
         }
         draft.plan.notes += VolumeProtectionLoss.losses(from: draft.facts.specs, to: earlier).map(\.warning)
         draft.plan.mayRepeat = false
-        draft.addOrders(earlier.flatMap(rollbackOrders), in: scope, isAtomic: true)
-        for spec in earlier { draft.addWaits(for: spec, in: scope, .rolledBack) }
+        draft.addDeploymentOrders(earlier.flatMap(deploymentOrders), in: scope, isAtomic: true)
+        for spec in earlier { draft.addWorkloadAndPortRelayWaits(for: spec, in: scope, .rolledBack) }
     }
 
     /// Returns the earlier spec of each pair, adjusted to replace the later one. An earlier spec inherits the current mount
@@ -69,19 +71,23 @@ struct RollbackPlanner {
         }
     }
 
-    private func rollbackOrders(to spec: WorkloadSpec) -> [PlannedOrder] {
+    private func deploymentOrders(rollingBackTo spec: WorkloadSpec) -> [PlannedDeploymentOrder] {
         let name: WorkloadName = spec.workload
         guard let last = draft.facts[scope]?.orders[name], case .run(_, _, let turn) = last.subject else {
             return []
         }
-        let own = PlannedOrder(name, .run(spec, isStopped: false, turn: turn), because: "rollback")
+        let own = PlannedDeploymentOrder(name, .run(spec, isStopped: false, turn: turn), because: "rollback")
         // Roll back the port relay too, if it was changed together with the workload.
         guard let relay = draft.facts[scope]?.orders[name.portRelay],
             relay.issuedAt + RollbackPlanner.togetherDuration > last.issuedAt
         else { return [own] }
-        let former: PlacementOrder.DeploymentAction? = draft.formerOrder(of: name.portRelay, in: scope)?
+        let former: PlacementOrder.DeploymentAction? = draft.queryPreviousDeploymentOrder(
+            of: name.portRelay, in: scope)?
             .subject
-        return [PlannedOrder(name.portRelay, former ?? .remove(name.portRelay), because: "rollback"), own]
+        return [
+            PlannedDeploymentOrder(name.portRelay, former ?? .remove(name.portRelay), because: "rollback"),
+            own,
+        ]
     }
 }
 

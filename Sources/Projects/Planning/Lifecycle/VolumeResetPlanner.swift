@@ -27,9 +27,11 @@ package struct VolumeBlockDetails {
 enum VolumeResetPlanner {
     /// Unblocks a workload's volumes if the user appears to have reset the service, by removing the service and its files. Does
     /// nothing unless every blocked volume in the workload's group appears to have been reset.
-    static func plan(_ state: AwaitedState, _ draft: PlanDraft) {
-        guard state.acceptsOnlyInstance, case .holds(let holds)? = draft.ask(.holds(state.name, state.scope)),
-            let own = holds.first(where: \.isMounted), holds.allSatisfy({ looksLikeReset($0, state) })
+    static func planUnblockingIfReset(_ state: WorkloadStartWait, _ draft: ChangePlanBuilder) {
+        guard state.acceptsOnlyInstance,
+            case .holds(let holds)? = draft.answerOrRecordQuery(.holds(state.name, state.scope)),
+            let own = holds.first(where: \.isMounted),
+            holds.allSatisfy({ appearsResetByUser($0, state: state) })
         else { return }
         let fate: String = own.isOnlyInstance ? "it has no copy" : "its copy is set aside"
         draft.add(
@@ -40,7 +42,7 @@ enum VolumeResetPlanner {
             ))
     }
 
-    private static func looksLikeReset(_ hold: VolumeBlockDetails, _ state: AwaitedState) -> Bool {
+    private static func appearsResetByUser(_ hold: VolumeBlockDetails, state: WorkloadStartWait) -> Bool {
         guard state.isFirstStart, !hold.location.isEmpty else { return hold.isOnlyInstance }
         return hold.isOnlyInstance || hold.reason == .emptied
             || hold.reason == .foreign && state.newDirectories.contains(hold.location)

@@ -40,13 +40,13 @@ package indirect enum PlannedOperation {
     /// Writes the user's edits in a bind mount's directory to the volume that backs the mount.
     case deliverEdits(BindMountWithDataElsewhere)
     /// Submits deployment orders to the runner, which accepts all of them or none.
-    case place([PlannedOrder], DeploymentOrderScope)
+    case place([PlannedDeploymentOrder], DeploymentOrderScope)
     /// Sets a host's scheduling status (`duty`) and labels.
     case placeHost(String, duty: String, labels: [String: String], DeploymentOrderScope)
     case restartInstance(Slot)
     /// Unblocks the volumes of a workload's group, accepting their current content.
     case acceptVolumes(of: WorkloadName, DeploymentOrderScope, notice: String)
-    case awaitState(AwaitedState)
+    case awaitState(WorkloadStartWait)
     /// Waits until no live host runs the workloads, and their ports are closed.
     case awaitEnd([WorkloadName], DeploymentOrderScope)
     /// Reports that a workload has stopped, or fails if an unreachable host may still be running it.
@@ -75,8 +75,8 @@ package indirect enum ProjectOperation {
     /// Moves the files received over ssh from the staging directory to their permanent location.
     case installFiles
     case invite(hosts: Int)
-    case stopDocker(DockerImportPlan)
-    case copyFromDocker(DockerImportPlan)
+    case stopDocker(DockerMigrationPlan)
+    case copyFromDocker(DockerMigrationPlan)
     /// Writes the secrets and configs of the workloads.
     case writeFiles([WorkloadName])
     /// Stores the applied files for `mesh config export`, and the registry logins for `update:`.
@@ -88,9 +88,9 @@ package indirect enum ProjectOperation {
     case runOnce(PlannedRun)
 }
 
-package struct PlannedOrder {
+package struct PlannedDeploymentOrder {
     /// Selects the deployment order that a later `mesh rollback` returns to.
-    package enum RollbackTarget {
+    package enum RollbackTargetChoice {
         /// If the spec changes, the deployment order being replaced becomes the rollback target.
         case replaced
         /// The hosts restore the given deployment order automatically if the new version fails.
@@ -102,7 +102,7 @@ package struct PlannedOrder {
 
     package let name: WorkloadName
     package internal(set) var subject: PlacementOrder.DeploymentAction
-    package internal(set) var former: RollbackTarget = .replaced
+    package internal(set) var former: RollbackTargetChoice = .replaced
     /// The deployment order that the planner saw. The runner rejects the batch if a different order is current.
     package internal(set) var expected: PlacementOrder.DeploymentAction?
     package let cause: String
@@ -119,8 +119,8 @@ package struct PlannedOrder {
 }
 
 /// Describes a wait until a workload runs as its deployment order specifies, and how the result is reported.
-package struct AwaitedState {
-    package enum Reason {
+package struct WorkloadStartWait {
+    package enum WaitCause {
         /// The wait follows an apply of the workload. `isSame` is true if the deployment order is unchanged and the program
         /// should already be running.
         case applied(SpecChange, isSame: Bool)
@@ -131,7 +131,7 @@ package struct AwaitedState {
     }
 
     /// How an exit of the program affects the result of the wait.
-    package enum ExitRule {
+    package enum ProgramExitHandling {
         case failsUnlessClean
         /// An exit is ignored: the wait succeeds once the program has been executed.
         case ignored
@@ -140,13 +140,13 @@ package struct AwaitedState {
 
     package let name: WorkloadName
     package let scope: DeploymentOrderScope
-    package let reason: Reason
+    package let reason: WaitCause
     /// The version to wait for, or nil for the version that is current when the wait starts.
     package internal(set) var version: UInt64?
     /// Whether this is an update, in which case the wait requires an instance of the new version to work.
     package internal(set) var isChange: Bool = false
     package internal(set) var awaitsHealth: Bool = false
-    package internal(set) var exitRule: ExitRule = .failsUnlessClean
+    package internal(set) var exitRule: ProgramExitHandling = .failsUnlessClean
     /// Whether the deployment order names a version to fall back to. Once the new version works, a second deployment order
     /// removes that fallback.
     package internal(set) var endsFallback: Bool = false
@@ -164,7 +164,7 @@ package struct AwaitedState {
     /// home host is fixed.
     package internal(set) var movable: Set<WorkloadName> = []
 
-    init(_ name: WorkloadName, _ scope: DeploymentOrderScope, _ reason: Reason) {
+    init(_ name: WorkloadName, _ scope: DeploymentOrderScope, _ reason: WaitCause) {
         self.name = name
         self.scope = scope
         self.reason = reason
@@ -174,8 +174,8 @@ package struct AwaitedState {
     ///
     /// - Parameter others: the specs of possible dependents. If one of them waits for this workload to complete, a clean exit of
     ///   this workload isn't a failure.
-    mutating func applyOptions(
-        _ options: LifecycleOptions, for spec: WorkloadSpec, possibleDependents others: [WorkloadSpec]
+    mutating func configureWait(
+        from options: LifecycleOptions, for spec: WorkloadSpec, possibleDependents others: [WorkloadSpec]
     ) {
         awaitsHealth = awaitsHealth || options.awaitsHealth
         guard options.followsCompose else { return }

@@ -27,12 +27,12 @@ struct RunPlanner {
     /// The exit code for failures of `mesh run` itself, chosen so that it isn't mistaken for a program's own exit code.
     private static let exitCode: Int32 = 125
 
-    private let draft: PlanDraft
-    private let intent: RunIntent
+    private let draft: ChangePlanBuilder
+    private let intent: OneOffRunRequest
     private var name: WorkloadName { intent.workload.spec.workload }
-    private var facts: DomainFacts { draft.facts }
+    private var facts: PlannerInputFacts { draft.facts }
 
-    init(_ draft: PlanDraft, _ intent: RunIntent) {
+    init(_ draft: ChangePlanBuilder, _ intent: OneOffRunRequest) {
         self.draft = draft
         self.intent = intent
     }
@@ -49,13 +49,15 @@ struct RunPlanner {
             draft.plan.operations += [.joinDomain, .planAgain]
         }
         if intent.project != nil {
-            try StaleDirectoryCheck(draft).validateMounts(
-                of: [intent.workload], exitCode: RunPlanner.exitCode)
+            try StaleBindDirectoryValidator(draft).rejectStaleBindDirectories(
+                in: [intent.workload], exitCode: RunPlanner.exitCode)
         }
-        let workload: AppliedWorkload = try workloadWithNetworkLinks()
+        let workload: WorkloadToApply = try workloadLinkedToDeployedServices()
         guard let host = try chooseRemoteHost() else {
-            try requireLocalData()
-            if let project = intent.project { draft.addFileOperations(for: [name], in: project) }
+            try requireDataOnThisHost()
+            if let project = intent.project {
+                draft.planSecretsConfigsAndBindDirectories(for: [name], in: project)
+            }
             var own: WorkloadSpec = oneOffRunSpec(of: workload)
             // Drop the spec's `mounts` (each mount's role), because a run without a deployment order mounts the paths directly.
             // Keep them for a project that was received over ssh, because its data may not be in the received directory.
@@ -64,23 +66,23 @@ struct RunPlanner {
         }
         var sent: WorkloadSpec?
         if intent.project != nil, draft.defect != .runsAppliedVersion {
-            sent = try remoteRunSpec(of: workload, for: host)
+            sent = try specToSendToRemoteHost(for: workload, host: host)
         }
         draft.add(.project(.runOnce(PlannedRun(name: name, host: host.host, spec: sent))))
     }
 
     /// Returns the workload linked to the project's deployed services, so that those services accept its calls. As with docker,
     /// calls to the service's name don't reach the one-off run.
-    private func workloadWithNetworkLinks() throws(PlanRefusal) -> AppliedWorkload {
+    private func workloadLinkedToDeployedServices() throws(PlanRefusal) -> WorkloadToApply {
         guard intent.project != nil else { return intent.workload }
-        var linked: [AppliedWorkload] = [intent.workload]
+        var linked: [WorkloadToApply] = [intent.workload]
         for index in linked[0].spec.networks.indices { linked[0].spec.networks[index].accepts = false }
-        try NetworkLinks.linkToDeployedServices(&linked, draft)
+        try SharedNetworkLinker.allowCallsWithDeployedServices(&linked, draft)
         linked[0].spec = intent.workload.spec
         return linked[0]
     }
 
-    private func oneOffRunSpec(of workload: AppliedWorkload) -> WorkloadSpec {
+    private func oneOffRunSpec(of workload: WorkloadToApply) -> WorkloadSpec {
         var spec: WorkloadSpec = workload.spec
         spec.compiled = workload.configuration.encoded()
         spec.configuration = []
@@ -105,20 +107,20 @@ struct RunPlanner {
                 "no host \"\(wanted)\" runs workloads in this domain",
                 fix: all.isEmpty ? "see mesh hosts" : "use one of: \(names)")
         }
-        func preferenceRank(_ host: HostStatusAndLiveness) -> (Int, Int, String) {
+        func hostPreferenceSortKey(_ host: HostStatusAndLiveness) -> (Int, Int, String) {
             (
                 host.hostStatus.host == here ? 0 : host.isAlive ? 1 : 2, hasActiveInstance(on: host) ? 0 : 1,
                 host.hostStatus.host
             )
         }
-        let homes: Set<String>? = try eligibleVolumeHosts()
+        let homes: Set<String>? = try hostsEligibleForVolumes()
         let work: DeployedWorkloadList.PlacedWorkload? = facts.domain?.view.list.works.first {
             $0.workload == name
         }
         let able: [HostStatusAndLiveness] = known.filter { host in
-            homes?.contains(host.hostStatus.host) ?? work.map { mayRun($0, on: host) } ?? false
+            homes?.contains(host.hostStatus.host) ?? work.map { isEligibleToRun($0, on: host) } ?? false
         }
-        guard let host = able.min(by: { preferenceRank($0) < preferenceRank($1) }),
+        guard let host = able.min(by: { hostPreferenceSortKey($0) < hostPreferenceSortKey($1) }),
             host.hostStatus.host != here
         else {
             guard let wanted, wanted != here else { return nil }
@@ -134,7 +136,7 @@ struct RunPlanner {
             throw refusal(
                 "\(subject), which runs an earlier release", fix: "run this command on \(status.host)")
         }
-        guard facts.mayOperate(name) else {
+        guard facts.mayDeployDomainWide(name) else {
             throw refusal(
                 "\(subject), and this host has no operator key for it",
                 fix: "run this command on \(status.host), or on a manager (mesh hosts)")
@@ -146,9 +148,9 @@ struct RunPlanner {
     /// home host, such as a migration that was never deployed.
     ///
     /// - Returns: nil if the service's deployment order determines the host, or if the service has no data.
-    private func eligibleVolumeHosts() throws(PlanRefusal) -> Set<String>? {
+    private func hostsEligibleForVolumes() throws(PlanRefusal) -> Set<String>? {
         guard let domain = facts.domain, intent.project != nil, facts.own.orders[name] == nil,
-            domain.orders[name]?.spec?.placement.home.isEmpty != false, facts.mayOperate(name),
+            domain.orders[name]?.spec?.placement.home.isEmpty != false, facts.mayDeployDomainWide(name),
             case let volumes = Set(intent.workload.dataVolumes), !volumes.isEmpty
         else { return nil }
         let homes = Set(
@@ -182,7 +184,9 @@ struct RunPlanner {
         host.hostStatus.hasActiveInstance(name)
     }
 
-    private func mayRun(_ work: DeployedWorkloadList.PlacedWorkload, on host: HostStatusAndLiveness) -> Bool {
+    private func isEligibleToRun(_ work: DeployedWorkloadList.PlacedWorkload, on host: HostStatusAndLiveness)
+        -> Bool
+    {
         let status: HostStatus = host.hostStatus
         guard work.homeHost.isEmpty || work.volumes.isEmpty else { return status.host == work.homeHost }
         return intent.host != nil || hasActiveInstance(on: host)
@@ -190,7 +194,7 @@ struct RunPlanner {
                 && status.refusals[name]?.kind != .obstacle
     }
 
-    private func requireLocalData() throws(PlanRefusal) {
+    private func requireDataOnThisHost() throws(PlanRefusal) {
         let configuration: WorkloadConfiguration = intent.workload.configuration
         guard let domain = facts.domain, let spec = domain.orders[name]?.spec,
             case let home = spec.placement.home, !home.isEmpty, home != domain.localHostName,
@@ -211,16 +215,16 @@ struct RunPlanner {
 
     /// Returns the spec to send to `host`, or nil to make the host run the deployed version instead. The result is nil if the
     /// host has an earlier release, or if the deployed config can't be read.
-    private func remoteRunSpec(of given: AppliedWorkload, for host: HostStatus) throws(PlanRefusal)
+    private func specToSendToRemoteHost(for given: WorkloadToApply, host: HostStatus) throws(PlanRefusal)
         -> WorkloadSpec?
     {
         let applied: WorkloadSpec? = facts.domain?.orders[name]?.spec
         let ordered: [Mount] =
             applied?.mounts
             ?? draft.domainSpecs.filter { $0.workload.namespace == name.namespace }.flatMap(\.mounts)
-        var workload: AppliedWorkload = given
+        var workload: WorkloadToApply = given
         var directories = ProjectDirectoryArchiver(draft)
-        directories.attachArchives(&workload.spec, previousSpec: applied, in: .domain)
+        directories.attachArchivesToMounts(of: &workload.spec, previousSpec: applied, in: .domain)
         for (index, mount) in workload.spec.mounts.enumerated()
         where mount.isBackedByImplicitVolume && mount.path != nil {
             guard
@@ -233,13 +237,14 @@ struct RunPlanner {
             }
             workload.spec.mounts[index].origin = known.origin
         }
-        workload = FileEmbedder(draft).withFilesAdded(to: workload, in: .domain)
+        workload = FileEmbedder(draft).embeddingFilesAndPinningImages(of: workload, in: .domain)
         let isCurrent: Bool = host.details.generation >= HostStatus.Details.projectsGeneration
         if let applied {
             guard let before = draft.configuration(of: applied) else { return nil }
-            workload.keepDeployedPaths(of: applied, before)
+            workload.preserveDeployedMountPaths(from: applied, configuration: before)
             guard isCurrent else {
-                try requireNoChanges(of: workload, from: applied, before, on: host.host)
+                try requireUnchangedSinceApply(
+                    workload, appliedSpec: applied, appliedConfiguration: before, on: host.host)
                 return nil
             }
         } else if !isCurrent {
@@ -248,15 +253,16 @@ struct RunPlanner {
                 fix: "run this command on that host, or see mesh upgrade")
         }
         if !directories.new.isEmpty { draft.add(.offerFiles(directories.new, isForManagers: false)) }
-        return oneOffRunSpec(of: withUniqueFileNames(workload))
+        return oneOffRunSpec(of: withUniqueEmbeddedFileNames(workload))
     }
 
-    private func requireNoChanges(
-        of workload: AppliedWorkload, from applied: WorkloadSpec, _ before: WorkloadConfiguration,
+    private func requireUnchangedSinceApply(
+        _ workload: WorkloadToApply, appliedSpec applied: WorkloadSpec,
+        appliedConfiguration before: WorkloadConfiguration,
         on host: String
     ) throws(PlanRefusal) {
-        var differences: [String] = workload.configuration.runDifferences(
-            from: before, hasCommand: intent.hasCommand)
+        var differences: [String] = workload.configuration.settingsThatChangeExecution(
+            comparedTo: before, overridesCommand: intent.hasCommand)
         if workload.configuration.image.volumes.count != before.image.volumes.count {
             differences.append("volumes")
         }
@@ -274,10 +280,10 @@ struct RunPlanner {
     }
 
     /// Gives the run's embedded files unique names, so that they don't replace the files of the running service.
-    private func withUniqueFileNames(_ given: AppliedWorkload) -> AppliedWorkload {
-        var workload: AppliedWorkload = given
+    private func withUniqueEmbeddedFileNames(_ given: WorkloadToApply) -> WorkloadToApply {
+        var workload: WorkloadToApply = given
         for (index, file) in given.spec.files.enumerated() {
-            let own: String = GeneratedVolumeNaming.volumeName(forFile: draft.derivePseudorandomBytes().hex)
+            let own: String = GeneratedVolumeNaming.volumeName(forFile: draft.nextPseudorandomBytes().hex)
             workload.spec.files[index].name = own
             for (number, volume) in given.configuration.image.volumes.enumerated()
             where volume.source == .named(file.name) {
@@ -292,7 +298,9 @@ extension WorkloadConfiguration {
     /// Compares this config with `other`, and returns the names of the differing settings that affect what a run executes.
     ///
     /// - Parameter hasCommand: whether a command given on the command line replaces the service's command.
-    package func runDifferences(from other: WorkloadConfiguration, hasCommand: Bool) -> [String] {
+    package func settingsThatChangeExecution(
+        comparedTo other: WorkloadConfiguration, overridesCommand hasCommand: Bool
+    ) -> [String] {
         let comparisons: [(name: String, isSame: Bool)] = [
             ("image", image.name == other.image.name),
             ("variables", image.environment.sorted() == other.image.environment.sorted()),

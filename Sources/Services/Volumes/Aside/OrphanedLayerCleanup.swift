@@ -72,7 +72,7 @@ package enum OrphanedLayerCleanup {
         let directories = FileBytes.entryNames(inDirectory: changes + "/volumes").map {
             "\(changes)/volumes/\($0)"
         }
-        // Skip symbolic links, which point to volumes that have since been given a name (`InheritedImageVolumes`).
+        // Skip symbolic links, which point to volumes that have since been given a name (`VolumesFromImageSharing`).
         for directory in directories where FileStatus(directory, followsLink: false)?.isLink == false {
             let target = ImageStore(paths: paths).declaredVolumePaths.first {
                 MeshPaths.imageDeclaredVolumeDirectory(forMountPoint: $0, inChangesDirectory: changes)

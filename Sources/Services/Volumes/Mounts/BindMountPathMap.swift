@@ -44,8 +44,10 @@ package struct BindMountPathMap {
     ///   different checkout.
     package func volumeName(forBindPath text: String, namespace: String?) -> String? {
         let current: String = FilePath.resolvingSymlinks(".")
-        let path: String = MountRoles.absolutePath(text, in: current)
-        let ofProject: String? = namespace.map { "\($0)/\(MountRoles.volumeName(ofBind: path, in: current))" }
+        let path: String = MountRoleAssigner.absolutePath(text, in: current)
+        let ofProject: String? = namespace.map {
+            "\($0)/\(MountRoleAssigner.volumeName(ofBind: path, in: current))"
+        }
         let found: [String] = all.filter {
             FilePath.resolvingSymlinks($0.value) == FilePath.resolvingSymlinks(path)
         }.map(\.key)

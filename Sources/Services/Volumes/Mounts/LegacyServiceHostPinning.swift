@@ -18,7 +18,8 @@ package enum LegacyServiceHostPinning {
     ///
     /// - Parameter declared: returns the paths of an image's `VOLUME` instructions.
     static func specPinnedToCurrentHost(
-        _ spec: WorkloadSpec, hosts: [HostStatusAndLiveness], context surroundings: MountRoles.HostContext,
+        _ spec: WorkloadSpec, hosts: [HostStatusAndLiveness],
+        context surroundings: MountRoleAssigner.HostAndDeploymentFacts,
         imageVolumePaths declared: (String) -> [String]?
     ) -> WorkloadSpec {
         // Skip a deployment order from which an earlier release has stripped the mount roles (`spec.mounts`). Such an order still
@@ -28,10 +29,10 @@ package enum LegacyServiceHostPinning {
             spec.volumes.allSatisfy(configuration.namedVolumes().contains),
             let home = currentHost(of: spec, on: hosts)
         else { return spec }
-        var service = MountRoles.Service(spec: spec, configuration: configuration)
+        var service = MountRoleAssigner.Service(spec: spec, configuration: configuration)
         for image in configuration.images { service.declared[image.name] = declared(image.name) }
         var next: WorkloadSpec = spec
-        next.mounts = ((try? MountRoles([service], surroundings))?.mounts[0] ?? []).filter {
+        next.mounts = ((try? MountRoleAssigner([service], surroundings))?.mounts[0] ?? []).filter {
             $0.pinsWorkloadToHost && !$0.isReadOnly
         }
         guard !next.mounts.isEmpty else { return spec }
@@ -61,7 +62,8 @@ package enum LegacyServiceHostPinning {
     static func makeSpecToHostPinner(for domain: DomainHosts) throws -> (WorkloadSpec) -> WorkloadSpec {
         let hosts: [HostStatusAndLiveness] = try domain.allHosts()
         let paths: MeshPaths = domain.runner.paths
-        var surroundings = MountRoles.HostContext(hosts.filter(\.isAlive).map(\.hostStatus), paths)
+        var surroundings = MountRoleAssigner.HostAndDeploymentFacts(
+            hosts.filter(\.isAlive).map(\.hostStatus), paths)
         surroundings.movesAll = false
         return { spec in
             specPinnedToCurrentHost(spec, hosts: hosts, context: surroundings) {

@@ -1,4 +1,4 @@
-// Collects the facts about this host and its domain that `MountRoles` needs to classify a project's mounts.
+// Collects the facts about this host and its domain that `MountRoleAssigner` needs to classify a project's mounts.
 
 import Applications
 import Glibc
@@ -8,7 +8,7 @@ import Identity
 import Placement
 import Workloads
 
-extension MountRoles.HostContext {
+extension MountRoleAssigner.HostAndDeploymentFacts {
     package init(_ hosts: [HostStatus], _ paths: MeshPaths) {
         self.init()
         stateDirectory = paths.state
@@ -41,7 +41,9 @@ extension MountRoles.HostContext {
                 : nil
         }
         for spec in standing {
-            if let configuration = spec.configurationWithoutPeers { binds.addMounts(configuration, spec) }
+            if let configuration = spec.configurationWithoutPeers {
+                binds.addWritableMounts(of: configuration, spec: spec)
+            }
         }
     }
 }

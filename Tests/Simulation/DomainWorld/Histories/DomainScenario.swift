@@ -75,7 +75,7 @@ struct DomainScenario: CustomStringConvertible {
     /// The hosts that weren't invited to run the project.
     let uninvited: [Int]
     /// The services, as their file has them.
-    let workloads: [AppliedWorkload]
+    let workloads: [WorkloadToApply]
     let names: [WorkloadName]
     let volumes: [String]
     private(set) var steps: [DomainStep] = []
@@ -182,7 +182,7 @@ struct DomainScenario: CustomStringConvertible {
         _ name: String, _ volumes: [String], _ data: VolumeDataSettings, hasBind: Bool,
         barredFrom hosts: [String]
     )
-        -> AppliedWorkload
+        -> WorkloadToApply
     {
         var configuration = WorkloadConfiguration(workload: try! WorkloadName(namespace: "shop", name: name))
         configuration.image.name = "app"
@@ -191,7 +191,7 @@ struct DomainScenario: CustomStringConvertible {
         }
         configuration.placement.data = data
         configuration.placement.conditions = hosts.map { .init(label: "host", value: $0, isWanted: false) }
-        var workload = AppliedWorkload(configuration, source: "/shop/compose.yaml", directory: "/shop")
+        var workload = WorkloadToApply(configuration, source: "/shop/compose.yaml", directory: "/shop")
         if hasBind, volumes.contains("data") {
             var mount = Mount(.path(bindPath), at: "/data")
             (mount.volume, mount.origin) = ("bind-data", Mount.OriginalDataLocation(host: "", path: bindPath))

@@ -60,7 +60,7 @@ extension DomainWorld {
 
     @discardableResult
     func plan(
-        _ title: String, _ intent: Intent, as kind: DomainLedger.Origin.Kind = .command,
+        _ title: String, _ intent: PlannerRequest, as kind: DomainLedger.Origin.Kind = .command,
         on host: DomainMachine
     )
         -> SimulatedProcess
@@ -74,7 +74,7 @@ extension DomainWorld {
 
     @discardableResult
     func apply(on host: DomainMachine) -> SimulatedProcess {
-        plan("apply", .apply(Project(scenario.workloads), ApplyOptions()), as: .apply, on: host)
+        plan("apply", .apply(ResolvedProject(scenario.workloads), ApplyOptions()), as: .apply, on: host)
     }
 
     /// `mesh stop` and `mesh restart` of 0.2.0, which signs an order without the keys that it doesn't know.

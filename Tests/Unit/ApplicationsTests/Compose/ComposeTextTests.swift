@@ -77,7 +77,9 @@ import Workloads
                 "I=pa$word", "J=",
             ])
         #expect(try DotEnv.parse("A=\"$B\"", isRaw: true, outer: { _ in nil }).first?.value == "\"$B\"")
-        let error = #expect(throws: FileNote.self) { try DotEnv.parse("A=1\nB=\"x\n", outer: { _ in nil }) }
+        let error = #expect(throws: FileLineDiagnostic.self) {
+            try DotEnv.parse("A=1\nB=\"x\n", outer: { _ in nil })
+        }
         #expect(error?.line == 2)
     }
 
@@ -93,7 +95,9 @@ import Workloads
 
     @Test("a value that goes on behind its closing quote is refused")
     func behindQuote() {
-        let error = #expect(throws: FileNote.self) { try DotEnv.parse(#"A="x" "y""#, outer: { _ in nil }) }
+        let error = #expect(throws: FileLineDiagnostic.self) {
+            try DotEnv.parse(#"A="x" "y""#, outer: { _ in nil })
+        }
         #expect(error?.error.what == #"unexpected "y" after a closing quote"#)
     }
 

@@ -5,8 +5,8 @@ import Workloads
 
 @Suite("Roles of mounts")
 struct MountRolesTests {
-    private var surroundings: MountRoles.HostContext {
-        var surroundings = MountRoles.HostContext()
+    private var surroundings: MountRoleAssigner.HostAndDeploymentFacts {
+        var surroundings = MountRoleAssigner.HostAndDeploymentFacts()
         surroundings.stateDirectory = "/var/lib/mesh"
         surroundings.kind = { $0.hasSuffix(".conf") ? .file : $0.hasSuffix("/pipe") ? .special : .directory }
         return surroundings
@@ -16,7 +16,7 @@ struct MountRolesTests {
         _ name: String = "db", _ volumes: [String], in directory: String = "/srv/u/shop",
         namespace: String = "shop",
         declared: [String] = [], _ change: (inout PlacementSettings) -> Void = { _ in }
-    ) throws -> MountRoles.Service {
+    ) throws -> MountRoleAssigner.Service {
         var configuration = WorkloadConfiguration(
             workload: try WorkloadName(namespace: namespace, name: name))
         configuration.image.name = "box"
@@ -26,15 +26,15 @@ struct MountRolesTests {
             directory: directory)
         spec.compiled = configuration.encoded()
         change(&spec.placement)
-        var service = MountRoles.Service(spec: spec, configuration: configuration)
+        var service = MountRoleAssigner.Service(spec: spec, configuration: configuration)
         service.declared["box"] = declared
         return service
     }
 
     /// The order that an apply of the service would leave.
-    private func standing(_ service: MountRoles.Service) throws -> WorkloadSpec {
+    private func standing(_ service: MountRoleAssigner.Service) throws -> WorkloadSpec {
         var spec = service.spec
-        spec.mounts = try MountRoles([service], surroundings).mounts[0].filter(\.needsExplicitRole)
+        spec.mounts = try MountRoleAssigner([service], surroundings).mounts[0].filter(\.needsExplicitRole)
         return spec
     }
 
@@ -52,7 +52,8 @@ struct MountRolesTests {
             ("/var/lib/mesh/volumes:/x", .local),
         ])
     func roles(volume: String, role: Mount.StorageRole) throws {
-        #expect(try MountRoles([service("db", [volume])], surroundings).mounts[0].map(\.role) == [role])
+        #expect(
+            try MountRoleAssigner([service("db", [volume])], surroundings).mounts[0].map(\.role) == [role])
     }
 
     @Test(
@@ -60,28 +61,33 @@ struct MountRolesTests {
     )
     func projectDirectories() throws {
         #expect(
-            try MountRoles([service("db", [".:/app:ro", "./db:/db"])], surroundings).mounts[0].map(\.role)
+            try MountRoleAssigner([service("db", [".:/app:ro", "./db:/db"])], surroundings).mounts[0].map(
+                \.role)
                 == [.host, .data])
         var (large, mixed) = (surroundings, surroundings)
         large.obstacleToTravel = { _ in "it is large" }
         mixed.movesAll = false
         for other in [large, mixed] {
-            #expect(try MountRoles([service("db", ["./html:/x:ro"])], other).mounts[0].map(\.role) == [.host])
+            #expect(
+                try MountRoleAssigner([service("db", ["./html:/x:ro"])], other).mounts[0].map(\.role) == [
+                    .host
+                ])
         }
     }
 
     @Test("an image's volume is data of one instance, and each instance's own among several")
     func instances() throws {
-        let one = try MountRoles(
+        let one = try MountRoleAssigner(
             [service("db", ["x:/covered"], declared: ["/covered", "/data"])], surroundings
         ).mounts[0]
         #expect(one.map(\.volume) == ["", "db_data"])
         for count in [PlacementSettings.InstanceCount.number(2), .eachHost] {
-            let roles = try MountRoles(
+            let roles = try MountRoleAssigner(
                 [service("db", ["./a:/a"], declared: ["/data"]) { $0.count = count }], surroundings)
             #expect(roles.mounts[0].map(\.role) == [count == .eachHost ? .instance : .data, .instance])
         }
-        let taken = try MountRoles([service("db", ["db_data:/other"], declared: ["/data"])], surroundings)
+        let taken = try MountRoleAssigner(
+            [service("db", ["db_data:/other"], declared: ["/data"])], surroundings)
         #expect(taken.mounts[0][1].volume.hasPrefix("db_data."))
     }
 
@@ -92,7 +98,7 @@ struct MountRolesTests {
         func apply(_ name: String, in directory: String) throws -> String {
             let applied = try service(name, ["./data:/data"], in: directory)
             var spec = applied.spec
-            spec.mounts = try MountRoles([applied], here).mounts[0]
+            spec.mounts = try MountRoleAssigner([applied], here).mounts[0]
             here.standing = here.standing.filter { $0.workload != spec.workload } + [spec]
             here.storedVolumes.insert(spec.qualifiedName(ofVolume: spec.mounts[0].volume))
             return spec.mounts[0].volume
@@ -118,7 +124,7 @@ struct MountRolesTests {
                     "web", ["./data/www:/www:ro", "./data/a.conf:/a:ro", "./database:/b"], in: directory),
                 try service("db", ["./data:/data"], in: directory),
             ]
-            return Array(try MountRoles(services, surroundings).mounts.joined())
+            return Array(try MountRoleAssigner(services, surroundings).mounts.joined())
         }
         let here = try mounts(in: "/srv/u/shop")
         #expect(here.map(\.subpath) == ["/www", "/a.conf", "", ""] && here.allSatisfy { $0.role == .data })
@@ -131,11 +137,12 @@ struct MountRolesTests {
         var surroundings = surroundings
         surroundings.standing = [try standing(service("db", ["./data/db:/db"]))]
         let volume = surroundings.standing[0].mounts[0].volume
-        let narrow = try MountRoles([service("db", ["./data/db/16:/db"], in: "/opt/shop")], surroundings)
+        let narrow = try MountRoleAssigner(
+            [service("db", ["./data/db/16:/db"], in: "/opt/shop")], surroundings)
         #expect(
             narrow.mounts[0].map { [$0.volume, $0.subpath] } == [[volume, "/16"]] && narrow.absorbed.isEmpty)
         #expect(
-            try MountRoles([service("db", ["./data:/db"])], surroundings).absorbed == [
+            try MountRoleAssigner([service("db", ["./data:/db"])], surroundings).absorbed == [
                 volume: "/srv/u/shop/data"
             ])
     }
@@ -147,13 +154,13 @@ struct MountRolesTests {
         var surroundings = surroundings
         let own = try service("db", ["/srv/db/logs:/db"])
         surroundings.standing = [try standing(service("app", ["/srv/db:/x"], namespace: "other"))]
-        #expect(try MountRoles([own], surroundings).mounts[0][0].role == .local)
+        #expect(try MountRoleAssigner([own], surroundings).mounts[0][0].role == .local)
         surroundings.standing = [own.spec]
         surroundings.running[own.spec.workload] = ["a", "b"]
-        #expect(try MountRoles([own], surroundings).mounts[0][0].role == .shared)
+        #expect(try MountRoleAssigner([own], surroundings).mounts[0][0].role == .shared)
         surroundings.running = [:]
         surroundings.movesAll = false
-        #expect(try MountRoles([own], surroundings).mounts[0][0].role == .pinned)
+        #expect(try MountRoleAssigner([own], surroundings).mounts[0][0].role == .pinned)
     }
 
     @Test("an exception holds for its source in all services, and one that can't hold is refused")
@@ -162,10 +169,10 @@ struct MountRolesTests {
             $0.data.exceptions.shared = ["/media"]
             $0.data.exceptions.scratch = ["cache"]
         }
-        let roles = try MountRoles(
+        let roles = try MountRoleAssigner(
             [marked, service("web", ["/mnt/nas/films:/films", "cache:/c"])], surroundings)
         #expect(roles.mounts.map { $0.map(\.role) } == [[.shared, .scratch], [.shared, .scratch]])
-        let refused: [([MountRoles.Service], String)] = [
+        let refused: [([MountRoleAssigner.Service], String)] = [
             (
                 [try service("db", ["./a:/a"]) { $0.data.exceptions.local = ["/b"] }],
                 "nothing is mounted at"
@@ -177,7 +184,9 @@ struct MountRolesTests {
             ),
         ]
         for (services, reason) in refused {
-            let error = #expect(throws: ConfigurationError.self) { try MountRoles(services, surroundings) }
+            let error = #expect(throws: ConfigurationError.self) {
+                try MountRoleAssigner(services, surroundings)
+            }
             #expect(error?.what.contains(reason) == true, "\(reason)")
         }
     }
@@ -200,13 +209,14 @@ struct MountRolesTests {
             links[$0] ?? links[String($0.dropFirst("/srv/u/shop/".count))]
         }
         let services = [try service("app", [outer]), try service("web", ["./data/public:/www:ro"])]
-        #expect(((try? MountRoles(services, surroundings)) != nil) == isAllowed)
+        #expect(((try? MountRoleAssigner(services, surroundings)) != nil) == isAllowed)
     }
 
     @Test("a bind inside a writable one is confined to it, whatever its role")
     func confinement() throws {
         let app = try service("app", ["./data:/d"]) { $0.data.exceptions.shared = ["./data"] }
-        let mounts = try MountRoles([app, service("web", ["./data/public:/www:ro"])], surroundings).mounts
+        let mounts = try MountRoleAssigner([app, service("web", ["./data/public:/www:ro"])], surroundings)
+            .mounts
         #expect(
             mounts.map { $0[0].confiningDirectory } == [nil, "/srv/u/shop/data"]
                 && mounts[1].environmentEntry != nil)

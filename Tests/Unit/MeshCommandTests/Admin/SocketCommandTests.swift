@@ -42,10 +42,11 @@ import Testing
     @Test("a path fits up to the limit, and a longer one only relative to a parent directory")
     func length() {
         let longest: String = "/run/" + String(repeating: "x", count: SocketCommand.pathBytesMaximum - 5)
-        #expect(SocketCommand.pathFittingSocketAddress(longest, from: "/tmp") == longest)
-        #expect(SocketCommand.pathFittingSocketAddress(longest + "x", from: "/tmp") == nil)
-        #expect(SocketCommand.pathFittingSocketAddress(longest + "x", from: "/ru") == nil)
+        #expect(SocketCommand.shortenedPathForUnixSocket(longest, relativeTo: "/tmp") == longest)
+        #expect(SocketCommand.shortenedPathForUnixSocket(longest + "x", relativeTo: "/tmp") == nil)
+        #expect(SocketCommand.shortenedPathForUnixSocket(longest + "x", relativeTo: "/ru") == nil)
         #expect(
-            SocketCommand.pathFittingSocketAddress(longest + "/admin.sock", from: longest) == "./admin.sock")
+            SocketCommand.shortenedPathForUnixSocket(longest + "/admin.sock", relativeTo: longest)
+                == "./admin.sock")
     }
 }

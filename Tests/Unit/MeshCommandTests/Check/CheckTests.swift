@@ -35,7 +35,7 @@ import Testing
         #expect(NamespaceChecks.checkProcMount(none).state == .note)
         // As Ubuntu 24.04 answers an ordinary user.
         #expect(NamespaceChecks.checkUserNamespaces(NamespaceProbe(namespaces: 0, maps: EPERM)).state == .bad)
-        let restricted = NamespaceChecks.idMappingFinding(EPERM, restriction: 1)
+        let restricted = NamespaceChecks.idMappingFailureFinding(errorCode: EPERM, appArmorRestriction: 1)
         #expect(restricted.text.contains("AppArmor") && restricted.text.contains("Ubuntu 24.04"))
         #expect(restricted.fix.contains("sysctl -w kernel.apparmor_restrict_unprivileged_userns=0"))
         #expect(
@@ -62,9 +62,10 @@ import Testing
     @Test("a user's range of ids is found by name or by number")
     func subordinateIDs() {
         let text = "other:100000:65536\nme:200000:1000\n1000:300000:65536\nbad line\nme:1:x\n"
-        #expect(UserChecks.longestIDRange(of: "me", 1000, in: text) == 65_536)
-        #expect(UserChecks.longestIDRange(of: "me", 7, in: text) == 1_000)
-        #expect(UserChecks.longestIDRange(of: "nobody", 7, in: text) == 0)
+        #expect(
+            SubordinateIDChecks.longestSubordinateIDRangeLength(user: "me", userID: 1000, in: text) == 65_536)
+        #expect(SubordinateIDChecks.longestSubordinateIDRangeLength(user: "me", userID: 7, in: text) == 1_000)
+        #expect(SubordinateIDChecks.longestSubordinateIDRangeLength(user: "nobody", userID: 7, in: text) == 0)
     }
 
     @Test("a directory that others may write to is bad, a missing one isn't")

@@ -75,10 +75,13 @@ import Testing
 
     // MARK: Rehearsals
 
-    private func rehearse(_ change: RotationDryRun.Change, _ report: String) throws -> RotationDryRun {
+    private func rehearse(_ change: RootRotationDryRun.RootRotation, _ report: String) throws
+        -> RootRotationDryRun
+    {
         let mesh = FakeMesh()
         mesh.start("default/web", ["/identity": .init(200, report)])
-        return RotationDryRun(change, SidecarCertificateReport.fetch(try Instance.allRunning(in: mesh.paths)))
+        return RootRotationDryRun(
+            change, SidecarCertificateReport.fetch(try Instance.allRunning(in: mesh.paths)))
     }
 
     @Test("a dry run of a root's removal reports each certificate and peer that depends on that root")
@@ -106,7 +109,7 @@ import Testing
     func silent() throws {
         let mesh = FakeMesh()
         mesh.start("default/web", ["/identity": .init(500, "broken")])
-        let rehearsal = RotationDryRun(
+        let rehearsal = RootRotationDryRun(
             .roots(["aa"]), SidecarCertificateReport.fetch(try Instance.allRunning(in: mesh.paths)))
         #expect(rehearsal.problems.count == 1)
     }

@@ -22,7 +22,8 @@ import Testing
             ("identity revok", "did you mean mesh identity revoke?"),
         ])
     func suggests(_ words: String, _ wanted: String) throws {
-        let failure = UnknownCommand.errorWithSuggestion(for: words.split(separator: " ").map(String.init))
+        let failure = UnknownCommandSuggester.errorWithSuggestion(
+            for: words.split(separator: " ").map(String.init))
         #expect(failure?.exitCode == 64)
         #expect(failure?.fix.contains(wanted) == true, "\(failure?.fix ?? "")")
     }
@@ -39,7 +40,7 @@ import Testing
         for words in [
             ["status", "ps"], ["--version"], ["help", "status"], ["policy", "show"], ["policy", "--help"], [],
             ["flows", "web"],
-        ] { #expect(UnknownCommand.errorWithSuggestion(for: words) == nil, "\(words)") }
+        ] { #expect(UnknownCommandSuggester.errorWithSuggestion(for: words) == nil, "\(words)") }
     }
 }
 

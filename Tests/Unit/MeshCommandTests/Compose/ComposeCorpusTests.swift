@@ -13,10 +13,10 @@ struct ComposeCorpusTests {
 
     static func plan(
         _ path: String, variables: [String: String] = [:], read: ((String) -> [UInt8]?)? = nil
-    ) throws(FileNote) -> ComposePlan {
-        let surroundings = ComposeProject.ReaderContext(
+    ) throws(FileLineDiagnostic) -> ComposePlan {
+        let surroundings = ComposeProject.LoadingInputs(
             variables: variables, profiles: ["*"], name: "corpus", home: "/",
-            tree: { (source) throws(FileNote) in
+            tree: { (source) throws(FileLineDiagnostic) in
                 let bytes = read?(source.path) ?? (try? FileContent.read(source.path, atMost: 1 << 20)) ?? []
                 return try ComposeYAMLParser.parseNonEmptyDocuments(bytes, source)
             }, read: { path in (try? String(contentsOfFile: path, encoding: .utf8)) })

@@ -10,23 +10,23 @@ enum ComposeFiles {
 
     static func readerContext(
         _ files: [String: String], variables: [String: String] = [:], profiles: Set<String> = []
-    ) -> ComposeProject.ReaderContext {
+    ) -> ComposeProject.LoadingInputs {
         func text(_ path: String) -> String? {
             files[path.hasPrefix(directory + "/") ? String(path.dropFirst(directory.count + 1)) : path]
         }
-        return ComposeProject.ReaderContext(
+        return ComposeProject.LoadingInputs(
             variables: variables, profiles: profiles, home: "/srv/ann",
-            tree: { (source) throws(FileNote) in
+            tree: { (source) throws(FileLineDiagnostic) in
                 guard let text = text(source.path) else {
-                    throw FileNote(
+                    throw FileLineDiagnostic(
                         1, ConfigurationError("it can't be read", fix: "make it"), file: source.path)
                 }
                 return try ComposeYAMLParser.parseNonEmptyDocuments(Array(text.utf8), source)
             }, read: text)
     }
 
-    static var host: ComposeHostFacilities {
-        ComposeHostFacilities(
+    static var host: ComposeConversionContext {
+        ComposeConversionContext(
             freePort: { _, _, range in range == 1...UInt16.max ? 49_000 : range.lowerBound },
             stateRelay: ["mesh", "state-relay"])
     }
@@ -35,14 +35,16 @@ enum ComposeFiles {
     static func plan(
         _ files: [String: String], _ paths: [String] = ["compose.yaml"], variables: [String: String] = [:],
         profiles: Set<String> = []
-    ) throws(FileNote) -> ComposePlan {
+    ) throws(FileLineDiagnostic) -> ComposePlan {
         let surroundings = readerContext(files, variables: variables, profiles: profiles)
         let project = try ComposeProject(
             paths.map { "\(directory)/\($0)" }, directory: directory, surroundings)
         return ComposePlan(project, surroundings, host: host)
     }
 
-    static func plan(_ text: String) throws(FileNote) -> ComposePlan { try plan(["compose.yaml": text]) }
+    static func plan(_ text: String) throws(FileLineDiagnostic) -> ComposePlan {
+        try plan(["compose.yaml": text])
+    }
 }
 
 extension ComposePlan {

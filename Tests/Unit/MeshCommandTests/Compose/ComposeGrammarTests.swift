@@ -12,7 +12,7 @@ import Testing
         try ComposeArguments(line.split(separator: " ").map(String.init))
     }
 
-    private func request(_ line: String) throws -> ProjectRequest {
+    private func request(_ line: String) throws -> ParsedProjectCommand {
         let arguments = try parse(line)
         return try ComposeCommandTranslator(try #require(arguments.verb), arguments).request
     }
@@ -65,7 +65,7 @@ import Testing
 
     @Test("a plain verb takes each option that mesh compose takes")
     func plainVerbs() throws {
-        let values: [RequestOption: String] = [
+        let values: [ProjectRequestOption: String] = [
             .policy: "always", .rmi: "all", .scale: "a=1", .status: "running", .since: "1m", .until: "1m",
         ]
         let operands: [ComposeSubcommand: [String]] = [
@@ -92,7 +92,7 @@ import Testing
     @Test("a request arrives by ssh with its options")
     func travels() throws {
         let sent = try request("--project-directory x run -e A=1 -e B= -T web ls")
-        let received = try ProjectRequest(canonical: sent.encoded())
+        let received = try ParsedProjectCommand(canonical: sent.encoded())
         #expect(received.options == sent.options && received.command == ["ls"])
         #expect(received.selection.projectDirectory == ".")
     }
@@ -101,9 +101,9 @@ import Testing
     func templates() throws {
         let records: [JSON] = [.object(["Name": .text("a {{.Name}}"), "Code": .number(3)])]
         let format = try ListOutputFormat("{{ .Name }}\\t{{.Code}}!", fields: ["Name", "Code"])
-        #expect(format.text(of: records, columns: [:]) == "a {{.Name}}\t3!\n")
+        #expect(format.formatRecords(records, defaultColumns: [:]) == "a {{.Name}}\t3!\n")
         let table = try ListOutputFormat("table {{.Code}}\t{{json .Name}}", fields: ["Name", "Code"])
-        #expect(table.text(of: records, columns: [:]) == "CODE  NAME\n3     \"a {{.Name}}\"\n")
+        #expect(table.formatRecords(records, defaultColumns: [:]) == "CODE  NAME\n3     \"a {{.Name}}\"\n")
         for text in ["{{.Other}}", "{{upper .Name}}", "{{json}}", "{{.Name", "yaml"] {
             #expect(throws: CommandError.self) { try ListOutputFormat(text, fields: ["Name"]) }
         }

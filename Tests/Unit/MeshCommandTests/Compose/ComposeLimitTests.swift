@@ -42,7 +42,9 @@ import Workloads
             ]
         }
         #expect(try ComposeFiles.plan(files(Limits.composeInclusionsMaximum)).workloads.count == 1)
-        #expect(throws: FileNote.self) { try ComposeFiles.plan(files(Limits.composeInclusionsMaximum + 1)) }
+        #expect(throws: FileLineDiagnostic.self) {
+            try ComposeFiles.plan(files(Limits.composeInclusionsMaximum + 1))
+        }
     }
 
     @Test("an env file has a size limit, and may have invalid UTF-8 only in comments")
@@ -66,7 +68,7 @@ import Workloads
         }
         // The file's own mapping is the first level.
         #expect(try ComposeFiles.plan(nested(Limits.composeDepthMaximum - 1)).refusals == [])
-        #expect(throws: FileNote.self) { try ComposeFiles.plan(nested(Limits.composeDepthMaximum)) }
+        #expect(throws: FileLineDiagnostic.self) { try ComposeFiles.plan(nested(Limits.composeDepthMaximum)) }
     }
 
     @Test("a compose file's size and a project's number of files are limited")
@@ -74,7 +76,7 @@ import Workloads
         let text = service("")
         let filled = text + String(repeating: "#", count: Limits.composeFileBytesMaximum - text.utf8.count)
         #expect(try ComposeFiles.plan(filled).refusals == [])
-        #expect(throws: FileNote.self) { try ComposeFiles.plan(filled + "#") }
+        #expect(throws: FileLineDiagnostic.self) { try ComposeFiles.plan(filled + "#") }
         func project(_ count: Int) -> [String: String] {
             var files = [
                 "compose.yaml": "include: [\((1..<count).map { "\($0).yaml" }.joined(separator: ", "))]\n"
@@ -85,6 +87,6 @@ import Workloads
         }
         let most = Limits.composeFilesMaximum
         #expect(try ComposeFiles.plan(project(most)).workloads.count == most)
-        #expect(throws: FileNote.self) { try ComposeFiles.plan(project(most + 1)) }
+        #expect(throws: FileLineDiagnostic.self) { try ComposeFiles.plan(project(most + 1)) }
     }
 }

@@ -50,8 +50,8 @@ import Workloads
             let lineCount = 2 + text.utf8.count { $0 == 10 || $0 == 13 }
             _ = try? DotEnv.parse(text, outer: { _ in nil })
             _ = ComposeCommandSplitter.split(text)
-            _ = Dockerfile(bytes, arguments: [:]).healthCheckBaseImage(of: "s")
-            do throws(FileNote) {
+            _ = Dockerfile(bytes, arguments: [:]).imageProvidingHealthCheck(forStage: "s")
+            do throws(FileLineDiagnostic) {
                 let plan = try ComposeFiles.plan([
                     "compose.yaml": text, "b.yaml": "services: {c: {image: c}}",
                 ])

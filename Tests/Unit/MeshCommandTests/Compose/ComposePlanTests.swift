@@ -104,10 +104,10 @@ struct ComposePlanTests {
     func joined() {
         for line in ["profiles: [debug: ]", "environment: [A: b]", "networks: [back: ]"] {
             let text = "services:\n  web:\n    image: a\n    \(line)\n"
-            let error = #expect(throws: FileNote.self) {
+            let error = #expect(throws: FileLineDiagnostic.self) {
                 let plan = try ComposeFiles.plan(
                     ["compose.yaml": text, "more.yaml": text], ["compose.yaml", "more.yaml"])
-                if let refusal = plan.refusals.first { throw FileNote(4, refusal, fix: "") }
+                if let refusal = plan.refusals.first { throw FileLineDiagnostic(4, refusal, fix: "") }
             }
             #expect(error?.line == 4, "\(line)")
         }

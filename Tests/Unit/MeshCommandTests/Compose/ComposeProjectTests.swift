@@ -78,7 +78,7 @@ import Workloads
             ("a: 1\n---\n- b", "a list"),
         ])
     func circles(text: String, words: String) {
-        let error = #expect(throws: FileNote.self) { try ComposeFiles.plan(text) }
+        let error = #expect(throws: FileLineDiagnostic.self) { try ComposeFiles.plan(text) }
         #expect(error.map { "\($0.error)".contains(words) } == true, "\(String(describing: error))")
     }
 
@@ -155,11 +155,11 @@ import Workloads
             let aliases = String(repeating: "*a\(level - 1), ", count: 9)
             bomb += "x-\(level): &a\(level) [\(aliases)]\n"
         }
-        let error = #expect(throws: FileNote.self) {
+        let error = #expect(throws: FileLineDiagnostic.self) {
             try ComposeFiles.plan(bomb + "services: {a: {image: a}}")
         }
         #expect(error?.error.what.contains("\(Limits.composeValuesMaximum) values") == true)
-        let key = #expect(throws: FileNote.self) { try ComposeFiles.plan(bomb + "? *a12\n: 1\n") }
+        let key = #expect(throws: FileLineDiagnostic.self) { try ComposeFiles.plan(bomb + "? *a12\n: 1\n") }
         #expect(key?.error.what.contains("complex keys are not allowed") == true)
     }
 

@@ -35,7 +35,8 @@ struct ComposeSharingTests {
         let file = Dockerfile(Array(lines.joined(separator: "\r\n").utf8), arguments: ["V": "2"])
         #expect(file.images.map(\.name) == ["go:2-slim", "tool"])
         #expect(
-            file.healthCheckBaseImage(of: "last") == "go:2-slim" && file.healthCheckBaseImage(of: "") == nil)
+            file.imageProvidingHealthCheck(forStage: "last") == "go:2-slim"
+                && file.imageProvidingHealthCheck(forStage: "") == nil)
         #expect(file.hereDocumentLine == 11 && !file.text.contains("--link"))
     }
 

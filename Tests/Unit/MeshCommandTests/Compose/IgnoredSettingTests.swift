@@ -138,9 +138,10 @@ struct IgnoredSettingTests {
         let workloads = try configs.enumerated().map { number, lines in
             let text = "mesh: 1\nworkload: w\(number)\nimage: no-such-image\n\(lines)\n"
             let compiled = try ConfigurationCompiler.compile(Array(text.utf8), file: "w.yaml")
-            return AppliedWorkload(compiled.configuration, source: "/w.yaml", directory: "/")
+            return WorkloadToApply(compiled.configuration, source: "/w.yaml", directory: "/")
         }
-        return IneffectiveProtectionSettings.coverageGaps(in: workloads, isInDomain: true, .current()).values
+        return DataProtectionChecks.ineffectiveSettings(in: workloads, isInDomain: true, paths: .current())
+            .values
             .joined().map(
                 \.what)
     }

@@ -25,7 +25,8 @@ struct ProjectChoiceTests {
         var namespaces: [String: String] = [:]
         for _ in 0..<30 {
             let spelling = spellings[Int(random.next() % UInt64(spellings.count))]
-            let identity = try ProjectIdentityResolver(writtenName: spelling).resolveIdentity(among: projects)
+            let identity = try ProjectIdentityResolver(writtenName: spelling).resolveProjectIdentity(
+                among: projects)
             let former = namespaces.updateValue(
                 identity.namespace, forKey: ComposeProjectIdentity.effectiveName(forWrittenName: spelling))
             #expect(former ?? identity.namespace == identity.namespace, "\(spelling)")
@@ -41,16 +42,18 @@ struct ProjectChoiceTests {
     func nonLatinLetters() throws {
         let shop = KnownProject(ComposeProjectIdentity(writtenName: "магазин-prod"), .recorded)
         #expect(throws: PlanRefusal.self) {
-            try ProjectIdentityResolver(writtenName: "склад-prod").resolveIdentity(among: [shop])
+            try ProjectIdentityResolver(writtenName: "склад-prod").resolveProjectIdentity(among: [shop])
         }
         for spelling in ["магазин-prod", "Магазин-prod", "prod"] {
             #expect(
-                try ProjectIdentityResolver(writtenName: spelling).resolveIdentity(among: [shop])
+                try ProjectIdentityResolver(writtenName: spelling).resolveProjectIdentity(among: [shop])
                     == shop.identity)
         }
         #expect(
-            try ProjectIdentityResolver(writtenName: "блог").resolveIdentity(among: [earlier("workload")])
-                .namespace
+            try ProjectIdentityResolver(writtenName: "блог").resolveProjectIdentity(among: [
+                earlier("workload")
+            ])
+            .namespace
                 == "workload")
     }
 
@@ -59,25 +62,26 @@ struct ProjectChoiceTests {
         var choice = ProjectIdentityResolver(writtenName: "current", typedDirectory: "/srv/current")
         choice.resolved = .init(name: "102", directory: "/srv/releases/102")
         choice.otherReleases = ["100", "101"].map { .init(name: $0, directory: "/srv/releases/\($0)") }
-        #expect(try choice.resolveIdentity(among: []).namespace == "current")
-        let identity = try choice.resolveIdentity(among: [earlier("101")])
+        #expect(try choice.resolveProjectIdentity(among: []).namespace == "current")
+        let identity = try choice.resolveProjectIdentity(among: [earlier("101")])
         #expect(identity.namespace == "101" && identity.name == "current")
-        #expect(try choice.resolveIdentity(among: [earlier("101"), earlier("102")]).namespace == "102")
+        #expect(
+            try choice.resolveProjectIdentity(among: [earlier("101"), earlier("102")]).namespace == "102")
         #expect(throws: PlanRefusal.self) {
-            try choice.resolveIdentity(among: [earlier("100"), earlier("101")])
+            try choice.resolveProjectIdentity(among: [earlier("100"), earlier("101")])
         }
 
         var other = KnownProject(
             ComposeProjectIdentity(namespace: "201", name: "current", writtenName: "201", followsLinks: true),
             .recorded)
         (other.typedDirectory, choice.linkTarget) = ("/blog/current", "/srv/releases/102")
-        #expect(try choice.resolveIdentity(among: [earlier("101"), other]).namespace == "101")
-        #expect(try choice.resolveIdentity(among: [other]).namespace == "current")
+        #expect(try choice.resolveProjectIdentity(among: [earlier("101"), other]).namespace == "101")
+        #expect(try choice.resolveProjectIdentity(among: [other]).namespace == "current")
 
         let remote = [identity, ComposeProjectIdentity(writtenName: "current")].map {
             KnownProject($0, .recorded)
         }
-        #expect(throws: PlanRefusal.self) { try choice.resolveIdentity(among: remote) }
+        #expect(throws: PlanRefusal.self) { try choice.resolveProjectIdentity(among: remote) }
     }
 
     @Test("a new version beside a link's former target doesn't start empty unasked")
@@ -86,7 +90,9 @@ struct ProjectChoiceTests {
         (choice.resolved, choice.linkTarget) = (
             .init(name: "crm-1.1", directory: "/srv/crm-1.1"), "/srv/crm-1.1"
         )
-        #expect(throws: PlanRefusal.self) { try choice.resolveIdentity(among: [earlier("crm-1-0")]) }
-        #expect(try choice.resolveIdentity(among: [earlier("wiki-1-0"), earlier("101")]).namespace == "crm")
+        #expect(throws: PlanRefusal.self) { try choice.resolveProjectIdentity(among: [earlier("crm-1-0")]) }
+        #expect(
+            try choice.resolveProjectIdentity(among: [earlier("wiki-1-0"), earlier("101")]).namespace == "crm"
+        )
     }
 }

@@ -9,7 +9,7 @@ import Workloads
 struct LaunchCompletionTests {
     @Test("each shell's completion script has every option", arguments: [CompletionShell.bash, .zsh, .fish])
     func options(_ shell: CompletionShell) {
-        let script = LaunchCompletion.script(for: shell)
+        let script = LauncherShellCompletion.script(for: shell)
         for name in ConfigurationKey.all.compactMap(\.flag?.name) + LaunchOption.all.map(\.name) {
             let known = shell == .fish ? " -l \(name.dropFirst(2)) " : name
             #expect(script.contains(known), "\(name)")
@@ -24,7 +24,7 @@ struct LaunchCompletionTests {
         ])
     func bash(_ words: [String], _ expected: String) throws {
         let driver = """
-            \(LaunchCompletion.script(for: .bash))
+            \(LauncherShellCompletion.script(for: .bash))
             COMP_WORDS=(mesh-launch "$@")
             COMP_CWORD=$#
             _mesh_launch

@@ -21,7 +21,8 @@ struct DockerLinkTests {
     }
 
     private static func isRefused(_ line: String) -> Bool {
-        DockerCommandLine(line.split(separator: " ").map(String.init)).flatMap(names.refusal) != nil
+        DockerCommandLine(line.split(separator: " ").map(String.init)).flatMap(
+            names.errorIfTargetsMeshResource) != nil
     }
 
     @Test(
@@ -72,7 +73,7 @@ struct DockerLinkTests {
     @Test("docker's image is taken only if docker got it after mesh got its own")
     func newerImages() {
         let own = ImageComparisonInfo(content: [.text("a")], created: 100, named: 200)
-        func verdict(_ layer: String, created: Int, named: Int?) -> ImageComparisonInfo.ImportDecision {
+        func verdict(_ layer: String, created: Int, named: Int?) -> ImageComparisonInfo.ImageImportDecision {
             ImageComparisonInfo(content: [.text(layer)], created: created, named: named).importDecision(
                 comparedTo: own)
         }

@@ -7,7 +7,7 @@ struct LeftoverChoiceTests {
     private func choice(
         run: String = "first", users: [String] = ["1"], digest: String = "copied", meshHasIt: Bool = true
     ) -> DockerCleanupPlan {
-        var container = ComposeContainer(id: "1", name: "shop-db-1", service: "db")
+        var container = DockerComposeContainer(id: "1", name: "shop-db-1", service: "db")
         container.run = run
         container.mounts = [.init(isVolume: true, source: "shop_data", target: "/data", isWritable: true)]
         return DockerCleanupPlan(
@@ -30,7 +30,7 @@ struct LeftoverChoiceTests {
 
     @Test("a volume that docker has used, or that mesh has lost, is kept with its container")
     func doubts() {
-        let cases: [(DockerCleanupPlan, DockerCleanupPlan.Reason)] = [
+        let cases: [(DockerCleanupPlan, DockerCleanupPlan.ReasonToKeep)] = [
             (choice(run: "second"), .used), (choice(users: ["1", "2"]), .used),
             (choice(digest: "other"), .changed),
             (choice(meshHasIt: false), .lostInMesh(title: "shop/data")),

@@ -15,7 +15,8 @@ import Testing
                 try WorkloadName(namespace: "default", name: "jo"), launcher: 10, in: mesh.paths)
         }
         let port = try ForwardedPort(parsing: "db:5432", namespace: "default")
-        return standing.pingError(for: port, response: try #require(JSON(parsing: Array(told.utf8))))
+        return standing.errorFromPingResponse(
+            for: port, response: try #require(JSON(parsing: Array(told.utf8))))
     }
 
     @Test(

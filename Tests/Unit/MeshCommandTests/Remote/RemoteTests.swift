@@ -10,7 +10,7 @@ import Workloads
 struct RemoteTests {
     @Test("a .dockerignore leaves out what docker leaves out")
     func ignored() {
-        let ignored = IgnoredFiles(
+        let ignored = DockerIgnoreRules(
             "# a comment\r\nnode_modules\n/build/\n**/*.log\n*.md\n!README.md\ndocs/**\n")
         for path in [
             "node_modules", "node_modules/a/b", "build/x", "a.log", "a/b/c.log", "NOTES.md", "docs/a",
@@ -21,13 +21,14 @@ struct RemoteTests {
             #expect(!ignored.isIgnored(path), "\(path)")
         }
         #expect(
-            !IgnoredFiles("*\n!src").isIgnored("src/main.c")
-                && IgnoredFiles("*\n!src").isIgnored("other/main.c"))
+            !DockerIgnoreRules("*\n!src").isIgnored("src/main.c")
+                && DockerIgnoreRules("*\n!src").isIgnored("other/main.c"))
     }
 
     @Test("a sent path stays relative to the project's directory, up to two levels above it")
     func places() {
-        let project = SentProject(name: "shop", namespace: "shop", words: [], origin: "/srv/a/code/deploy")
+        let project = SentProjectMetadata(
+            name: "shop", namespace: "shop", words: [], origin: "/srv/a/code/deploy")
         #expect(project.remotePath(of: "/srv/a/code/deploy/conf/a") == "files/of/shop/conf/a")
         #expect(
             project.remotePath(of: "/srv/a/code") == "files/of"
@@ -48,22 +49,23 @@ struct RemoteTests {
     private static let property: Mutations.Property = (
         "sent-project",
         { bytes in
-            if let request = try? ProjectRequest(canonical: bytes) {
+            if let request = try? ParsedProjectCommand(canonical: bytes) {
                 precondition(
-                    (try? ProjectRequest(canonical: request.encoded()))?.encoded() == request.encoded())
+                    (try? ParsedProjectCommand(canonical: request.encoded()))?.encoded() == request.encoded())
             }
-            guard let project = try? SentProject(canonical: bytes) else { return }
+            guard let project = try? SentProjectMetadata(canonical: bytes) else { return }
             precondition(!project.directory.split(separator: "/").contains(".."))
-            _ = IgnoredFiles(project.words.joined(separator: "\n")).isIgnored(project.origin)
+            _ = DockerIgnoreRules(project.words.joined(separator: "\n")).isIgnored(project.origin)
         }
     )
 
     @Test("no damage to a sent project ends its reader, or leads out of its place")
     func mutations() throws {
-        var project = SentProject(name: "shop", namespace: "shop", words: ["**/a", "!a/[b"], origin: "/a/b")
+        var project = SentProjectMetadata(
+            name: "shop", namespace: "shop", words: ["**/a", "!a/[b"], origin: "/a/b")
         (project.variables, project.binds) = (["A": "b"], ["files/of/shop/data"])
         project.secrets[SecretCommand(["pass", "db"], in: "/a", for: "db")] = [1]
-        let request = ProjectRequest(
+        let request = ParsedProjectCommand(
             verb: .run, options: [.local: [], .env: ["A=b"]], services: ["web"], command: ["a"], host: "b")
         try Mutations.check(
             "sent-project", of: [Self.property], from: [project.encoded(), request.encoded()])

@@ -78,7 +78,7 @@ struct CommandPageTests {
             This page is generated from the commands' help, as are the manual pages. `mesh help COMMAND` prints the same.
 
             ```
-            \(CommandList.overview.trimmingCharacters(in: .newlines))
+            \(CommandHelpListings.overview.trimmingCharacters(in: .newlines))
             ```
 
             \(Help(Mesh.self).paragraphs.dropFirst().map(plain).joined(separator: "\n\n"))
@@ -87,7 +87,7 @@ struct CommandPageTests {
 
 
             """
-        let sections = CommandList.allCommands().map {
+        let sections = CommandHelpListings.allCommands().map {
             section($0.words, Help($0.command), common: common.map { $0.term + $0.meaning })
         }
         return opening + table(common) + sections.joined()

@@ -5,12 +5,14 @@ import Testing
 @testable import MeshCommand
 
 @Suite struct HelpTests {
-    private static var commands: [any ParsableCommand.Type] { CommandList.allCommands().map(\.command) }
+    private static var commands: [any ParsableCommand.Type] {
+        CommandHelpListings.allCommands().map(\.command)
+    }
 
     @Test("help is what its snapshot says; MESH_UPDATE_SNAPSHOTS=1 writes it again")
     func snapshot() throws {
         let lists = [["--help"], ["help", "all"]].map {
-            "=== mesh \($0.joined(separator: " "))\n" + (CommandList.helpText(for: $0) ?? "")
+            "=== mesh \($0.joined(separator: " "))\n" + (CommandHelpListings.helpText(for: $0) ?? "")
         }
         let helps = HelpTests.commands.map { "=== \($0)\n" + Mesh.helpMessage(for: $0, columns: 100) + "\n" }
         let text = (lists + helps).joined(separator: "\n")
@@ -25,11 +27,12 @@ import Testing
 
     @Test("the first help fits a screen, and names at most 13 commands, all of which exist")
     func overview() {
-        let lines = CommandList.overview.split(separator: "\n", omittingEmptySubsequences: false).dropLast()
+        let lines = CommandHelpListings.overview.split(separator: "\n", omittingEmptySubsequences: false)
+            .dropLast()
         #expect(lines.count <= 24 && lines.allSatisfy { $0.count < 80 })
         let named = lines.filter { $0.hasPrefix("  ") }.map { [String($0.split(separator: " ")[0])] }
         #expect((10...13).contains(named.count))
-        #expect(Set(named).isSubset(of: CommandList.allCommands().map(\.words)))
+        #expect(Set(named).isSubset(of: CommandHelpListings.allCommands().map(\.words)))
     }
 
     @Test(
@@ -42,7 +45,7 @@ import Testing
     func olderSpelling(_ group: String, _ line: String) throws {
         let words = line.split(separator: " ").map(String.init)
         #expect("\(try Mesh.parseAsRoot(words))" == "\(try Mesh.parseAsRoot([group] + words))")
-        #expect(UnknownCommand.errorWithSuggestion(for: words) == nil)
+        #expect(UnknownCommandSuggester.errorWithSuggestion(for: words) == nil)
     }
 
     @Test("every command states its name, since deriving the names would double the time of a start")

@@ -22,13 +22,13 @@ import Testing
         let mesh = FakeMesh()
         let path = try mesh.write(line(RecordFixture()), to: TapTests.name)
         var turn = try FlowRecordTail(workload: "web", paths: mesh.paths, json: false)
-        #expect(turn.newLines() == "")
+        #expect(turn.readNewEventsAsText() == "")
         let denied = RecordFixture(event: "denied", id: nil, verdict: "deny", rule: "no rule in accepts")
         let closed = RecordFixture(event: "close", sent: 1234, received: 5, reason: "finished")
         try append(
             line(RecordFixture()) + line(RecordFixture(event: "minute")) + line(denied) + line(closed),
             to: path)
-        let lines = turn.newLines().split(separator: "\n")
+        let lines = turn.readNewEventsAsText().split(separator: "\n")
         #expect(lines.count == 3)
         #expect(
             lines.first == """
@@ -37,7 +37,7 @@ import Testing
                 """)
         #expect(lines[1].contains("denied") && lines[1].contains("no rule in accepts"))
         #expect(lines[2].contains("sent 1.2 kB, received 5 B in 5ms  finished"))
-        #expect(turn.newLines() == "")
+        #expect(turn.readNewEventsAsText() == "")
     }
 
     @Test("a line is told once it is whole")
@@ -47,9 +47,10 @@ import Testing
         var turn = try FlowRecordTail(workload: "web", paths: mesh.paths, json: true)
         let text = line(RecordFixture())
         try append(String(text.prefix(100)), to: path)
-        #expect(turn.newLines() == "")
+        #expect(turn.readNewEventsAsText() == "")
         try append(String(text.dropFirst(100)), to: path)
-        #expect(turn.newLines().hasPrefix(#"{"workload":"default/web","instance":"3f9a01c2","time":"#))
+        #expect(
+            turn.readNewEventsAsText().hasPrefix(#"{"workload":"default/web","instance":"3f9a01c2","time":"#))
     }
 
     @Test("nothing is lost or told twice over a rotation")
@@ -62,18 +63,18 @@ import Testing
         }
         for round in 0..<3 {
             try append(line(RecordFixture(sent: round * 10)), to: path)
-            #expect(sent(turn.newLines()) == [round * 10])
+            #expect(sent(turn.readNewEventsAsText()) == [round * 10])
             // Written and rotated before anybody looks.
             try append(line(RecordFixture(sent: round * 10 + 1)), to: path)
             rename(path, path + ".1")
-            #expect(sent(turn.newLines()) == (round == 1 ? [11] : [round * 10 + 1]))
+            #expect(sent(turn.readNewEventsAsText()) == (round == 1 ? [11] : [round * 10 + 1]))
             _ = try mesh.write(line(RecordFixture(sent: round * 10 + 2)), to: TapTests.name)
-            #expect(sent(turn.newLines()) == [round * 10 + 2])
+            #expect(sent(turn.readNewEventsAsText()) == [round * 10 + 2])
         }
         try append(line(RecordFixture(sent: 90)), to: path)
         rename(path, path + ".1")
         _ = try mesh.write(line(RecordFixture(sent: 91)), to: TapTests.name)
-        #expect(sent(turn.newLines()) == [90, 91])
+        #expect(sent(turn.readNewEventsAsText()) == [90, 91])
     }
 
     @Test("a later instance is followed from its first line, other workloads are not")
@@ -83,7 +84,7 @@ import Testing
         var turn = try FlowRecordTail(workload: "web", paths: mesh.paths, json: true)
         _ = try mesh.write(line(RecordFixture()), to: "state/records/default/api/bbbb.jsonl")
         _ = try mesh.write(line(RecordFixture()), to: "state/records/default/web/cccc.jsonl")
-        let updates = turn.newLines()
+        let updates = turn.readNewEventsAsText()
         #expect(updates.split(separator: "\n").count == 1 && updates.contains("cccc"))
     }
 

@@ -1,0 +1,125 @@
+// Transfers a host's standalone workloads to the domain without restarting them, because users typically apply first and invite
+// other hosts later.
+//
+// Each deployment order is written as `mesh apply` would write it for the domain, but keeps its `launchVersion`. By that version,
+// the runner recognizes that the running instances belong to the new deployment order. This host becomes the home host of the
+// workloads that have volumes.
+
+import AgentLogic
+import Applications
+import Identity
+import Orders
+import Placement
+import Workloads
+
+struct StandaloneToDomainMigration {
+    private let draft: ChangePlanBuilder
+    /// This host's deployment orders that are transferred to the domain, each sorted after its dependencies.
+    private var orders: [PlacementOrder] = []
+    /// The workloads that stay local to this host, because the domain already has workloads with the same names.
+    private(set) var duplicates: [WorkloadName] = []
+
+    /// - Parameter names: the workloads to transfer, along with their dependencies; nil for all workloads.
+    init(_ names: Set<WorkloadName>?, _ draft: ChangePlanBuilder) {
+        self.draft = draft
+        let own: [WorkloadName: PlacementOrder] = draft.facts.own.orders
+        var chosen: Set<WorkloadName> = names ?? Set(own.keys)
+        var rest = Array(chosen)
+        while let name = rest.popLast() {
+            rest += (own[name]?.spec?.needs ?? []).map(\.workload).filter { chosen.insert($0).inserted }
+        }
+        var specs: [WorkloadSpec] = []
+        for name in chosen.sorted()
+        where own[name] != nil && !IdentityPattern.meshOwn.matches(name)
+            && draft.facts.mayDeployDomainWide(name)
+        {
+            if draft.facts.domain?.orders[name] != nil {
+                duplicates.append(name)
+            } else {
+                specs += [name, name.portRelay].compactMap { own[$0]?.spec }
+            }
+        }
+        orders = StartDependency.sorted(specs) { $0 }.compactMap { own[$0.workload] }
+    }
+
+    /// Adds the operations that transfer the workloads, and returns whether there were any to transfer.
+    @discardableResult
+    func addTransferOperationsToPlan() throws(PlanRefusal) -> Bool {
+        guard !orders.isEmpty else { return false }
+        transferLabelsAndSchedulingStatus()
+        var planned: [PlannedDeploymentOrder] = []
+        for order in orders {
+            for var part in try convertToDomainDeploymentOrders(order.subject) {
+                // Also transfer the workload's previous deployment, so that `mesh rollback` keeps working.
+                if draft.facts.own.orders[part.name] != nil,
+                    let former = draft.queryPreviousDeploymentOrder(of: part.name, in: .host),
+                    let subject = try convertToDomainDeploymentOrders(former.subject).first?.subject
+                {
+                    part.former = .earlier(subject, issuedAt: former.issuedAt)
+                }
+                // Drop any earlier entry for the same workload. If a workload already has a port relay, that relay would
+                // otherwise get two deployment orders.
+                planned.removeAll { $0.name == part.name }
+                planned.append(part)
+            }
+        }
+        let keys: [WorkloadName: String] = draft.volumeGroupKeys(
+            afterApplying: planned.compactMap(\.subject.spec))
+        for (index, order) in planned.enumerated() {
+            guard case .run(var spec, let isStopped, let turn) = order.subject else { continue }
+            spec.placement.data.group = keys[order.name] ?? ""
+            planned[index].subject = .run(spec, isStopped: isStopped, turn: turn)
+        }
+        draft.addDeploymentOrders(planned, in: .domain)
+        return true
+    }
+
+    /// Transfers to the domain the labels and the scheduling status (`duty`) that this host had while it was standalone.
+    private func transferLabelsAndSchedulingStatus() {
+        guard let domain = draft.facts.domain, let status = draft.facts.own.view.hosts.first?.hostStatus,
+            status.duty != .open || !status.labels.isEmpty,
+            draft.facts.operatorNames?.contains(.everything) == true
+        else { return }
+        let labels: [String: String] = (domain.view.status(of: domain.localHostName)?.labels ?? [:])
+            .merging(status.labels) { old, _ in old }
+        draft.add(.placeHost(domain.localHostName, duty: status.duty.rawValue, labels: labels, .domain))
+        draft.add(
+            .placeHost(
+                domain.localHostName, duty: HostStatus.SchedulingStatus.open.rawValue, labels: [:], .host))
+    }
+
+    private func convertToDomainDeploymentOrders(_ subject: PlacementOrder.DeploymentAction)
+        throws(PlanRefusal)
+        -> [PlannedDeploymentOrder]
+    {
+        guard case .run(let spec, let isStopped, let turn) = subject, let domain = draft.facts.domain else {
+            return []
+        }
+        guard let configuration = draft.configuration(of: spec) else {
+            throw .invalid(
+                "cannot read the config of \(spec.workload)",
+                fix: "remove the workload with mesh rm, and apply it again")
+        }
+        let workload = WorkloadToApply(spec: spec, configuration: configuration)
+        // Don't split a port relay off one of mesh's own workloads: an existing port relay publishes its ports itself.
+        let parts: [WorkloadToApply] =
+            IdentityPattern.meshOwn.matches(spec.workload)
+            ? [workload]
+            : PortPublishingPlanner(scope: .domain, draft: draft).workloadAndPortRelayToDeploy(
+                for: FileEmbedder(draft).embeddingFilesAndPinningImages(of: workload, in: .domain),
+                replacing: nil)
+        return parts.map { part in
+            var adopted: WorkloadSpec = draft.addingSaltIfMissing(
+                to: part.specWithEmbeddedConfig(runningSpec: part.spec.workload == spec.workload ? spec : nil)
+            )
+            if adopted.needsHome {
+                adopted.placement.isExclusive = true
+                adopted.setHome(to: domain.localHostName, knownHosts: domain.view.hosts)
+                BindMountOriginResolver.setOriginHostsToHomeHost(in: &adopted)
+            }
+            return PlannedDeploymentOrder(
+                adopted.workload, .run(adopted, isStopped: isStopped, turn: turn),
+                because: "share with the domain")
+        }
+    }
+}
