@@ -115,8 +115,8 @@ struct WorkloadInitProcess {
     }
 
     /// Returns init's current mount tree if the workload has an image whose program must run as PID 1. Returns nil otherwise.
-    private func mountTreeIfProgramRunsAsPID1() throws(LaunchFailure) -> ProgramPIDNamespace
-        .UnlockedImageMounts?
+    private func mountTreeIfProgramRunsAsPID1() throws(LaunchFailure)
+        -> ProgramPIDNamespace.UnlockedImageMounts?
     {
         guard plan.isProcessOne, let image = plan.image else { return nil }
         return ProgramPIDNamespace.UnlockedImageMounts(

@@ -94,8 +94,8 @@ package struct SiteController {
     /// Records that the web server has loaded this plan. Requests that are already open finish under the previous plan.
     ///
     /// - Returns: the backend ports whose connections must be closed, because the new plan may no longer allow some of the clients.
-    package mutating func recordPlanAndFindRevokedBackends(_ plan: SiteServingPlan) -> [WorkloadConfiguration
-        .OutboundAccessRule]
+    package mutating func recordPlanAndFindRevokedBackends(_ plan: SiteServingPlan)
+        -> [WorkloadConfiguration.OutboundAccessRule]
     {
         defer { loaded = plan.routes + plan.closures }
         let known = Set(loaded.map(\.id))

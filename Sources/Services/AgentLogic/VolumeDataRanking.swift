@@ -63,18 +63,7 @@ package struct VolumeDataRanking {
             }
             if isUsed, let time = standing == .here ? now : seen[hostStatus.host] { times.append(time) }
             let records: [VolumeIdentityRecord] = here.compactMap { hostStatus.details.lineages?[$0] }
-            // Include the epoch from the volume's lineage (its version history), which is set as soon as the service first
-            // starts. The `VolumeRecord` gets that epoch some seconds later, and only if the deployment order is still current.
-            let started: UInt64 =
-                records.filter { $0.hold == nil && $0.chosenOver == nil }.compactMap(\.lineage?.point.epoch)
-                .max() ?? 0
-            // Also consider `epochSupersededByRestore`. After a restore on a previous home host, that host's volume record has no
-            // epoch.
-            let restored: UInt64 = records.compactMap(\.epochSupersededByRestore).max() ?? 0
-            let epoch: UInt64? = here.compactMap { hostStatus.details.volumeRecord(of: $0)?.epoch }.max().map
-            {
-                max($0, started, restored)
-            }
+            let epoch: UInt64? = VolumeDataRanking.highestEpoch(of: here, records, on: hostStatus)
             var copy = DataLocation(
                 host: hostStatus.host, standing: standing, usedAt: times.max(), epoch: epoch)
             copy.isAdopted = records.contains { $0.chosenOver != nil }
@@ -123,6 +112,22 @@ package struct VolumeDataRanking {
             volumes: [], copies: stored.filter { !$0.lacking.isEmpty }, home: home)
         all = VolumeDataRanking.sortedNewestFirst(volumes: live, copies: held, home: home)
         self.now = now
+    }
+
+    private static func highestEpoch(
+        of volumes: [String], _ records: [VolumeIdentityRecord], on hostStatus: HostStatus
+    ) -> UInt64? {
+        // Include the epoch from the volume's lineage (its version history), which is set as soon as the service first
+        // starts. The `VolumeRecord` gets that epoch some seconds later, and only if the deployment order is still current.
+        let started: UInt64 =
+            records.filter { $0.hold == nil && $0.chosenOver == nil }.compactMap(\.lineage?.point.epoch)
+            .max() ?? 0
+        // Also consider `epochSupersededByRestore`. After a restore on a previous home host, that host's volume record has no
+        // epoch.
+        let restored: UInt64 = records.compactMap(\.epochSupersededByRestore).max() ?? 0
+        return volumes.compactMap { hostStatus.details.volumeRecord(of: $0)?.epoch }.max().map {
+            max($0, started, restored)
+        }
     }
 
     /// Returns the highest epoch of a copy and of its volumes' lineages (version histories). The lineages count because `mesh

@@ -93,8 +93,8 @@ package struct VolumeDirectoryVerifier {
         return filled == nil && !isOtherMachine ? nil : .init(.missing, host: filled?.host ?? "")
     }
 
-    private func verifyIdentityMarker(_ record: inout VolumeIdentityRecord) -> VolumeIdentityRecord
-        .StartBlocker?
+    private func verifyIdentityMarker(_ record: inout VolumeIdentityRecord)
+        -> VolumeIdentityRecord.StartBlocker?
     {
         let holder: String = others.first(where: \.isCopy)?.host ?? ""
         guard let sighting else { return record.isMade ? .init(.missing, host: holder) : nil }
@@ -117,8 +117,8 @@ package struct VolumeDirectoryVerifier {
 
     /// Returns a reason to block the start if another copy of the volume has writes that this directory lacks. A copy is ignored
     /// if this directory's data was explicitly chosen over it (`chosenOver`).
-    private func startBlockerIfNewerCopyExists(than record: VolumeIdentityRecord) -> VolumeIdentityRecord
-        .StartBlocker?
+    private func startBlockerIfNewerCopyExists(than record: VolumeIdentityRecord)
+        -> VolumeIdentityRecord.StartBlocker?
     {
         guard let own = record.lineage else { return nil }
         for other in others {

@@ -116,8 +116,8 @@ package struct VolumePlacementView {
 
     /// Returns the copy that `mesh volume restore` uses. This is the newest copy that contains the writes that the home host
     /// lacks and is waiting for. If no copy contains those writes, returns the newest copy.
-    package func bestCopyToRestore(of volumes: [String], homeHost home: String) -> VolumeDataRanking
-        .DataLocation?
+    package func bestCopyToRestore(of volumes: [String], homeHost home: String)
+        -> VolumeDataRanking.DataLocation?
     {
         let held: [VolumeDataRanking.DataLocation] = rankedCopies(of: volumes, homeHost: home).all.filter {
             $0.held != nil

@@ -96,8 +96,8 @@ package struct WebsiteConfiguration: Hashable, Sendable {
     }
 
     /// Returns the workload and port that `login` names, or nil if `login` is empty or malformed.
-    package func callRuleForLoginProxy(defaultNamespace namespace: String) -> WorkloadConfiguration
-        .OutboundAccessRule?
+    package func callRuleForLoginProxy(defaultNamespace namespace: String)
+        -> WorkloadConfiguration.OutboundAccessRule?
     {
         let parts = login.split(separator: ":").map(String.init)
         guard parts.count == 2, let port = UInt16(parts[1]), port > 0 else { return nil }

@@ -258,11 +258,7 @@ extension WorkloadSpec {
             needsWideSyntax = paths.contains(Self.wideSyntaxPath)
             paths.removeAll { $0 == Self.httpPortsPath || $0 == Self.wideSyntaxPath }
             files = try fields.optionalArray(Key.files, "files").map(EmbeddedFile.init)
-            published = try fields.optionalArray(Key.published, "published").map(PortPublication.init)
-            for index in try fields.optionalArray(Key.ownHostPorts, "published").compactMap(\.asUnsigned)
-            where index < published.count {
-                published[Int(index)].isOnOwnHost = true
-            }
+            published = try Self.decodePublishedPorts(fields)
             if let item = fields[Key.addressing] { addressing = try InstanceAddressingMode(item) }
             if let item = fields[Key.composeOrigin] { composeOrigin = try ComposeOrigin(item) }
             fileOrigins = try fields.optionalArray(Key.fileOrigins, "file origins").map(
@@ -277,5 +273,15 @@ extension WorkloadSpec {
                 }
             }
         } catch { throw .malformed(error) }
+    }
+
+    private static func decodePublishedPorts(_ fields: CBORFields) throws(CBORError) -> [PortPublication] {
+        var published: [PortPublication] = try fields.optionalArray(Key.published, "published").map(
+            PortPublication.init)
+        for index in try fields.optionalArray(Key.ownHostPorts, "published").compactMap(\.asUnsigned)
+        where index < published.count {
+            published[Int(index)].isOnOwnHost = true
+        }
+        return published
     }
 }

@@ -190,8 +190,8 @@ extension SidecarCore {
         }
     }
 
-    private mutating func routingTableEntry(forLink id: LinkID, port: ServicePort) -> RequestRoutingTable
-        .Instance?
+    private mutating func routingTableEntry(forLink id: LinkID, port: ServicePort)
+        -> RequestRoutingTable.Instance?
     {
         let state: RequestRoutingTable.InstanceAvailability
         switch instanceAvailability(forPort: port, onSession: id) {

@@ -198,8 +198,8 @@ extension StackPacketFilter {
         effects.append(.input(flow))
     }
 
-    private func egressRefusalReason(of flow: StackFlowKey, at now: MonotonicTime) -> EgressFlowReport
-        .Refusal?
+    private func egressRefusalReason(of flow: StackFlowKey, at now: MonotonicTime)
+        -> EgressFlowReport.Refusal?
     {
         if EgressAddressClass(flow.destination.address) == .never { return .forbidden }
         guard isEgressAllowed(flow, at: now) else { return .notAllowed }

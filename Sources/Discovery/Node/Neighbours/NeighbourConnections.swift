@@ -483,19 +483,4 @@ final class NeighbourConnections: NeighbourLinkDelegate, NodeListenerDelegate {
         queueStatementsFromClosedLink(link)
         notifyDialPlannerOfDisconnect(link.neighbour, seedAddress: link.seed, reason: reason)
     }
-
-    // MARK: Buffer limits and address parsing
-
-    private static let waterMark = ChannelOptions.Types.WriteBufferWaterMark(
-        low: Limits.neighbourQueueBytesMaximum / 2, high: Limits.neighbourQueueBytesMaximum)
-
-    private static func parseEndpoint(_ text: String) -> Endpoint? {
-        guard let (host, port) = splitHostAndPort(text) else { return nil }
-        return (try? SocketAddress(ipAddress: host, port: port)).flatMap { Endpoint($0) }
-    }
-
-    private static func splitHostAndPort(_ text: String) -> (host: String, port: Int)? {
-        guard let (host, port) = try? ConfigurationGrammar.parseHostAndPort(text, fix: "") else { return nil }
-        return (host, Int(port))
-    }
 }

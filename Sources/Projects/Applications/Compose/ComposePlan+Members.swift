@@ -101,25 +101,7 @@ extension ComposePlan {
         throws(ConfigurationError) -> ComposeKey.Handling
     {
         let image = owner.services[0].configuration.image
-        guard !image.name.isEmpty else {
-            throw ConfigurationError(
-                "\(owner.service) runs no image, so network_mode can't share its network",
-                fix: "connect to it by name instead of localhost")
-        }
-        // Reject the merge if the service that owns the network looks like a VPN client. The services that share its network
-        // would silently bypass the VPN's tunnel.
-        guard !image.volumes.contains(where: { $0.target == "/dev/net/tun" }),
-            !image.capabilities.contains(where: { $0.hasSuffix("NET_ADMIN") && !$0.hasPrefix("-") })
-        else {
-            throw ConfigurationError(
-                "\(owner.service) can't change the network, so traffic of \(guest.service) would not pass through its tunnel",
-                fix: "run the VPN on the host, or remove NET_ADMIN and /dev/net/tun if there is no tunnel")
-        }
-        guard guest.configuration.httpPorts.isEmpty else {
-            throw ConfigurationError(
-                "\(guest.service) declares http ports, but its network belongs to \(owner.service)",
-                fix: "move serves and accepts to the x-mesh of \(owner.service)")
-        }
+        try requireShareableNetwork(of: owner, for: guest)
         var joined = owner
         if joined.members.isEmpty {
             joined.members = [owner]
@@ -168,6 +150,31 @@ extension ComposePlan {
             "runs as the program \(program.name) of \(own.workload): both are updated together, and share "
                 + "their limits and log"
                 + (isEarly ? "; it starts once \(owner.service) has started, healthy or not" : ""))
+    }
+
+    private static func requireShareableNetwork(of owner: ComposeWorkload, for guest: ComposeWorkload)
+        throws(ConfigurationError)
+    {
+        let image = owner.services[0].configuration.image
+        guard !image.name.isEmpty else {
+            throw ConfigurationError(
+                "\(owner.service) runs no image, so network_mode can't share its network",
+                fix: "connect to it by name instead of localhost")
+        }
+        // Reject the merge if the service that owns the network looks like a VPN client. The services that share its network
+        // would silently bypass the VPN's tunnel.
+        guard !image.volumes.contains(where: { $0.target == "/dev/net/tun" }),
+            !image.capabilities.contains(where: { $0.hasSuffix("NET_ADMIN") && !$0.hasPrefix("-") })
+        else {
+            throw ConfigurationError(
+                "\(owner.service) can't change the network, so traffic of \(guest.service) would not pass through its tunnel",
+                fix: "run the VPN on the host, or remove NET_ADMIN and /dev/net/tun if there is no tunnel")
+        }
+        guard guest.configuration.httpPorts.isEmpty else {
+            throw ConfigurationError(
+                "\(guest.service) declares http ports, but its network belongs to \(owner.service)",
+                fix: "move serves and accepts to the x-mesh of \(owner.service)")
+        }
     }
 
     private static func makeProgram(of service: ComposeWorkload) throws(ConfigurationError) -> WorkloadProgram

@@ -73,19 +73,25 @@ package enum WorkloadImageResolver {
                         $0.healthCheck ?? cachedImageHealthCheck($0.digest, name)
                     }
                 }
-                let first = workloads[index].compose?.members.first?.configuration ?? configuration
-                if settings.name == first.image.name, workloads[index].spec.health == nil,
-                    !workloads[index].isUnchecked
-                {
-                    workloads[index].spec.health = health
-                }
-                if let health {
-                    workloads[index].applyHealthCheckToNetworkSharers(usingImage: settings.name, health)
-                }
+                inheritHealthCheck(health, ofImage: settings.name, in: &workloads[index])
             }
             workloads[index].spec.images = digests
             workloads[index].spec.imageOrigins = origins
             if isPinned { workloads[index].spec.pinImagesToRecordedDigests() }
+        }
+    }
+
+    private static func inheritHealthCheck(
+        _ health: HealthCheck?, ofImage name: String, in workload: inout WorkloadToApply
+    ) {
+        let first = workload.compose?.members.first?.configuration ?? workload.configuration
+        if name == first.image.name, workload.spec.health == nil,
+            !workload.isUnchecked
+        {
+            workload.spec.health = health
+        }
+        if let health {
+            workload.applyHealthCheckToNetworkSharers(usingImage: name, health)
         }
     }
 

@@ -30,8 +30,8 @@ package struct GatewayPortWaiter {
 
     /// Waits for the spec's published ports. Returns nil once they listen on every live host, or else the failure. In a domain, a
     /// port bound to one host's address has to open only on that host.
-    package func waitForPublishedPortsToOpen(of spec: WorkloadSpec) throws(CommandError) -> DomainHosts
-        .DeploymentOutcome?
+    package func waitForPublishedPortsToOpen(of spec: WorkloadSpec) throws(CommandError)
+        -> DomainHosts.DeploymentOutcome?
     {
         guard !spec.published.isEmpty, spec.placement.count != .number(0) else { return nil }
         if let failure = try waitForLocalPorts(of: spec) { return failure }

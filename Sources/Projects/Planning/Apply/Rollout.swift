@@ -311,8 +311,7 @@ struct Rollout {
     /// - A previous spec with `frozenVolumes`: an earlier release would overwrite the volumes' data with the files embedded in
     ///   that spec.
     private func deploymentToRestoreOnFailure(for step: WorkloadStep, previousSpec former: WorkloadSpec)
-        -> PlacementOrder
-        .DeploymentAction?
+        -> PlacementOrder.DeploymentAction?
     {
         guard !former.isOutline, !former.schedule.isSet, !step.spec.schedule.isSet,
             former.frozenVolumes.isEmpty,

@@ -46,8 +46,8 @@ final class ChangePlanBuilder {
 
     /// Returns the subject of the workload's deployment order, as it will be after the planned operations. Returns nil if the
     /// workload has no order or is removed.
-    func plannedOrderSubject(of name: WorkloadName, in scope: DeploymentOrderScope) -> PlacementOrder
-        .DeploymentAction?
+    func plannedOrderSubject(of name: WorkloadName, in scope: DeploymentOrderScope)
+        -> PlacementOrder.DeploymentAction?
     {
         let subject: PlacementOrder.DeploymentAction? =
             planned[scope]?[name] ?? facts[scope]?.orders[name]?.subject

@@ -19,9 +19,7 @@ package enum PsReport {
     package static func makeOutput(
         runner: RunnerClient?, paths: MeshPaths, hosts: HostQueryScope, isJSON: Bool,
         showsPorts: Bool = false
-    ) throws
-        -> CommandOutput
-    {
+    ) throws -> CommandOutput {
         let guests: [GuestInstance] = hosts.isWholeDomain ? GuestInstance.allKnownInstances(paths: paths) : []
         let guestTable: String = guests.isEmpty ? "" : "\n" + guests.table
         guard let runner else {

@@ -34,15 +34,7 @@ package enum BackupRestore {
         guard let backup = backups.backup(of: volume.qualifiedName, matching: choice) else {
             throw choice.notFoundError(of: volume.qualifiedName)
         }
-        if choice == .newest, let last = backups.mostRecentlyCreatedBackup(of: volume.qualifiedName),
-            last != backup
-        {
-            UserNotices.send(
-                Table.sanitized(
-                    "note: the later backup \(last.id.prefix(8)) has data that was abandoned; "
-                        + "restore it with --at \(last.id.prefix(8))"
-                ) + "\n")
-        }
+        if choice == .newest { noteAbandonedBackup(of: volume, in: backups, chosen: backup) }
         if !stopsAll {
             try VolumeRecovery.requireServicesCanMoveHere(
                 volume: volume.qualifiedName, restoring: backup.volumes, paths)
@@ -93,6 +85,20 @@ package enum BackupRestore {
         for volume in volumes where volumes.count > 1 { try volume.setDirectoryAsideKeepingRecords(paths) }
         for volume in volumes { try volume.restoreContent(from: "\(tree)/\(volume.name)", paths) }
         return (volumes, max(0, WallTime.currentSeconds() - backup.seconds))
+    }
+
+    private static func noteAbandonedBackup(
+        of volume: ManagedVolume, in backups: BackupCatalog, chosen backup: BackupCatalog.Backup
+    ) {
+        if let last = backups.mostRecentlyCreatedBackup(of: volume.qualifiedName),
+            last != backup
+        {
+            UserNotices.send(
+                Table.sanitized(
+                    "note: the later backup \(last.id.prefix(8)) has data that was abandoned; "
+                        + "restore it with --at \(last.id.prefix(8))"
+                ) + "\n")
+        }
     }
 
     /// Returns the volumes of services outside `group`. A restore skips these volumes even if they are in the backup. Membership

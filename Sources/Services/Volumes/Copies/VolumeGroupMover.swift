@@ -189,8 +189,8 @@ package struct VolumeGroupMover {
     }
 
     /// Blocks until the controller returns a step other than `.wait`, or nil if the move is complete.
-    private func waitForNextStep(of controller: inout VolumeMoveController) throws -> VolumeMoveController
-        .MoveStep?
+    private func waitForNextStep(of controller: inout VolumeMoveController) throws
+        -> VolumeMoveController.MoveStep?
     {
         var step: VolumeMoveController.MoveStep?
         try hosts.runner.wait(deadline: nil, recheckMilliseconds: 1_000) {

@@ -25,8 +25,8 @@ package enum VolumeMarkerAttribute {
 
     /// Inspects the directory's marker, emptiness and mounts. Returns nil if `path` doesn't exist. A single file has no marker,
     /// because editors replace files.
-    static func inspectVolumeDirectory(at path: String) throws(CommandError) -> VolumeDirectoryVerifier
-        .DirectoryState?
+    static func inspectVolumeDirectory(at path: String) throws(CommandError)
+        -> VolumeDirectoryVerifier.DirectoryState?
     {
         guard let status = FileStatus(path) else {
             guard errno != ENOENT, errno != ENOTDIR else { return nil }
