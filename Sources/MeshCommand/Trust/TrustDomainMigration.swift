@@ -78,8 +78,8 @@ enum TrustDomainMigration {
             }
         }
         unlink(paths.requestedKeyFile)
-        // If all users of this machine share one node, stop that node again, because it has restarted in the meantime. At its
-        // next start, the node makes the new trust bundle readable to all users.
+        // If all users of this machine share one node, stop that node again, because it may have restarted in the meantime. At
+        // the next start, the node's systemd unit makes the new trust bundle readable to all users.
         if paths.domain != paths.state { stopNode(paths) }
     }
 }

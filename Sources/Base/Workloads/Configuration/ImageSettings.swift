@@ -219,7 +219,7 @@ extension ConfigurationGrammar {
         return "SIG" + name
     }
 
-    /// Returns whether `name` is a real-time signal, such as `RTMIN+3`, the stop signal of systemd.
+    /// Returns whether `name` is a real-time signal from `RTMIN+0` to `RTMIN+30`. `RTMIN+3` is systemd's stop signal.
     private static func isRealTimeSignal(_ name: String) -> Bool {
         name.hasPrefix("RTMIN+") && UInt8(name.dropFirst(6)).map { $0 <= 30 } == true
     }

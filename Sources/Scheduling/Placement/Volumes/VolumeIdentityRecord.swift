@@ -56,8 +56,8 @@ package struct VolumeIdentityRecord: Hashable, Sendable {
 
     package init() {}
 
-    /// If the data was restored from a backup, the epoch up to which it supersedes other copies (`chosenOver`); otherwise nil.
-    /// Restored data is recognized by its version number 0.
+    /// The epoch up to which the data supersedes other copies (`chosenOver`), if the data starts a new history; otherwise nil.
+    /// A new history has the version number 0, as restored, imported and accepted data does.
     package var epochSupersededByRestore: UInt64? { lineage?.point.number == 0 ? chosenOver : nil }
 
     package var item: CBOR {
