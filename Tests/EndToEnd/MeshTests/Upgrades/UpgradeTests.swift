@@ -98,7 +98,8 @@ struct UpgradeTests {
             }
             let broken = try await upgrade(by: "exit 3", ending: "so nothing was upgraded")
             #expect(
-                broken.error.contains("cannot start a workload") && !broken.output.contains("installed the new release"))
+                broken.error.contains("cannot start a workload")
+                    && !broken.output.contains("installed the new release"))
             #expect(try await web.status()["sidecar_pid"].number == before["sidecar_pid"].number)
 
             // This sidecar passes the trial, and hangs under the launcher that runs already.
