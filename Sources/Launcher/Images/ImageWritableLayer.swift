@@ -40,7 +40,7 @@ struct ImageWritableLayer {
         MeshPaths.imageDeclaredVolumeDirectory(forMountPoint: target, inChangesDirectory: directory)
     }
 
-    /// Creates a value with a dummy directory, for a launch plan that is inspected but not run.
+    /// Creates a writable layer with a dummy directory. Use this when a launch is planned for inspection, but won't be run.
     init(planned paths: MeshPaths) {
         images = paths.imagesDirectory
         directory = paths.imageChangesDirectory + "/none"
@@ -54,8 +54,8 @@ struct ImageWritableLayer {
         directory = "\(paths.imageChangesDirectory)/run/\(instance.bytes.prefix(8).hex)"
     }
 
-    /// Computes the paths for the file changes of an additional program in the same launch. The directory lies inside that of
-    /// `first`, the first program's changes, and is removed with it.
+    /// Computes the paths at which an additional program of the launch stores its file changes. `first` is the writable layer of
+    /// the launch's first program. The new directory lies inside `first`'s directory, and is removed with it.
     init(of program: String, beside first: ImageWritableLayer) {
         self.init(
             directory: "\(first.directory)/programs/\(program)", isKept: first.isKept, images: first.images)
@@ -74,15 +74,16 @@ struct ImageWritableLayer {
         try prepareOverlay(over: base)
     }
 
-    /// Creates the directories of an additional program in the launch. Does nothing if the changes are persistent. Call this
-    /// after the first program's directories exist.
+    /// Creates the directories for the file changes of an additional program in the launch. Does nothing if those changes persist
+    /// across launches. Call this after the directories of the launch's first program exist.
     func createExtraProgramDirectories() throws(LaunchFailure) {
         guard !isKept else { return }
         try createChangesDirectory()
         try prepareOverlay(over: "")
     }
 
-    /// Creates and locks the directories of a plain launch. Does nothing for a managed workload, whose directories already exist.
+    /// Creates and locks the directories for file changes that last for a single launch. Does nothing for a workload that `mesh
+    /// apply` keeps running, because its directories already exist.
     func createAndLockTemporaryDirectories() throws(LaunchFailure) {
         guard !isKept else { return }
         // Hold a lock on the parent directory until the new directory has its own lock. Otherwise another launcher's cleanup
@@ -120,7 +121,8 @@ struct ImageWritableLayer {
         try prepareOverlay(over: base)
     }
 
-    /// Opens the changes of a stopped instance for `mesh cp`. Throws instead of discarding them if `base` has changed.
+    /// Opens the directory with a stopped instance's file changes, for `mesh cp`. `base` identifies the current image and
+    /// volumes. If the changes were made to a different image or volumes, throws instead of discarding the changes.
     init(stopped workload: WorkloadName, over base: String, in paths: MeshPaths) throws(LaunchFailure) {
         let number: Int =
             MeshDirectorySetup.environmentVariable(MeshPaths.instanceNumberName).flatMap { Int($0) } ?? 0
@@ -183,7 +185,8 @@ struct ImageWritableLayer {
         return true
     }
 
-    /// Releases the lock, so that the next launch can use the changes. Call this after all of the workload's processes have exited.
+    /// Unlocks the directory with the workload's file changes, so that the next launch can use it. Call this after all of the
+    /// workload's processes have exited.
     func unlock() { if let file = held.file.take() { close(file) } }
 
     private func prepareOverlay(over base: String) throws(LaunchFailure) {
@@ -210,13 +213,14 @@ struct ImageWritableLayer {
         }
     }
 
-    /// Writes `base` to `file`, durably for persistent changes: if a power failure lost it, the next start would discard the
-    /// program's writes.
+    /// Writes the version identifier `base` to `file`. The write is durable if the program's file changes persist across
+    /// launches. If a power failure lost the identifier, the next start would discard those changes.
     private func writeBaseVersionID(_ base: String, toFile file: String) throws(LaunchFailure) {
         try checked(FileBytes.replace(file, with: Array(base.utf8), isDurable: isKept))
     }
 
-    /// Renames the scratch directories for later deletion if they belong to another version of the workload.
+    /// Renames the workload's scratch directories (on-disk space that its programs share) if they belong to another version of
+    /// the workload. The renamed directories are deleted later.
     ///
     /// - Parameter base: identifies the workload's current version; nil if that version has no scratch directories.
     func discardStaleScratchDirectories(currentVersion base: String?) throws(LaunchFailure) {
@@ -234,7 +238,7 @@ struct ImageWritableLayer {
 
     // MARK: Cleanup
 
-    /// Deletes obsolete changes, both of this launch and of launches that were killed.
+    /// Deletes the directories of file changes that are no longer needed, from this launch and from launches that were killed.
     ///
     /// - Parameter namespace: a descriptor of the workload's outer user namespace, or nil if it hasn't been created.
     func deleteObsoleteChangeDirectories(inUserNamespace namespace: Int32?) {

@@ -12,17 +12,17 @@ import Glibc
 import SystemIO
 
 enum CgroupLocation: Equatable {
-    /// Create a child of this cgroup, in the controller's v1 hierarchy.
+    /// Create the new cgroup under the given cgroup, which is in the controller's cgroup v1 hierarchy.
     case below(String)
     /// Use this cgroup, which belongs exclusively to the launch.
     case own(String)
     /// Request a scope from systemd at this socket path.
     case scope(String)
-    /// Create a child of this root cgroup, on a host where systemd doesn't manage it.
+    /// Create the new cgroup under the given root cgroup. Used on a host where systemd doesn't manage the root cgroup.
     case top(String)
     case nowhere(why: String, fix: String)
 
-    /// The path of systemd's socket if a scope has to be requested; otherwise nil.
+    /// The path of systemd's socket if the cgroup has to be requested from systemd as a scope unit; otherwise nil.
     var systemdSocket: String? { if case .scope(let socket) = self { socket } else { nil } }
 }
 

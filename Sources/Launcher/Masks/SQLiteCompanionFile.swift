@@ -13,8 +13,8 @@ struct SQLiteCompanionFile {
 
     private let database: OSString
 
-    /// How often to recheck a journal that hasn't been propagated yet. Polling is needed because a crash of its writer produces
-    /// no event.
+    /// How often to recheck an SQLite journal that isn't shared between the host's /run and the workload's /run yet. Polling is
+    /// needed because no event occurs if the process that writes the journal crashes.
     static let recheckInterval: MonotonicTime.Duration = .milliseconds(50)
 
     init?(_ name: OSString) {

@@ -1,4 +1,4 @@
-// The steps that a child of init takes to enter the workload and execute a requested program.
+// Runs a requested program inside a running workload. A child of the workload's init process carries out these steps.
 //
 // Like init, the child stays non-dumpable until the exec, so that the workload's other processes can't inspect it.
 
@@ -13,9 +13,9 @@ struct ProgramExecutionContext {
     /// Descriptors of the user and mount namespaces that the workload's first process started in.
     let user: Int32
     private let mounts: Int32
-    /// If the program runs as PID 1, the namespaces that it uses. Set while that program is running.
+    /// The namespaces of a program that runs as PID 1 of its own PID namespace. Set while that program is running.
     var namespace: ProgramPIDNamespace?
-    /// The mount tree of the program's image. Nil unless the program starts as PID 1 of a new namespace on each run.
+    /// The mounts of the program's image. Nil unless each run of the program gets a new PID namespace, in which it is PID 1.
     var tree: ProgramPIDNamespace.UnlockedImageMounts?
     let environment: WorkloadEnvironment
     let directory: OSString?
@@ -41,7 +41,8 @@ struct ProgramExecutionContext {
         rights = plan.image?.rights
     }
 
-    /// Creates the context for a program that has its own image. The user namespace and mesh address come from `first`.
+    /// Creates the context for an additional program that has its own image. The program shares the user namespace and the mesh
+    /// address of `first`, the context of the workload's first program.
     init(_ part: ProgramImagePlan, mounts: Int32, beside first: ProgramExecutionContext) {
         user = first.user
         self.mounts = mounts
@@ -77,7 +78,7 @@ struct ExecChildProcess {
             setsid()
             if !isInside { try context.enterNamespaces() }
             let rights: ImageProcessCredentials? = try requestedCredentials()
-            // A file transfer runs as the workload's root, as with Docker.
+            // Don't switch users for a file transfer. As with Docker, files are copied as the workload's root user.
             if order.transfer == nil {
                 try changeWorkingDirectory()
                 try rights?.switchToImageUser(standardStreams: streams)

@@ -37,7 +37,8 @@ struct SidecarSupervisor {
     private(set) var isReady = false
     /// When the next restart is due, in nanoseconds.
     private var restartAt: UInt64?
-    /// When to stop waiting for the sidecar's protocol level and assume an early release; nil if not waiting.
+    /// When to stop waiting for the sidecar to report its protocol version; nil if not waiting. A sidecar that hasn't reported by
+    /// then is assumed to be from an early release.
     private var protocolLevelDeadline: UInt64?
     /// The sidecar's `LaunchProtocolVersion`, or 0 until it has reported one.
     private var protocolLevel: UInt64 = 0
@@ -56,7 +57,7 @@ struct SidecarSupervisor {
     var children = SidecarChildProcesses()
     /// The control sockets of old gateway sidecars that have handed over to a successor, keyed by PID.
     private var predecessors: [pid_t: Int32] = [:]
-    /// The sidecar's instance ID after a handover; nil while it uses the original ID.
+    /// The new instance ID that a gateway sidecar gets when it replaces a running one; nil while the original ID is in use.
     private var instance: InstanceID?
 
     /// Starts supervising the workload's initial sidecar. `log` is the log file for that sidecar and its replacements, or nil if
@@ -138,8 +139,8 @@ struct SidecarSupervisor {
     mutating func beginReplacingGatewaySidecar(at now: UInt64) {
         guard plan.configuration.isGateway, isReady, control >= 0 else { return }
         predecessors[processID] = control
-        // Forget the old gateway's child processes instead of killing them, because that gateway still needs its HTTP process.
-        // The HTTP process exits when its channel closes.
+        // Forget the child processes of the sidecar that is being replaced, but don't kill them. That sidecar keeps running, and
+        // still needs its HTTP process. The HTTP process exits when its channel to the sidecar closes.
         children = SidecarChildProcesses()
         control = -1
         var bytes = plan.instance.bytes
@@ -154,7 +155,7 @@ struct SidecarSupervisor {
         }
     }
 
-    /// Resets the state of the sidecar that exited or handed over, and schedules a restart.
+    /// Resets the state of a sidecar that has exited or is being replaced, and schedules the start of the next sidecar.
     ///
     /// - Parameter isClean: whether the sidecar stopped in order to be replaced, rather than failing.
     mutating func resetAndScheduleRestart(at now: UInt64, isClean: Bool) {
@@ -170,7 +171,8 @@ struct SidecarSupervisor {
         children.killAll(nil)
         isReady = false
         restartAt = now &+ backoff
-        // If sidecars keep failing, close the retained sockets, so that the program gets errors instead of waiting indefinitely.
+        // If sidecars keep failing, close the sockets that the launcher holds open between sidecars. The program then gets errors
+        // instead of waiting indefinitely.
         if backoff == SidecarSupervisor.backoffMaximum { retained.closeAll() }
         backoff = min(backoff * 2, SidecarSupervisor.backoffMaximum)
     }
@@ -180,8 +182,8 @@ struct SidecarSupervisor {
     /// When to call `handleTimers`, in nanoseconds.
     var nextDeadline: UInt64? { [nextStart, protocolLevelDeadline].compactMap { $0 }.min() }
 
-    /// When to restart the sidecar. Nil while the previous state store process is running. That process locks the store's
-    /// directory, so a new sidecar would choose a different directory.
+    /// When to restart the sidecar. Nil while the previous sidecar's state store process is still running. That process has the
+    /// store's directory locked, so a sidecar that started now would choose a different directory.
     private var nextStart: UInt64? { children.isRunning(.state) ? nil : restartAt }
 
     mutating func handleTimers(at now: UInt64, launcher: pid_t) throws(LaunchFailure) {
@@ -213,8 +215,8 @@ struct SidecarSupervisor {
         control = own
         FileDescriptorCleanup.makeNonBlocking(control)
         sendStartMessage()
-        // If the launcher holds sockets of the previous sidecar, first wait for the new sidecar's protocol level. A sidecar that
-        // can't adopt these sockets would fail to bind new ones while the launcher keeps them open.
+        // If the launcher still holds sockets of the previous sidecar, first wait for the new sidecar to report its protocol
+        // version. A sidecar that can't adopt these sockets would fail to bind new ones while the launcher keeps them open.
         if retained.isEmpty {
             sendSocketsNetworkAndWorkloadPID()
         } else {
@@ -222,7 +224,8 @@ struct SidecarSupervisor {
         }
     }
 
-    /// Sends a restarted sidecar the sockets retained from the previous sidecar, the network setup and the workload's process ID.
+    /// Sends a restarted sidecar the network setup and the workload's process ID. First passes on the previous sidecar's sockets,
+    /// if the new sidecar's protocol version supports that.
     private mutating func sendSocketsNetworkAndWorkloadPID() {
         protocolLevelDeadline = nil
         if protocolLevel >= LaunchProtocolVersion.keeping {
@@ -267,7 +270,7 @@ struct SidecarSupervisor {
                 StackProcessConstants.subcommand, network.message.datapath.rawValue, own.description,
             ]
             childDescriptors = [descriptors[0], tap]
-            // Kill the old user-space network stack first, so that it can't re-enable the TAP device's offloads.
+            // Kill the process of the previous user-space TCP/IP stack first, so that it can't re-enable the TAP device's offloads.
             children.killAll(.stack)
             if mesh_set_tap_offloads(tap, 0) == 0 { variables = ["\(MESH_TAP_OFFLOADS_VARIABLE)=1"] }
         case .scripts: arguments = [ScriptProcessConstants.subcommand]
@@ -282,7 +285,8 @@ struct SidecarSupervisor {
         children.start(kind, spawnPlan, in: userNamespace)
     }
 
-    /// Handles the exit of `process`, and returns whether it was an old gateway or a child started for the sidecar.
+    /// Handles the exit of `process`. Returns true if the process was a gateway sidecar that has been replaced, or a child
+    /// process that was started at the sidecar's request.
     mutating func handleChildExit(_ process: pid_t, status: WaitStatus) -> Bool {
         guard let control = predecessors.removeValue(forKey: process) else {
             return children.handleChildExit(process, status: status)

@@ -58,7 +58,8 @@ struct SubjectOptions: ParsableArguments {
 
     var workload: String? { name ?? option }
 
-    /// Returns a warning that the report omits the records of the workload's guests, or an empty string if it has no guests.
+    /// Returns a warning that the report omits the flow records of the workload's guests: containers that joined the domain
+    /// without being hosts. Returns an empty string if the workload has no guests.
     func omittedGuestRecordsWarning(command: String, paths: MeshPaths) -> String {
         workload.map {
             GuestInstance.instances(matching: $0, in: paths).runsInGuestMessage(

@@ -129,7 +129,8 @@ final class DomainUpgrade {
         try printProgress("upgraded: \(done.sorted().joined(separator: ", "))")
     }
 
-    /// Upgrades one host. Returns how many of the host's leaders of strongly consistent state stores haven't been upgraded yet.
+    /// Upgrades one host. Returns how many replicas on that host haven't been upgraded yet because they are the Raft leader of
+    /// their state store.
     private func upgradeHost(_ host: String, files: [ReleaseFile], includingLeaders takesLeaders: Bool) throws
         -> Int
     {

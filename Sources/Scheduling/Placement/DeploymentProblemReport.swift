@@ -1,5 +1,5 @@
-// A report that a deployment order is no longer in effect on some or all hosts, although no operator has withdrawn the order. The
-// host that knows the cause includes the report in its host status until the workload is next changed.
+// A report that a deployment is no longer in effect on some or all hosts, although no operator has withdrawn it. The host that
+// knows the cause includes the report in the status that it sends to the other hosts, until the workload is next changed.
 
 import Identity
 import Primitives
@@ -11,20 +11,20 @@ package struct DeploymentProblemReport: Hashable, Sendable {
         case ended(String)
         /// An instance was unhealthy, so the workload was rolled back. The text is the last output of its health check.
         case unhealthy(String)
-        /// The deployment order was issued on this host, but a concurrent change from the named host has overridden it.
+        /// This host deployed the workload, but a concurrent change made on the host `by` has overridden that deployment.
         case overridden(by: String)
-        /// The deployment order is still in effect, but this host couldn't check for a newer image. The text is the reason.
+        /// The deployment is still in effect, but this host couldn't check for a newer image. The associated value says why.
         case notUpdated(String)
-        /// The host that signed the deployment order has been removed from the domain. Only hosts that had received the order
-        /// before the removal follow it.
+        /// The host that signed the deployment has been removed from the domain. The deployment is in effect only on the hosts
+        /// that had received it before the removal.
         case orphaned
-        /// The host that signed the deployment order was removed from the domain. The workload has reverted to the order that the
-        /// other hosts had.
+        /// The host that signed the deployment was removed from the domain, so the deployment was undone. The workload has
+        /// reverted to the deployment that the other hosts had.
         case undone
     }
 
     package var workload: WorkloadName
-    /// The version of the workload's spec in the deployment order that this report is about.
+    /// The workload version whose deployment had the problem.
     package var version: UInt64
     package var cause: Cause
 
@@ -34,7 +34,7 @@ package struct DeploymentProblemReport: Hashable, Sendable {
         self.cause = cause
     }
 
-    /// Whether the deployment order that this report is about has been replaced by another.
+    /// Whether the deployment that had the problem has been replaced by another, for example by a rollback.
     package var wasOrderReplaced: Bool {
         switch cause {
         case .notUpdated, .orphaned: false
@@ -69,7 +69,7 @@ extension DeploymentProblemReport {
 }
 
 extension HostPlacer {
-    /// The rollbacks and other order problems that live hosts report.
+    /// The deployment problems, such as rollbacks, that live hosts report, each with the reporting host.
     package var setbacks: [(host: String, setback: DeploymentProblemReport)] {
         livingHosts.sorted { $0.host < $1.host }.flatMap { host in host.setbacks.map { (host.host, $0) } }
     }

@@ -28,8 +28,9 @@ extension HostPlacer {
         if let condition = spec.placement.conditions.first(where: { !host.meetsPlacementConstraint($0) }) {
             return .condition(condition)
         }
-        // Accept the volume's home host even if that host has lost the volume. The volume check that precedes the start then
-        // blocks the instance, reports the recovery options and releases the failover lease.
+        // Accept the host that is meant to store the workload's volumes, even if it has lost one. That host checks the volumes
+        // before the start. The check then blocks the instance, reports how to recover, and releases the lease that prevents a
+        // failover.
         guard !spec.isVolumeCheckingHomeHost(host) else { return nil }
         for volume in spec.volumes.sorted() where !host.volumes.contains(volume) {
             let there = allHosts.filter {
@@ -57,9 +58,9 @@ extension HostPlacer {
         specs[name].map { $0.count == 1 && resourceShortage(for: $0) == nil } ?? false
     }
 
-    /// Returns the live host that checks for image updates. It must have an operator key for the workload.
+    /// Returns the live host that checks for updates of the workload's image. That host must have a key that may deploy the workload.
     ///
-    /// - Parameter origin: the host on which the workload was applied, which has any registry credentials.
+    /// - Parameter origin: the host on which `mesh apply` was run. This host is preferred, and has any registry credentials.
     package func hostResponsibleForImageUpdates(of name: WorkloadName, preferring origin: String?) -> String?
     {
         let able = livingHosts.filter { $0.details.ports != nil && $0.details.hasOperatorKey(for: name) }.map(

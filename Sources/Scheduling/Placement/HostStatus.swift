@@ -1,4 +1,5 @@
-// A host's report to all others: its resources, its assignments and its reservations. No other host writes it.
+// A host's report to all other hosts: its resources, the instances that it runs, and the instances that it has asked hosts to
+// run. Only the host itself writes its report.
 
 import Identity
 import Orders
@@ -27,14 +28,15 @@ package struct HostStatus: Hashable, Sendable {
             case leaving = 4
         }
 
-        /// A number that increases each time another host takes over the instance slot.
+        /// A counter that increases each time this instance of the workload passes to another host.
         package var epoch: UInt64
         /// The version of the spec that the instance runs.
         package var version: UInt64
         package var standing: AssignmentPhase
         /// Whether the instance is ready, but hasn't run long enough to prove that its version works.
         package var isOnTrial = false
-        /// The instance's flags if they are given explicitly. Nil means the default flags for the instance's phase (`standing`).
+        /// The instance's state flags, such as `started` and `healthy`, if they were set explicitly. If nil, the flags follow
+        /// from the instance's phase in `standing`.
         var statedSigns: InstanceStateFlags?
         package var flags: InstanceStateFlags { statedSigns ?? InstanceStateFlags(usualFor: standing) }
 
@@ -48,15 +50,15 @@ package struct HostStatus: Hashable, Sendable {
         package var hasFinishedRun: Bool { standing == .completed || flags.contains(.failed) }
         /// Whether the instance is ready or has completed.
         var isServing: Bool { standing != .starting && standing != .ending }
-        /// Whether the instance has proved that its version works.
+        /// Whether the instance is ready or has completed, and has run long enough to show that its version works.
         var hasProvedStable: Bool { isServing && !isOnTrial }
     }
 
     /// A request that a host run an instance.
     package struct InstanceReservation: Hashable, Sendable {
         package var host: String
-        /// The epoch (takeover counter of the instance slot) for the requested assignment. The reservation is fulfilled by an
-        /// assignment with this or a later epoch.
+        /// The requested value of `InstanceAssignment.epoch`, which increases each time the instance passes to another host. The
+        /// request is fulfilled by an assignment with this or a higher value.
         package var epoch: UInt64
     }
 
@@ -67,10 +69,10 @@ package struct HostStatus: Hashable, Sendable {
             case obstacle = 0
             /// The workload failed on this host, and the host has given up the instance.
             case failed = 1
-            /// The workload is still assigned to the host, and keeps exiting.
+            /// The workload keeps exiting on the host, but the host hasn't given it up.
             case failing = 2
 
-            /// Infers the kind from the reason's text, because hosts of earlier releases send only that.
+            /// Infers why a host refused a workload from its explanation text. Hosts of earlier releases send only that text.
             init(earlier reason: String) {
                 self =
                     reason.hasPrefix("it failed here: ")
@@ -90,7 +92,7 @@ package struct HostStatus: Hashable, Sendable {
         }
     }
 
-    /// The desired instance count of an autoscaled workload for which this host is the coordinator.
+    /// The number of instances that an autoscaled workload should have. The host that coordinates the workload's scaling reports it.
     package struct DesiredInstanceCount: Hashable, Sendable {
         package var number: UInt64
         /// The explanation shown to users.
@@ -113,7 +115,7 @@ package struct HostStatus: Hashable, Sendable {
     /// The named volumes stored on the host, as `NAMESPACE/NAME`.
     package var volumes: Set<String> = []
     package var assignments: [Slot: InstanceAssignment] = [:]
-    /// For each instance slot that this host is placing, the host that it has asked to run it.
+    /// The instances for which this host is finding a host. Each value names the host that was asked to run the instance.
     package var reservations: [Slot: InstanceReservation] = [:]
     package var refusals: [WorkloadName: WorkloadRefusal] = [:]
     package var counts: [WorkloadName: DesiredInstanceCount] = [:]
@@ -249,7 +251,7 @@ extension HostStatus {
 }
 
 extension DeployedWorkloadList {
-    /// The last status of each host that was removed from scheduling, decoded from `formerHosts`. Statuses that this release
-    /// can't decode are omitted.
+    /// The last status that each host reported before it was removed from scheduling. Decoded from `formerHosts`, omitting
+    /// statuses that this release can't decode.
     package var formerStatuses: [HostStatus] { formerHosts.compactMap { try? HostStatus(canonical: $0) } }
 }

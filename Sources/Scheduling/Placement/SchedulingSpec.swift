@@ -1,4 +1,4 @@
-// The part of a spec that hosts need to decide which of them runs it.
+// The workload settings that hosts need in order to decide which of them runs the workload.
 
 import Identity
 import Orders
@@ -15,9 +15,10 @@ package struct SchedulingSpec: Hashable, Sendable {
     package var needs: [StartDependency] = []
     /// The current desired count of an autoscaled workload.
     var scaled: UInt64?
-    /// Whether the workload was explicitly removed. A spec that is merely missing stops no instance.
+    /// Whether the workload was explicitly removed. Hosts don't stop a workload's instances merely because its spec is missing.
     package var isRemoved = false
-    /// Whether the workload also runs on a cordoned or drained host, as mesh's own per-host services do.
+    /// Whether the workload also runs on a host that takes no new workloads (cordoned) or is being emptied (drained). The
+    /// services that mesh itself runs on each host do so.
     package var ignoresDuty = false
 
     package init(workload: WorkloadName, version: UInt64, placement: PlacementSettings = PlacementSettings())
@@ -39,20 +40,21 @@ package struct SchedulingSpec: Hashable, Sendable {
         return UInt32(clamping: min(wanted, Limits.instancesMaximum))
     }
 
-    /// Whether the workload has a single instance, and a replacement may become ready before that instance stops.
+    /// Whether the workload's only instance may keep running until its replacement is ready. False unless there is exactly one
+    /// instance.
     var mayOverlap: Bool { count == 1 && mayMove }
 
     var mayMove: Bool { !placement.endsFirst && placement.home.isEmpty && volumes.isEmpty }
 
-    /// Returns whether `host` is the workload's home host, and stores or once stored any of the workload's volumes. Such a host
-    /// runs the workload even while the host is cordoned or drained, because no other host can run it.
+    /// Returns whether `host` is the workload's designated (home) host, and stores or once stored any of its volumes. No other
+    /// host can run the workload, so this host runs it even while cordoned or drained.
     func isHomeHostWithVolumes(_ host: HostStatus) -> Bool {
         placement.home == host.host
             && volumes.contains { host.volumes.contains($0) || host.details.lineages?[$0] != nil }
     }
 
-    /// Returns whether `host` is the workload's home host and checks its volumes before each start, which hosts of earlier
-    /// releases don't.
+    /// Returns whether `host` is designated to store the workload's volumes, and checks them before each start. Hosts of earlier
+    /// releases don't make that check.
     func isVolumeCheckingHomeHost(_ host: HostStatus) -> Bool {
         placement.home == host.host && host.details.lineages != nil
     }

@@ -11,8 +11,8 @@ package struct ReconciliationBackoff {
 
     package mutating func resetAfterChange(at now: Int) { changedAt = now }
 
-    /// Returns the delay: a quarter of the time since the last change, because most effects of a change
-    /// appear soon after it.
+    /// Returns how long to wait before the next reconciliation: a quarter of the time since the last change, within limits. The
+    /// wait starts short because most effects of a change appear soon after it.
     package func delayUntilNextRun(atLeast shortest: Int, at now: Int) -> Int {
         max(shortest, min((now - changedAt) / 4, ReconciliationBackoff.longestMilliseconds))
     }

@@ -1,7 +1,7 @@
-// A volume that is mounted by services with different home hosts (the hosts that store their volumes). The services therefore
-// write to different data under one volume name.
+// A volume whose services disagree about which host stores it (their home host). The services therefore write to different data
+// under one volume name.
 //
-// Earlier releases created such splits, and two managers that run `mesh apply` at the same moment still can. The services on both
+// Earlier releases could cause this, and two managers that run `mesh apply` at the same moment still can. The services on both
 // hosts keep running, and only a user can decide which data to keep.
 
 import Identity
@@ -11,7 +11,7 @@ import Workloads
 package struct SplitHomeVolume: Equatable, Sendable {
     /// The volume's name, as `NAMESPACE/NAME`.
     package let volume: String
-    /// The services that mount the volume, keyed by their home host.
+    /// The services that mount the volume, grouped by the host that stores their data.
     package let users: [String: [WorkloadName]]
 
     package var hosts: [String] { users.keys.sorted() }
@@ -33,9 +33,9 @@ package struct SplitHomeVolume: Equatable, Sendable {
 }
 
 extension VolumePlacementView {
-    /// Returns whether this host may create a volume for a deployment order whose volume epoch is `epoch`. Returns false if an
-    /// order with the same or a later epoch names another home host for the volume, because two volumes would then have the same
-    /// name.
+    /// Returns whether this host may create `volume`. `epoch` comes from the deployment, and increases each time the volume moves
+    /// to another host. Returns false if a deployment with the same or a higher epoch stores the volume on another host, because
+    /// two volumes would then have the same name.
     package func mayCreateVolume(_ volume: String, atEpoch epoch: UInt64) -> Bool {
         !list.works.contains { work in
             !["", list.host].contains(work.homeHost) && work.placement.data.epoch >= epoch

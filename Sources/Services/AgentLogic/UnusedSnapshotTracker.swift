@@ -1,10 +1,10 @@
 import Primitives
 
-/// Decides when a snapshot that belongs to no volume group may be removed.
+/// Decides when to remove a snapshot that no group of services uses any more.
 ///
-/// When a group's home host changes, the deployment orders of its services arrive one at a time, so the group appears split for a
-/// moment. The removal is delayed because the previous home host still needs the snapshot to find out which volumes have later
-/// writes.
+/// When a group's volumes move to another host, its services' deployments are updated one at a time, so the group appears split
+/// for a moment. The removal is delayed because the previous host still needs the snapshot, to find out which volumes were
+/// written after it was taken.
 package struct UnusedSnapshotTracker {
     private static let gracePeriod: MonotonicTime.Duration = .seconds(10)
 
@@ -12,9 +12,9 @@ package struct UnusedSnapshotTracker {
 
     package init() {}
 
-    /// Returns the snapshots that have been unused for the whole grace period.
+    /// Returns the snapshots that have been unused for at least `gracePeriod`.
     ///
-    /// - Parameter unused: all snapshots that no group uses now.
+    /// - Parameter unused: all snapshots that no group of services uses now.
     package mutating func removableSnapshots(currentlyUnused unused: [String], at now: MonotonicTime)
         -> [String]
     {

@@ -4,24 +4,26 @@ import Placement
 
 package struct VolumeReplica: Hashable, Sendable {
     package let host: String
-    /// The data's lineage; nil if an earlier release wrote it.
+    /// The data's version history; nil if an earlier release wrote the data.
     package let lineage: VolumeLineage?
-    /// The copy's record; nil if this is the volume's directory.
+    /// The details that the host reports about its copy of the volume; nil if this value describes the volume's own directory.
     package let copy: VolumeRecord?
-    /// Whether the directory was adopted or restored, and hasn't been in use since.
+    /// Whether this directory was explicitly chosen as the volume's data, for example by a restore, and hasn't been used since.
     package let isChosen: Bool
-    /// Whether another host wrote the data while that host was the volume's home.
+    /// Whether another host wrote the data, at a time when that host stored the volume itself rather than a copy.
     let isOfOtherHome: Bool
 
     package var isCopy: Bool { copy != nil }
     var isFilledCopy: Bool { (copy?.bytes ?? 0) > 0 }
 
-    /// Returns whether this directory has been used in a later epoch than `other`, and so has replaced that lineage.
+    /// Returns whether this directory's data replaces the version history `other`. That is so if the directory has been used with
+    /// a higher epoch, a counter that increases each time the volume moves to another host.
     func supersedes(_ other: VolumeLineage) -> Bool {
         !isChosen && (lineage?.point.epoch ?? 0) > other.point.epoch
     }
 
-    /// Returns all copies and directories of a volume, except the directory on the host `own`. The copies come first, newest first.
+    /// Returns the volume's data on all `hosts`: snapshot copies first, newest first, and then the volume's own directories.
+    /// Omits the directory on the host `own`.
     package static func replicas(of volume: String, on hosts: [HostStatus], excludingDirectoryOn own: String)
         -> [VolumeReplica]
     {
@@ -34,8 +36,8 @@ package struct VolumeReplica: Hashable, Sendable {
         }
         let directories: [VolumeReplica] = hosts.compactMap { status in
             let record: VolumeIdentityRecord? = status.details.lineages?[volume]
-            // A previous home host whose disk was mounted late may still report the volume as missing. The volume record is
-            // stored on that disk, so having a record shows that the disk is there.
+            // A host that used to store the volume may still report it as missing if its disk was mounted late. The host's
+            // `VolumeRecord` is stored on that same disk, so a reported record shows that the disk is there.
             let hasDisk: Bool = status.details.volumeRecord(of: volume) != nil
             guard status.host != own, status.volumes.contains(volume),
                 record.map({ $0.isMade && ($0.hold?.reason != .missing || hasDisk) }) ?? hasDisk

@@ -29,7 +29,8 @@ struct DockerContainerLister {
         throw CommandError("mesh-runner is not responding", fix: "try again, or see mesh ps on the host")
     }
 
-    /// Returns the containers, or nil if no runner is running, or if `needsDomain` is set and the runner lacks the domain's state.
+    /// Returns the project's containers, or nil if this host's runner isn't running. If `needsDomain` is true, also returns nil
+    /// until the runner has read the state that the domain's hosts share.
     func listContainers(requiringDomainState needsDomain: Bool = true) throws -> [DockerContainer]? {
         guard let runner = try RunnerClient(paths) else { return nil }
         var found: [Slot: DockerContainer] = [:]
@@ -76,7 +77,8 @@ struct DockerContainerLister {
         return container
     }
 
-    /// Returns the containers of another host. A host of an earlier release reports only its assignments.
+    /// Returns the containers of another host, from its status. A host of an earlier release reports which instances it runs, but
+    /// not their full details.
     private func containers(of status: HostStatus) -> [DockerContainer] {
         let now = WallTime.current()
         let told = (status.details.instances ?? []).filter { $0.slot.workload.namespace == namespace }
@@ -144,7 +146,7 @@ struct DockerContainerLister {
         return container
     }
 
-    /// Returns the container with the details from its deployment order and its image added.
+    /// Returns `bare` with more details filled in, from the workload's stored deployment and from its image.
     private func addingDeploymentDetails(
         to bare: DockerContainer, addresses: VirtualAddressTable?, localHost ownHost: String?
     )

@@ -30,12 +30,13 @@ private struct UnacceptedOutboundFlow {
 /// Owns the workload's open flows in both directions, and attaches them to the sessions' streams.
 final class FlowRouter: FlowHandlerOwner {
     private let driver: SidecarDriver
-    /// The flows that are connected to the user-space network stack.
+    /// The flows that pass through the user-space TCP/IP stack, keyed by the stack's connection ID.
     private var stackFlows: [UserSpaceStackConnectionID: FlowSocket] = [:]
     private(set) var flows: [FlowHandle: any WorkloadFlowHandler] = [:]
     /// The number of inbound flows that use a socket passed by the calling workload's sidecar.
     private var borrowedCount = 0
-    /// The flows from the HTTP process to callee instances, which serve load-balanced connections. These flows use no file descriptor.
+    /// The flows that the sidecar's HTTP process has opened to instances of a callee, in order to load-balance the program's
+    /// requests. These flows use no file descriptor.
     private var upstreams: Set<FlowHandle> = []
     /// The number of sockets that are still delivering the remaining data of a closed flow.
     private(set) var closingCount = 0
@@ -50,8 +51,8 @@ final class FlowRouter: FlowHandlerOwner {
 
     init(_ driver: SidecarDriver) { self.driver = driver }
 
-    /// The flow limit. Each flow needs a descriptor, and some are reserved for pooled sockets, links and
-    /// files.
+    /// The maximum number of flows. Each flow needs a file descriptor, and some descriptors are reserved for pooled sockets,
+    /// connections to other sidecars, and files.
     var flowsMaximum: Int {
         min(Limits.flowsMaximum, max(64, driver.counters.descriptorsMaximum - 256))
     }
@@ -134,7 +135,8 @@ final class FlowRouter: FlowHandlerOwner {
             flow, to: link, stream: stream, permit: permit, passesSocketToPeer: open.lendsSocket)
     }
 
-    /// Returns whether the flow's socket can be passed to the callee's sidecar, which must run on the same host as the same user.
+    /// Returns whether the flow's socket descriptor can be passed to the callee's sidecar. Both sidecars must run on the same
+    /// host and as the same user.
     private func canPassSocket(_ flow: any WorkloadFlowHandler, over link: PeerLink?) -> Bool {
         link?.canPassSockets == true && (flow as? FlowSocket)?.canBeLent == true
     }
@@ -190,9 +192,9 @@ final class FlowRouter: FlowHandlerOwner {
         connector.start()
     }
 
-    /// Tells peers when this sidecar stops or resumes accepting sockets that they pass to it. The sidecar stops when three
-    /// quarters of its file descriptor budget are in use, to leave room for flows that need only one descriptor, and resumes
-    /// below half.
+    /// Decides whether other sidecars may pass socket descriptors to this one, and tells them when that changes. This sidecar
+    /// stops accepting sockets when three quarters of its descriptor budget are in use, to leave room for flows that need only
+    /// one descriptor. Accepting resumes when less than half of the budget is in use.
     private func updatePassedSocketAcceptance() {
         let share = (socketCount + borrowedCount) * 4 / max(1, driver.counters.descriptorsMaximum - 256)
         guard isBorrowing ? share >= 3 : share < 2 else { return }
@@ -211,8 +213,8 @@ final class FlowRouter: FlowHandlerOwner {
         ) { [unowned self] in driver.core.ipv6Equivalent(of: $0) }
     }
 
-    /// Returns the routes by which an outside client that came through a gateway can be connected to the program. To the program,
-    /// the client looks like a client of the workload's own published ports.
+    /// Returns the ways to connect a client from outside the mesh to the program, after a gateway sidecar has forwarded the
+    /// client here. The program sees the client as if it had connected to the workload's own published port.
     func workloadRoutes(to port: ServicePort, forOutsideClient client: Endpoint) -> WorkloadDialRoutes {
         let place = driver.core.localDestination(of: port)
         if driver.isBeside {
@@ -258,7 +260,8 @@ final class FlowRouter: FlowHandlerOwner {
         link.attachStream(delivery.stream, permit: delivery.permit, handler: flow)
     }
 
-    /// Attaches an accepted connection to its stream through the HTTP process, for a flow to an HTTP port.
+    /// Handles an inbound flow to an HTTP port, once the program has accepted the connection. The data between `socket` and the
+    /// caller's stream is routed through the sidecar's HTTP process.
     private func attachThroughHTTPProcess(
         _ socket: Int32, _ id: FlowHandle, _ delivery: PendingInboundFlow, _ link: PeerLink,
         by ports: HTTPInspectionRouter
@@ -313,8 +316,8 @@ final class FlowRouter: FlowHandlerOwner {
     }
 
     func deliverRemainingData(through socket: LingeringSocket, of flow: FlowHandle) {
-        // A load-balanced connection needs no authorization check here, because its data was already checked by the flows to the
-        // callee's instances.
+        // Skip the authorization check for a load-balanced connection. The connection's data came over separate flows to the
+        // callee's instances, and was checked there.
         if driver.http?.balanced.isLoadBalanced(flow) == true { return socket.start() }
         guard let subject = driver.core.reauthorizationContext(ofFlow: flow) else { return socket.abort() }
         closingCount += 1
@@ -371,7 +374,7 @@ final class FlowRouter: FlowHandlerOwner {
         driver.submitToCore(.streamOpened(id, stream))
     }
 
-    /// Attaches an offered flow to the stream of the instance that accepted it.
+    /// Attaches an outbound flow to its stream, after an instance of the callee has agreed to take the flow.
     func attachFlowToAcceptingInstance(_ id: FlowHandle) {
         guard let offer = offers.removeValue(forKey: id), let flow = flows[id] else { return }
         offer.link.replaceStreamHandler(of: offer.stream, with: flow)

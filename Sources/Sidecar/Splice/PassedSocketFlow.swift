@@ -35,8 +35,8 @@ final class PassedSocketFlow: TCPFlowHandler, FlowByteCountSource {
     func attachToStream(_ link: any StreamTransport, _ stream: StreamID) {
         self.link = link
         self.stream = stream
-        // Clear the socket's reset-on-close option if the peer sidecar runs an earlier release. Such a peer would assume that
-        // this sidecar wants a reset, and would never clear the option.
+        // Turn off reset-on-close for the socket if the callee's sidecar runs an earlier release. That sidecar would take the
+        // option to mean that a TCP reset is wanted, and would never turn it off.
         if !link.finishesStreams { Socket.setResetOnClose(socket, false) }
     }
 
@@ -44,8 +44,8 @@ final class PassedSocketFlow: TCPFlowHandler, FlowByteCountSource {
         guard socket >= 0 else { return }
         counted = counted ?? byteCounts()
         link = nil
-        // Don't send a TCP reset if the flow finished normally. In that case the callee's sidecar has sent the FIN, or this
-        // sidecar's program has exited.
+        // Don't send a TCP reset if the flow finished normally. A normal finish means that the callee's sidecar has sent the FIN,
+        // or that the calling program has exited.
         if reason != .finished { _ = mesh_reset(socket) }
         close(socket)
         socket = -1
@@ -61,7 +61,7 @@ final class PassedSocketFlow: TCPFlowHandler, FlowByteCountSource {
             undeliveredByteCount == 0
         else { return false }
         link.resetStream(stream, .finished)
-        // Create the final `PassedSocketReport` locally instead of waiting for the callee's sidecar to send it.
+        // The callee's sidecar normally sends a final report about the socket. Create that report here instead of waiting for it.
         account = PassedSocketReport(hasCallerEnded: !Socket.hasFailed(socket), answerLatency: nil)
         receiveReset(.finished)
         return true

@@ -5,17 +5,17 @@ import StateFiles
 import SystemIO
 import Transport
 
-/// A replica's slot on this host: a subdirectory of the workload's data directory, locked until this process exits. Each
-/// additional replica of the workload takes the next slot.
+/// A replica's numbered subdirectory (`slot-N`) in the workload's data directory, locked until this process exits. Each
+/// additional replica of the workload on this host takes the next free number.
 ///
-/// `@unchecked Sendable`: the directory is handed from one thread to another together with the slot.
+/// `@unchecked Sendable`: `directory` is handed from one thread to another together with this value.
 struct LockedReplicaDirectory: @unchecked Sendable {
     let number: UInt32
     let directory: StateDirectory
     /// The replica's name among the other replicas: 16 random bytes, generated when the directory is created.
     let name: [UInt8]
 
-    /// Locks and returns the first slot that no other process holds.
+    /// Locks and returns the first subdirectory `slot-N` of `parent` that no other process has locked.
     static func lockFirstFreeDirectory(in parent: String) throws(SystemError) -> LockedReplicaDirectory {
         for number in 0..<UInt32(Limits.stateSlotsMaximum) {
             let directory: StateDirectory

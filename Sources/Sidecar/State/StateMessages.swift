@@ -14,17 +14,18 @@ struct StateStoreProcessSettings: Equatable, Sendable {
     var path: String
     var replica: [UInt8]
     var group: StateGroupID
-    /// The group ID that the state's files would have under the other consistency mode: strong if this replica is eventual, and
-    /// vice versa.
+    /// The ID that this group of replicas, and so its files, would have under the other consistency mode. That mode is strong
+    /// consistency if this replica uses eventual consistency, and vice versa.
     var otherGroup: StateGroupID
     var configuration: WorkloadConfiguration.StateStoreSettings
     /// The address to which clients connect.
     var address: String
     var isStrong: Bool
-    /// The ID of the consensus group that this replica creates if its directory is empty; nil if it only joins one.
+    /// The ID of the Raft group that this replica creates if its data directory is empty. Nil if the replica only joins an
+    /// existing group.
     var founds: UInt64?
-    /// Whether the replica belongs to an unmanaged launch with `--join`. Such a replica may run alongside the other replicas only
-    /// briefly.
+    /// Whether the replica's workload was launched with `--join`, and isn't kept running by `mesh apply`. Such a replica might
+    /// run alongside the other replicas for only a short time.
     var isGuest: Bool
     /// Whether the replica is a witness, which votes in a strongly consistent state but stores none of its data.
     var isWitness: Bool
@@ -43,7 +44,7 @@ enum StateProcessRequest: Equatable {
     case received([UInt8], from: InstanceID)
     /// Deliver to the local subscribers a pub/sub message that another workload has published on `channel`.
     case hear(channel: [UInt8], text: [UInt8])
-    /// Sets whether any other workload subscribes to this one's channels.
+    /// Tells the state process whether any other workload subscribes to this workload's pub/sub channels.
     case watch(Bool)
     /// Requests a `StateProcessReport.role` reply, which is sent after all earlier requests have been handled.
     case role

@@ -27,7 +27,8 @@ package struct CallbackID: Hashable, Sendable {
     /// Reads the ID from the first handshake message of a callback connection.
     package init(_ flight: InitialHandshakePacket) { bytes = flight.preamble.topic.bytes }
 
-    /// Returns the first message that the callee sends on a callback connection. The message carries this ID.
+    /// Returns the first message that a callee sends after connecting back to its caller. The message carries this ID, which
+    /// identifies the caller's request for that connection.
     package func encodeCallbackOpeningMessage(domain: TrustDomainID, discoveryKey key: DiscoveryKey)
         -> [UInt8]
     {

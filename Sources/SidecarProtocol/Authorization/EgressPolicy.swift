@@ -14,7 +14,7 @@ package struct EgressPolicy: Sendable {
 
     /// A permission to open new flows until it expires. Flows that are already open may continue afterwards.
     package struct EgressGrant: Hashable, Sendable {
-        /// The `egress` entry that this permission comes from.
+        /// The entry in the config's `egress` list that allows these flows.
         var line: Line
         /// The expiry time, or nil if the permission lasts as long as the configuration contains the entry.
         package var until: MonotonicTime?
@@ -24,7 +24,7 @@ package struct EgressPolicy: Sendable {
     private var ports: [String: [ClosedRange<UInt16>]] = [:]
     private var lines: Set<Line> = []
     package private(set) var grants: [EgressRange: EgressGrant] = [:]
-    /// The number of open flows per destination. Flows may outlive their permissions.
+    /// The number of open flows to each destination. A flow may stay open after the permission to open it has expired.
     private var flows: [Endpoint: Int] = [:]
     /// Whether `egress` contains `public`, in which case every external name may be resolved.
     package let isPublic: Bool
@@ -84,9 +84,9 @@ package struct EgressPolicy: Sendable {
         return mostSpecificGrant(for: Endpoint(address, port), addressScope: scope)?.line
     }
 
-    /// Applies a DNS answer for `host`. Returns the addresses that the workload may reach, and the ranges granted for them. A
-    /// name that isn't listed in `egress` adds no grants: its addresses are allowed by the entry `public`, or by entries for
-    /// those addresses.
+    /// Allows connections to the addresses in a DNS answer for `host`. Returns the addresses that the workload may reach, and the
+    /// address and port ranges that this call has allowed. No ranges are added for a name that isn't listed in `egress`. The
+    /// addresses of such a name are allowed by the entry `public`, or by entries that list them.
     package mutating func grantResolvedAddresses(
         of host: String, addresses: [IPAddress], until: MonotonicTime
     ) -> (addresses: [IPAddress], grants: [EgressRange]) {
@@ -116,7 +116,8 @@ package struct EgressPolicy: Sendable {
         }
     }
 
-    /// Evicts the grant that expires first if the table is full. Returns false if it is full and no grant has an expiry.
+    /// Makes room in a full table of allowed destinations, by removing the permission that expires first. Returns false if the
+    /// table is full and none of its permissions expires.
     private mutating func evictSoonestExpiringGrantIfFull() -> Bool {
         guard grants.count >= Limits.egressGrantsMaximum else { return true }
         let ending = grants.compactMap { range, grant in grant.until.map { (range, $0) } }
@@ -130,7 +131,7 @@ package struct EgressPolicy: Sendable {
         mostSpecificGrant(for: endpoint).map { "egress \($0.line.spelling)" }
     }
 
-    /// Returns the most specific grant for `endpoint`, preferring a single address to a network.
+    /// Returns the most specific permission to connect to `endpoint`, preferring one for a single address to one for a network.
     func mostSpecificGrant(for endpoint: Endpoint, addressScope scope: AddressScope = .link) -> EgressGrant? {
         if let grant = grants[EgressRange(endpoint)] { return grant }
         let found = grants.filter { $0.key.contains(endpoint, at: scope) }
@@ -138,15 +139,16 @@ package struct EgressPolicy: Sendable {
             ?? found.values.min { $0.line.spelling < $1.line.spelling }
     }
 
-    /// All ranges that may have open flows: granted ones, and those of flows that outlived their grant.
+    /// All address and port ranges to which flows may be open. These are the currently allowed ranges, and the destinations of
+    /// flows that are still open although their permission has ended.
     package var ranges: [EgressRange] {
         let late = flows.keys.filter { flow in !grants.keys.contains { $0.contains(flow, at: .link) } }
         return (grants.keys + late.map(EgressRange.init)).sorted()
     }
 
     package mutating func recordFlowOpened(to endpoint: Endpoint) {
-        // Stop tracking at the user-space stack's flow limit. The limit can only be exceeded if a crashed stack never reported
-        // that its flows closed.
+        // Track no more destinations than the user-space TCP/IP stack can have flows. That limit can only be exceeded if the
+        // stack has crashed, and so never reported that its flows closed.
         guard flows[endpoint] != nil || flows.count < Limits.stackFlowsMaximum else { return }
         flows[endpoint, default: 0] += 1
     }
@@ -160,8 +162,8 @@ package struct EgressPolicy: Sendable {
         grants = grants.filter { $0.value.until.map { now < $0 } ?? true }
     }
 
-    /// Copies the open flows from `predecessor`, the previous configuration's egress policy. Also copies each grant whose
-    /// `egress` entry still exists.
+    /// Copies the open flows from `predecessor`, the egress policy of the previous configuration. Also copies each permission to
+    /// connect, if the `egress` entry that gave it still exists.
     package mutating func inheritFlowsAndGrants(from predecessor: EgressPolicy) {
         flows = predecessor.flows
         for (range, grant) in predecessor.grants where lines.contains(grant.line) && grants[range] == nil {

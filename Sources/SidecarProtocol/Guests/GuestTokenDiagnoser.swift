@@ -1,4 +1,5 @@
-// Decides whether a guest token will keep working, for `mesh check` and for alerts.
+// Decides whether a guest token will keep working, for `mesh check` and for alerts. A guest token lets a container join the
+// domain without being a host.
 
 import Identity
 import Primitives
@@ -6,14 +7,15 @@ import Primitives
 package struct GuestTokenDiagnoser {
     package enum TokenProblem: Hashable, Sendable {
         case expiresSoon
-        /// The token has expired, but certificates that were signed before then may still be in use.
+        /// The token has expired, but containers that joined with it may still be using their certificates.
         case expired
-        /// None of the addresses in the token belongs to a host that admits guests any more.
+        /// None of the token's addresses still leads to a host that lets containers join with such tokens.
         case addressesGone
-        /// The domain's managers have changed, and a new guest can't derive the current managers from the token's trust bundle.
+        /// The domain's managers have changed since the token was created. A container that joins now can't derive the current
+        /// managers from the root certificates in the token.
         case managersChanged
-        /// The token's manager was removed from the domain. The token stays valid only while the trust bundle holds the statement
-        /// of that removal, and the bundle will soon drop the statement.
+        /// The manager that signed the token was removed from the domain. The token stays valid only while the domain's trust
+        /// bundle (its list of roots) still records that removal, and the bundle will soon drop that record.
         case managerRemoved
     }
 
@@ -21,7 +23,8 @@ package struct GuestTokenDiagnoser {
     private let hosts: [KnownHost]
     private let revoked: Set<[UInt8]>
     private let now: WallTime
-    /// The results of `canGuestDeriveCurrentManagers` by trust bundle, because each result takes several signature checks.
+    /// Caches the results of `canGuestDeriveCurrentManagers`, keyed by its encoded argument. Each result takes several signature
+    /// checks to compute.
     private var proofs: [[UInt8]: Bool] = [:]
 
     package init(_ bundle: TrustBundle, hosts: [KnownHost], revoked: Set<[UInt8]>, at now: WallTime) {
@@ -35,8 +38,8 @@ package struct GuestTokenDiagnoser {
         token.state(in: bundle.roster, isRevoked: revoked.contains, at: now)
     }
 
-    /// Returns the hosts that admit guests and are at an address listed in the token. A guest without saved state can join only
-    /// through the token's addresses.
+    /// Returns the hosts at the token's addresses that let containers join with such tokens. A container without saved state can
+    /// join only through those addresses.
     package func hostsAdmittingGuests(atAddressesOf token: SharedGuestToken) -> [KnownHost] {
         let addresses: Set<JoinToken.Address> = Set(token.addresses.map(\.value))
         return hosts.filter { $0.endpoints.contains { addresses.contains(.endpoint($0)) } }
@@ -78,7 +81,7 @@ extension SharedGuestToken {
 
     package var shortID: String { Self.abbreviatedTokenID(terms.id) }
 
-    /// Whether a guest certificate that was issued with this token could still be valid.
+    /// Returns whether a container that joined with this token could still have a valid certificate.
     package func mayHaveValidGuestCertificates(at now: WallTime) -> Bool {
         now < terms.expires + Limits.guestLifetime
     }

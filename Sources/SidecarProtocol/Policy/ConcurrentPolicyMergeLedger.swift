@@ -18,15 +18,17 @@ import Primitives
 package struct ConcurrentPolicyMergeLedger: Hashable, Sendable {
     package struct EntryChangeCount: Hashable, Sendable {
         package var count: UInt64
-        /// For a lock, the time at which it expires and its change count is discarded. Nil for a revocation.
+        /// For a lock (a temporary block of an identity), the time at which the lock expires and this count is discarded. Nil for
+        /// a revocation.
         package var until: WallTime?
     }
 
-    /// The epoch of the policy that the ledger was written for.
+    /// The version number (epoch) of the policy that this ledger belongs to.
     package var epoch: UInt64
     /// When the current rules were signed.
     package var rulesSince: WallTime
-    /// The change counts of locks and revocations that have ever been withdrawn, keyed by `PolicyDocument.mergeLedgerKey(of:)`.
+    /// How often each lock or revocation has been added or withdrawn, keyed by `PolicyDocument.mergeLedgerKey(for:)`. Entries
+    /// that were never withdrawn are omitted.
     package var turns: [[UInt8]: EntryChangeCount] = [:]
 
     package init(epoch: UInt64, rulesSince: WallTime) {
@@ -36,12 +38,14 @@ package struct ConcurrentPolicyMergeLedger: Hashable, Sendable {
 }
 
 extension PolicyDocument {
-    /// Whether the policy has an up-to-date merge ledger, which shows that its signer's release supports ledgers.
+    /// Whether the policy's ledger, the data for merging concurrent policies, was written for this version of the policy. If so,
+    /// the release that signed the policy supports ledgers.
     package var hasLedger: Bool { ledger?.epoch == epoch }
 
     package var rulesSince: WallTime { ledger?.rulesSince ?? issuedAt }
 
-    /// Returns a revocation's ledger ID. It depends only on the subject, so revocations that differ in their reason are the same entry.
+    /// Returns the key under which a revocation's additions and withdrawals are counted. The key depends only on what is revoked,
+    /// so revocations that differ in their reason count as the same entry.
     private static func mergeLedgerKey(for revocation: PolicyRevocation) -> [UInt8] {
         Array(SHA256.hash(Array("revocation \(revocation.subject)".utf8)).prefix(16))
     }
@@ -50,8 +54,8 @@ extension PolicyDocument {
         Array(SHA256.hash(Array("lock \(lock.pattern) \(lock.until.milliseconds)".utf8)).prefix(16))
     }
 
-    /// How often each lock and revocation has been added or withdrawn, by ledger ID. Covers the ledger's entries and the policy's
-    /// current locks and revocations.
+    /// How often each lock and revocation has been added or withdrawn, keyed by `mergeLedgerKey(for:)`. Combines the counts that
+    /// are stored in `ledger` with the locks and revocations that the policy lists now.
     private var changeCounts: [[UInt8]: ConcurrentPolicyMergeLedger.EntryChangeCount] {
         var turns = ledger?.turns ?? [:]
         var named: Set<[UInt8]> = []
@@ -127,8 +131,8 @@ extension PolicyDocument {
         return joined
     }
 
-    /// Makes this document the successor of all policies in `held`. A lock or revocation of a held policy counts as withdrawn if
-    /// this document omits it.
+    /// Makes this policy the successor of all policies in `held`. If one of those policies has a lock or revocation that this
+    /// policy omits, that entry counts as withdrawn.
     ///
     /// - Parameter rulesSince: the current time if the rules have changed, and otherwise nil.
     package mutating func setEpochAndLedger(
@@ -143,8 +147,8 @@ extension PolicyDocument {
         ledger = next
         next.turns = changeCounts.filter { $0.value.count > 1 && ($0.value.until ?? .latest) > issuedAt }
         ledger = next
-        // List the replaced policies in `settles`. A process of an earlier release that holds one of those policies then accepts
-        // this policy in its place.
+        // List the policies that this policy replaces in `settles`. If a process of an earlier release has one of them, the list
+        // makes that process accept this policy instead.
         var heads = held.map(\.head)
         for head in held.validPolicies.flatMap(\.document.settles).sorted(by: { $0.epoch > $1.epoch })
         where !heads.contains(head) {

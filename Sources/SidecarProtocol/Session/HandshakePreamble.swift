@@ -90,7 +90,8 @@ package struct InitialHandshakePacket: Hashable, Sendable {
         }
     }
 
-    /// Returns the total length of the first flight that begins with `start`, or nil if too few bytes have arrived to tell.
+    /// Returns the total length of a connection's initial handshake packet, given its first bytes in `start`. Returns nil if too
+    /// few bytes have arrived to tell.
     package static func totalByteCount(startingWith start: UnsafeRawBufferPointer) throws(SessionError)
         -> Int?
     {

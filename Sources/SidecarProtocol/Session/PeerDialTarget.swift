@@ -3,19 +3,20 @@ import Primitives
 
 package struct PeerDialTarget: Hashable, Sendable {
     package var endpoints: [Endpoint]
-    /// The relays to try after `relayTimeout`, or immediately if all other endpoints have failed and no callback is expected.
+    /// The hosts that can relay the connection. They are tried after `relayTimeout`. They are tried immediately if all other
+    /// endpoints have failed and the peer isn't expected to connect back.
     package var relays: [Endpoint] = []
     package var relayTimeout = MonotonicTime.Duration.seconds(0)
-    /// Whether a callback is requested too, so that the callee may connect to the caller instead.
+    /// Whether the callee is also asked to connect back to the caller, as an alternative to this dial.
     package var awaitsCall = false
     package var staticKey: X25519PublicKey
     /// The peer's certificate must name this workload.
     package var workload: WorkloadName
-    /// The topic that the announcement was found on.
+    /// The discovery topic under which the peer announced itself.
     package var topic: TopicID
     /// The wire protocol versions that the peer's announcement lists.
     package var versions: ClosedRange<UInt8>
-    /// The ID of the instance to dial. Set if the instance may be running on this host, where a shorter path could reach it.
+    /// The ID of the instance to dial. Set if the instance may be running on this host, where its Unix socket could be used.
     package var instance: InstanceID?
 
     package init(

@@ -21,8 +21,8 @@ extension WorkloadConfiguration.Egress {
         }
         let destination = try WorkloadConfiguration.Egress.parseDestination(name, in: text)
         self.init(destination, ports ?? .allPorts)
-        // Reject an unreachable host only if the entry has several ports. Earlier releases accepted an unreachable host with a
-        // single port, so such an entry gets only a warning (`egressWarnings`) and its workload still launches.
+        // Reject a host that egress can never reach, but only if the entry has several ports. Earlier releases accepted such a
+        // host with a single port. That form therefore gets only a warning (`egressWarnings`), and its workload still launches.
         if let host, self.ports.count > 1,
             let error = WorkloadConfiguration.Egress.unreachableError(to: host, in: text)
         {

@@ -1,11 +1,13 @@
-// The data that gives a single instance of a workload its own address and DNS name.
+// The data from which each instance of a workload gets an address and a DNS name of its own.
 
 import Identity
 import Primitives
 
-/// Identifies one instance for addressing. Every sidecar hashes the tag with the workload's name, and so computes the same address.
+/// The values from which one instance's address is computed. Every sidecar hashes these values with the workload's name, and so
+/// computes the same address.
 package struct InstanceAddressHashInput: Hashable, Comparable, Sendable {
-    /// The instance's 1-based slot number, or its host's name. A replacement for the instance has the same label.
+    /// The instance's number, counted from 1, or the host's name if the workload runs on each host. A replacement for the
+    /// instance has the same label.
     package let label: String
     /// The salt of the address hash, which `mesh apply` chooses so that addresses don't collide.
     package let salt: UInt16
@@ -32,8 +34,8 @@ package struct InstanceAddressHashInput: Hashable, Comparable, Sendable {
 /// its peers.
 package struct InstanceAddressAndDNSInfo: Hashable, Sendable {
     package var tag: InstanceAddressHashInput
-    /// The DNS names that resolve to a list of the workload's instances, each given by its first label. The entry `anyName`
-    /// matches all names.
+    /// The DNS names that resolve to a list of the workload's instances. Each entry holds the part of a name before its first
+    /// dot. The entry `anyName` matches all names.
     package var listNames: [String]
 
     package static let anyName = "*"
@@ -48,7 +50,7 @@ package struct InstanceAddressAndDNSInfo: Hashable, Sendable {
         self.listNames = Array(listNames.prefix(InstanceAddressAndDNSInfo.listNamesMaximum))
     }
 
-    /// The label, salt and list names, separated by spaces.
+    /// The text encoding: the instance's label, the hash salt and the entries of `listNames`, separated by spaces.
     package var encoded: [UInt8] {
         Array(([tag.label, "\(tag.salt)"] + listNames).joined(separator: " ").utf8)
     }
@@ -71,7 +73,7 @@ package struct InstanceAddressAndDNSInfo: Hashable, Sendable {
     }
 }
 
-/// How a deployment order assigns addresses to its instances.
+/// Whether a workload's instances share one address, or each gets its own.
 package enum InstanceAddressingMode: Hashable, Sendable {
     /// All instances share the workload's address.
     case shared
@@ -95,10 +97,10 @@ package enum InstanceAddressingMode: Hashable, Sendable {
 }
 
 extension WorkloadSpec {
-    /// Returns an instance's addressing information, or nil if the instances share the workload's address.
+    /// Returns the data that determines an instance's own address and DNS names, or nil if the instances share the workload's address.
     ///
     /// - Parameters:
-    ///   - number: the instance's 0-based slot number.
+    ///   - number: the instance's number, counted from 0.
     ///   - host: the host's name; nil outside a domain.
     package func instanceAddressInfo(forSlot number: UInt32, on host: String?) -> InstanceAddressAndDNSInfo? {
         guard case .own(let salt, let listNames)? = addressing else { return nil }
@@ -107,7 +109,8 @@ extension WorkloadSpec {
             InstanceAddressHashInput(label: label, salt: salt), listNames: listNames)
     }
 
-    /// Returns whether the two specs give their instances different addresses or list names, which can change only by a restart.
+    /// Returns whether the two specs differ in their instances' addresses, or in the DNS names that resolve to a list of the
+    /// instances. Such a change needs a restart.
     package func hasDifferentInstanceAddresses(from other: WorkloadSpec) -> Bool {
         instanceAddressInfo(forSlot: 0, on: "host") != other.instanceAddressInfo(forSlot: 0, on: "host")
     }

@@ -26,16 +26,16 @@ package struct VirtualAddressTable: Sendable {
     /// The number of assignable addresses: x.y.1.0 to x.y.254.255.
     package static let count: UInt32 = 65_024
     private static let firstOffset: UInt32 = 0x0100
-    /// The offset from an address in the range's lower /16 to its counterpart in the upper /16.
+    /// The distance between a peer's two virtual addresses: the usual one in the range's lower /16, and the one in its upper /16.
     static let localOffset: UInt32 = 0x0001_0000
 
-    /// A dummy workload name. The table's entry under this name holds the address at which this sidecar's workload reaches its
-    /// own other instances.
+    /// A dummy workload name. The table stores under this name the address that this sidecar's program uses to reach the other
+    /// instances of the same workload.
     private static let siblings = try! WorkloadName(namespace: "mesh", name: "own-instances")
 
     package let domain: TrustDomainID
     package private(set) var range = VirtualAddressRange.original
-    /// A second range, whose addresses are treated like those with the same offset in `range`.
+    /// An alternative address range. An address in this range means the same as the address at the same offset in `range`.
     package var alias: VirtualAddressRange?
     private var first: UInt32 { range.first + VirtualAddressTable.firstOffset }
     /// This sidecar's workload. Nil in a table that was read from disk, until the sidecar sets it.
@@ -46,8 +46,8 @@ package struct VirtualAddressTable: Sendable {
     private var versionAt: [UInt32: VersionPrefix] = [:]
 
     private var instanceAt: [UInt32: (workload: WorkloadName, tag: InstanceAddressHashInput)] = [:]
-    /// For each workload, its instances by tag. Each value holds the instance's address, and its position in the sequence in
-    /// which the instances were first seen.
+    /// The known instances of each workload, keyed by the values from which their addresses are hashed. `order` numbers the
+    /// instances in the sequence in which they were first seen.
     private var instancesOf: [WorkloadName: [InstanceAddressHashInput: (address: UInt32, order: Int)]] = [:]
     /// The maximum number of entries for one workload's instances, so that no peer can fill the table.
     private static let instancesMaximum = 2_048
@@ -65,8 +65,8 @@ package struct VirtualAddressTable: Sendable {
         _ = assignAddress(to: own)
     }
 
-    /// Returns the hash-derived address that `workload`, or its `instance`, gets unless another entry has taken that address. A
-    /// sidecar's own workload always gets its hash-derived address.
+    /// Returns the address that results from hashing the name of `workload`, together with `instance` if that is given. A table
+    /// assigns this address unless it is already taken. A sidecar's own workload always gets this address.
     package static func preferredAddress(
         _ workload: WorkloadName, instance: InstanceAddressHashInput? = nil, domain: TrustDomainID,
         in range: VirtualAddressRange = .original
@@ -131,7 +131,7 @@ package struct VirtualAddressTable: Sendable {
         return address
     }
 
-    /// Returns the most recently added tag with this label.
+    /// Returns the address hash input of the workload's instance with this label. If several match, returns the one added last.
     package func latestInstanceTag(of workload: WorkloadName, label: String) -> InstanceAddressHashInput? {
         instancesOf[workload]?.filter { $0.key.label == label }.max { $0.value.order < $1.value.order }?.key
     }
@@ -170,7 +170,7 @@ package struct VirtualAddressTable: Sendable {
 
     package func address(of workload: WorkloadName) -> UInt32? { addressOf[workload] }
 
-    /// Returns the version that an address selects, or nil if it isn't a version's address.
+    /// Returns the workload version that `address` leads to, or nil if the address isn't assigned to a specific version.
     package func version(at address: UInt32) -> VersionPrefix? {
         versionAt[address] ?? versionAt[address &- VirtualAddressTable.localOffset]
     }
@@ -195,8 +195,8 @@ package struct VirtualAddressTable: Sendable {
         return IPAddress(high: ipv6Prefix(of: domain) | half, low: UInt64(address & 0xFFFF))
     }
 
-    /// Returns the IPv4 counterpart of one of this domain's IPv6 addresses, or nil for any other IPv6 address. An IPv4 address is
-    /// returned unchanged, except that one in the alias range is mapped to `range`.
+    /// Converts one of this domain's virtual IPv6 addresses to its IPv4 equivalent. Returns nil for any other IPv6 address. An
+    /// IPv4 address in `alias` is translated into `range`, and any other IPv4 address is returned unchanged.
     package func ipv4Address(for address: IPAddress) -> UInt32? {
         if let number = address.v4 {
             return VirtualAddressRange(containing: number) == alias
@@ -214,9 +214,11 @@ package struct VirtualAddressTable: Sendable {
         domain.bytes.prefix(5).reduce(UInt64(0xFD)) { $0 << 8 | UInt64($1) } << 16
     }
 
-    /// The bit that distinguishes the upper /49 of the IPv6 prefix from the lower one.
+    /// The bit that is set in the upper half (/49) of the domain's IPv6 prefix. That half holds the source addresses for services
+    /// that listen only on loopback.
     private static let localBit: UInt64 = 0x8000
-    /// The bit that distinguishes the upper /16 of the IPv4 range from the lower one.
+    /// The bit that is set in the upper half (/16) of the IPv4 range. That half holds the source addresses for services that
+    /// listen only on 127.0.0.1.
     private static let networkBit: UInt32 = 0x0001_0000
 
     // MARK: Persistence

@@ -1,12 +1,12 @@
-// Substitute addresses, which the workload sees for clients whose real addresses can't be used inside it: clients on 127.0.0.1,
-// IPv6 and UDP clients, and all clients on `slirp`. They are in 198.19.255.0/24 regardless of the mesh's range, so that programs
-// don't mistake them for private addresses and trust them.
+// Stand-in source addresses for clients whose real addresses can't be used inside the workload. These are clients on 127.0.0.1,
+// IPv6 and UDP clients, and all clients if the workload uses the `slirp` datapath. The addresses are in 198.19.255.0/24
+// regardless of the mesh's range, so that programs don't mistake them for private addresses and trust them.
 
 import Identity
 import Primitives
 
 package struct SubstituteClientAddressPool: Sendable {
-    /// The base of the IPv4 substitute addresses, 198.19.255.0.
+    /// The start of the IPv4 range whose addresses stand in for clients' real addresses: 198.19.255.0.
     package static let base: UInt32 = 0xC613_FF00
     package static let count = 254
     /// The base of the substitute addresses for programs that listen only on IPv6: 2001:2::/120, which is also reserved for benchmarks.

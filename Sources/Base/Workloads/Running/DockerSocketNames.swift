@@ -1,8 +1,9 @@
 // The names that the compose file parser, the launcher and mesh's Docker API server share.
 
 extension Volume {
-    /// Returns the volume for mesh's read-only Docker API of the workload's namespace: `memory/docker.sock:/var/run/docker.sock`.
-    /// Hosts of earlier releases mount an empty directory for this volume, so they don't expose a real Docker engine's socket.
+    /// Returns the volume that mounts mesh's read-only Docker API, such as `memory/docker.sock:/var/run/docker.sock`. The API
+    /// covers the workload's namespace. Hosts of earlier releases mount an empty directory instead, so they don't expose a real
+    /// Docker engine's socket.
     package static func dockerSocket(at target: String) -> Volume {
         var volume = Volume(.memory(0), at: target)
         volume.sharing = dockerSocketName

@@ -4,8 +4,8 @@
 import Primitives
 
 extension WebsiteConfiguration {
-    /// A network that matches no client. Earlier releases support the `from` key too, so their hosts also deny all clients of a
-    /// site that is restricted to this network.
+    /// A network that contains no client. A site denies all clients if its `from` key lists only this network. That also works on
+    /// hosts of earlier releases, because they support `from`.
     private static let nobody = try! IPNetwork(parsing: "0.0.0.0/32")
 
     /// Whether the site restricts access, by client network, password or login.

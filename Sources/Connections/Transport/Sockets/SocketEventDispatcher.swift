@@ -236,7 +236,8 @@ package final class SocketEventDispatcher {
         return failure == EAGAIN ? .nothing : .failure(failure)
     }
 
-    /// Counts bytes that were read without `read`, for `BusyPollingHeuristic`. `read` counts its own bytes.
+    /// Adds `count` to the bytes read that `BusyPollingHeuristic` takes into account. Call this for bytes that weren't read
+    /// through this type's `read` method, which counts its bytes itself.
     package func countBytesForBusyPolling(_ count: Int) { bytesReadInTurn &+= count }
 
     /// A scratch buffer for bytes that are forwarded immediately.

@@ -78,8 +78,8 @@ struct HostAdminRequestHandler {
             try managers.signRootRemovals(
                 rootKeyIDs: roots, of: host, keepingCertificatesOf: keys, domain: domain)
         case .renew(let request, let shown):
-            // A host that isn't a manager ignores the renewal request. The requesting host sends it to all its neighbours,
-            // because it doesn't know which of them will answer.
+            // Ignore the renewal request if this host isn't a manager, and so can't sign certificates. Such hosts get the request
+            // too, because the sender doesn't know which of its neighbours will answer.
             guard let signer = HostCertificateSigner(domain, at: now.wall) else { break }
             return try handleRenewalRequest(
                 request, presented: shown.flatMap { try? Certificate(canonical: $0) }, signer, revokes,
@@ -159,7 +159,7 @@ struct HostAdminRequestHandler {
                 bundle: register.trustBundle(forInvitationProof: proof) ?? domain.bundle,
                 discoveryKey: domain.discoveryKey,
                 issuer: try signer.signIssuerCertificate(for: host))
-            // Save the register before responding, so that the issuer still knows every host that has a certificate after a restart.
+            // Save the list of admitted hosts before responding, so that a restart can't lose a host that has received a certificate.
             try save(register, at: now)
             return .admitted(
                 .admitted(grant, by: own, manages: host.mayManage), isLast: register.isInvitationUsedUp(proof)
@@ -245,9 +245,9 @@ struct HostAdminRequestHandler {
 
     // MARK: This host's own keys
 
-    /// Obtains the certificates for this host's operator key and policy key, or returns a request to send to another manager. The
-    /// domain's first host signs these certificates itself as soon as there are other hosts. Any other manager first asks for
-    /// them, because hosts of earlier releases know only the first host's root.
+    /// Obtains the certificates for the keys with which this host signs deployments (operator key) and policies (policy key), or
+    /// returns a request to send to another manager. The domain's first host signs these certificates itself as soon as there are
+    /// other hosts. Any other manager first asks for them, because hosts of earlier releases know only the first host's root key.
     ///
     /// - Parameter isUrgent: whether a manager signs its own certificates immediately instead of waiting for another manager.
     private mutating func obtainOperatorAndPolicyCertificates(
@@ -274,9 +274,9 @@ struct HostAdminRequestHandler {
         return .done
     }
 
-    /// Returns a renewal request if the issuer certificate is due for renewal. Returns `.done` if it isn't, or if this is a guest
-    /// or the domain's first host. A manager whose request gets no response renews the certificate itself
-    /// (`IssuerKeyMaterial.shouldSelfRenewIssuer`).
+    /// Returns a renewal request if the certificate of this host's certificate authority (its issuer) is due for renewal. Returns
+    /// `.done` otherwise, and also on the domain's first host and in a container that joined without being a host. A manager
+    /// whose request gets no response renews the certificate itself (`IssuerKeyMaterial.shouldSelfRenewIssuer`).
     private func makeIssuerRenewalRequestIfDue(of domain: IssuerKeyMaterial, at now: WallTime)
         -> HostAdminReply
     {
@@ -300,7 +300,8 @@ struct HostAdminRequestHandler {
             throw FileError(
                 certificatePath, "the offered certificate is for another host", fix: "nothing has changed")
         }
-        // Ignore a certificate that isn't clearly newer, because several managers may answer the same request.
+        // Several managers may answer the same renewal request. So ignore a certificate that isn't clearly newer than the current
+        // one, unless the current one's root was removed and will soon be dropped.
         let isNewer: Bool =
             next.notAfter > current.notAfter && next.notBefore > current.notBefore + .seconds(1)
         guard isNewer || domain.bundle.roster.isRemovedRootNearEviction(current.issuerKeyID) else { return }
@@ -328,8 +329,8 @@ struct HostAdminRequestHandler {
         return register
     }
 
-    /// Saves the register. The invitations are written first, so that a power failure between the two writes can't make a used
-    /// join token valid again.
+    /// Saves the admitted hosts and the invitations, in two files. The invitations are written first, so that a power failure
+    /// between the two writes can't make a used join token valid again.
     private func save(_ register: HostRegistry, at now: Now) throws(FileError) {
         try saveInvitationsFile(of: register, at: now)
         try FileBytes.replace(path, with: register.encoded())

@@ -11,7 +11,7 @@ import Workloads
 
 enum NodeConfigurationFile {
     enum LoadResult: Sendable {
-        /// There is no config file, and the node isn't in a guest.
+        /// There is no config file. The node also lacks the settings of a container that joined the domain without being a host.
         case absent
         case read(NodeConfiguration)
         /// The config couldn't be loaded. The value is the error message, usually the compiler's, with file and line.
@@ -26,7 +26,8 @@ enum NodeConfigurationFile {
         switch outcome {
         case .invalid: return outcome
         case .absent: break
-        // Take only the seeds and the zone from the config file, because a guest neither listens nor relays.
+        // This node runs in a container that joined without being a host, so it neither listens nor relays. Take only the nodes
+        // to dial (`seeds`) and the zone from the config file.
         case .read(let own):
             guest.seeds += own.seeds
             guest.zone = own.zone

@@ -32,7 +32,7 @@ package struct UserTerminal {
     private let programs: PseudoTerminal?
     private let mode: termios
 
-    /// Fails if none of the standard streams is a terminal.
+    /// Finds the user's terminal among the standard streams. Returns nil if none of them is a terminal, or its mode can't be read.
     package init?(of programs: PseudoTerminal?) {
         var mode = termios()
         guard

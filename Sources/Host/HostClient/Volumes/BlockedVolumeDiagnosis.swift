@@ -14,15 +14,16 @@ package struct BlockedVolumeDiagnosis {
     /// The user's directory if the volume is a bind mount; otherwise empty.
     package let location: String
     private let disks: [String]
-    /// The volume's home host; empty on a standalone host.
+    /// The host that stores the volume; empty if this host isn't in a domain.
     private let home: String
     private let copies: VolumeDataRanking
     private let copy: VolumeDataRanking.DataLocation?
-    /// Whether the volume has since been used with another host as its home (in a later epoch), for example after a restore on
-    /// the other side of a network partition.
+    /// Whether another host has since taken over storing the volume, and has used it. This can happen, for example, after a
+    /// restore on the other side of a network partition.
     private let hasLaterHome: Bool
 
-    /// Describes the first of `volumes` that is blocked on the host `home`. Returns nil if none is blocked.
+    /// Describes the first of `volumes` that is blocked on the host `home`. A volume is blocked if it lacks the data that its
+    /// service last had. Returns nil if none is blocked.
     package init?(among volumes: [String], home: String, _ hosts: DomainHosts) throws(CommandError) {
         guard !volumes.isEmpty else { return nil }
         let own: String = try hosts.placedWorkloads().host
@@ -54,7 +55,7 @@ package struct BlockedVolumeDiagnosis {
         }
     }
 
-    /// Whether no host has another version of the volume that this directory could be compared with.
+    /// Whether this directory is the only known version of the volume, so that no host has data to compare it with.
     package var isOnlyVersion: Bool {
         hold.host.isEmpty && hold.reason != .unreadable && copy == nil
             && !copies.hasDataPreparedForStart(excludingHost: home)
@@ -81,7 +82,8 @@ package struct BlockedVolumeDiagnosis {
     }
 
     package var advice: [String] {
-        // For the reasons `behind` and `emptied`, the directory still has its marker file, which shows that the right disk is mounted.
+        // If the directory merely lacks recent writes (`behind`) or was emptied, it still has mesh's marker. The marker shows
+        // that the right disk is mounted.
         let mayLackDisk: Bool = ![.behind, .emptied].contains(hold.reason)
         let mount: [String] =
             mayLackDisk ? ["if a disk isn't mounted, mount it, and the service resumes automatically"] : []
@@ -99,8 +101,8 @@ package struct BlockedVolumeDiagnosis {
                 "\(accept), and set that copy aside: mesh volume accept \(volume)",
             ]
         }
-        // For a bind mount, put the advice to mount a disk last. Users replace project directories more often than they mount
-        // disks there.
+        // If the volume is a directory in the user's project (a bind mount), suggest mounting a disk last, unless a disk is known
+        // to be unmounted. Users replace project directories more often than they mount disks there.
         return location.isEmpty || hold.reason == .unmounted ? mount + choices : choices + mount
     }
 }

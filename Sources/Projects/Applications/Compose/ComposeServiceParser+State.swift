@@ -53,8 +53,8 @@ extension ComposeServiceParser {
                 file: value.source.path))
     }
 
-    /// Warns about the Redis settings that `state:` drops. Throws if any restricts access, because the state store starts without
-    /// a password.
+    /// Warns about the service's Redis settings that are ignored when `state:` replaces Redis with mesh's own store. Throws if
+    /// one of those settings restricts access, because mesh's store starts without a password.
     private mutating func reportDroppedRedisSettings(at location: ComposeValue) throws(FileLineDiagnostic) {
         let settings: RedisSettings = redisSettings
         guard settings.access.isEmpty else {

@@ -1,5 +1,5 @@
-// Grants access to a project's services to callers that the project's compose file doesn't start. These callers are other
-// projects' services in a shared network, and instances of `mesh run`.
+// Lets callers that a project's compose file doesn't start connect to the project's services. These callers are the services of
+// other projects in a shared network, and the instances that `mesh run` starts.
 
 import Applications
 import HostClient
@@ -54,14 +54,16 @@ package struct CrossProjectNetworkAccess {
         if hasCallers { report = table.text }
     }
 
-    /// Makes a service accept calls from the services in disabled profiles, which `mesh run` can start. A service with no other
-    /// callers accepts calls from itself, because instances of it that `mesh run` starts couldn't find the service otherwise.
+    /// Makes a service accept connections from the services in disabled compose profiles, which `mesh run` can start. A service
+    /// with no other callers lists itself as a caller. Otherwise an instance of that service that `mesh run` starts couldn't find
+    /// it.
     private static func acceptCallsFromMeshRun(
         in configuration: inout WorkloadConfiguration, networks: [ComposeNetworkMembership],
         disabledServices dormant: [String: [WorkloadName]]
     ) {
         guard networks.contains(where: \.accepts) else { return }
-        // Leave two entries of `accepts` free, for the two callers that can open published ports: the gateway and a port relay.
+        // The `accepts` list has a size limit. Leave room for the two callers that can forward clients from published ports: the
+        // gateway sidecar, and the port relay that hosts of earlier releases use.
         for caller in networks.flatMap({ dormant[$0.network] ?? [] })
         where configuration.accepts.count + 2 < Limits.configurationListMaximum {
             configuration.acceptAllPorts(from: caller)

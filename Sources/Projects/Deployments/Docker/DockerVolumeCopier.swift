@@ -68,8 +68,9 @@ package struct DockerVolumeCopier {
         return "mesh.content=" + String(decoding: run.output.prefix(64), as: UTF8.self)
     }
 
-    /// Throws if a docker container would prevent docker from using the copied volume, or from releasing the existing volume.
-    /// Also throws if the volume to be replaced has a driver or options.
+    /// Throws if a docker container is in the way of copying the volume to docker. A container may prevent docker from using the
+    /// copy, or from removing the volume that the copy replaces. Also throws if that volume has a non-local driver or any
+    /// options.
     package func requireNoDockerConflicts(with volume: DockerVolumeExport, isReplaced: Bool)
         throws(CommandError)
     {
@@ -274,8 +275,8 @@ package struct DockerVolumeCopier {
             "\(label)container-number=\(mount.instance)")
     }
 
-    /// Creates a container that never runs for each instance with anonymous volumes. docker compose reuses anonymous volumes only
-    /// from a container that it replaces.
+    /// Creates a placeholder container, which never runs, for each instance that has anonymous volumes. docker compose reuses
+    /// anonymous volumes only from a container that it replaces, so the placeholder mounts them.
     package func createAnonymousVolumePlaceholders(for volumes: [DockerVolumeExport]) throws(CommandError) {
         for first in volumes.compactMap(\.unnamed) {
             guard try containerNames(of: first).isEmpty else { continue }

@@ -3,7 +3,7 @@ import Workloads
 
 /// Gives the plan executor access to the project files of a command.
 package protocol ProjectFileProvider: AnyObject {
-    /// Returns the command's intent. The executor calls this again whenever it has to make a new plan.
+    /// Returns the result that the command asks the planner to achieve. The executor calls this again for each new plan.
     func commandIntent() throws -> PlannerRequest
 
     func performProjectOperation(_ operation: ProjectOperation, outcomes: inout WorkloadOutcomes) throws

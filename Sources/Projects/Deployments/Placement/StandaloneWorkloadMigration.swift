@@ -25,8 +25,8 @@ package enum StandaloneWorkloadMigration {
         }
     }
 
-    /// Transfers this host's standalone workloads, which run under local deployment orders, to the domain. Only workloads that
-    /// the host's operator key may deploy are transferred.
+    /// Hands the workloads that were deployed on this host alone over to the domain. A workload is handed over only if this
+    /// host's signing key (operator key) may deploy it.
     ///
     /// - Returns: messages for the user who has issued the invitation or joined the domain.
     package static func migrateWorkloads(to domain: DomainHosts, directories: MeshDirectories)

@@ -15,7 +15,7 @@ package enum RemovedHostSecretsReport {
     /// Returns a message that lists the names (never the values) of the secrets that `host` may have read, or an empty string if
     /// there are none. Call this while the node still knows the host.
     package static func exposureWarning(for host: KnownHost, in paths: MeshPaths) -> String {
-        // If the host has an operator key, assume that the host could read the secrets of all workloads. An operator key may
+        // If the host has a key for signing deployments, assume that it could read the secrets of all workloads. Such a key may
         // cover more workloads than the host is allowed to run.
         let names: [IdentityPattern] =
             host.keyIDs.isEmpty ? KnownHosts.savedHostsOrEmpty(paths)[host.name]?.names ?? [] : []
@@ -31,7 +31,8 @@ package enum RemovedHostSecretsReport {
                     !IdentityPattern.meshOwn.matches(spec.workload)
                 else { return nil }
                 let found = secretLocations(in: spec)
-                // A spec without a salt (`saltLine`) is from before deployment orders were encrypted, so any host could read that spec.
+                // A spec whose config doesn't end with a salt line was written before deployments were encrypted, so any host
+                // could read it.
                 guard
                     names.isEmpty || names.contains(where: { $0.matches(spec.workload) })
                         || spec.saltLine.isEmpty

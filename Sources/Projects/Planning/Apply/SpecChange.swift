@@ -7,14 +7,16 @@ import Workloads
 package enum SpecChange: Equatable {
     case new
     case none
-    /// The sidecar applies the changes to these config keys while the program runs.
+    /// The listed config keys have changed, and the sidecar applies the changes without restarting the program.
     case live([String])
     /// The runner applies the changes to these config keys, and neither the program nor the sidecar notices.
     case kept([String])
     /// The changes to these config keys need a restart of the program.
     case restart([String])
 
-    /// - Parameter before: the old spec's config; nil if it can't be read.
+    /// Determines how the change from `old` to `new` is applied.
+    ///
+    /// - Parameter before: the config in `old`; nil if it can't be read.
     init(from old: WorkloadSpec?, _ before: WorkloadConfiguration?, to new: WorkloadToApply) {
         guard let old else {
             self = .new
@@ -51,7 +53,7 @@ package enum SpecChange: Equatable {
         }
     }
 
-    /// The reason that is recorded with the deployment order.
+    /// A short description of the change, which is recorded as the reason for the deployment.
     var cause: String {
         switch self {
         case .new: "new"

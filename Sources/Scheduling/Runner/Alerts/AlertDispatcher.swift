@@ -32,7 +32,8 @@ final class AlertDispatcher {
         alerting.mergeSettingsAndLedger(from: record, key: key)
     }
 
-    /// Makes the next call of `publishOwnAlertRecordIfNeeded` share this host's alert settings and alert ledger with the other managers.
+    /// Makes the next call of `publishOwnAlertRecordIfNeeded` send this host's alert settings and its list of incidents to the
+    /// other managers.
     func markOwnAlertRecordUnpublished() { alerting.isUnshared = true }
 
     func detectHostSuspension(at now: MonotonicTime) { alerting.view.recordActivityAndDetectSuspend(at: now) }
@@ -119,8 +120,8 @@ final class AlertDispatcher {
         guard channel.running == nil, channel.waitsUntil <= now,
             var message = alerting.status.ledger.nextMessageToSend(to: receiver, domainHealth: view)
         else { return }
-        // If the receiver was unreachable, this host itself may have been disconnected, and the hosts that seemed lost may be
-        // reachable again. So send only a probe to the receiver before reporting an unconfirmed host loss.
+        // If the alert's receiver was unreachable, this host itself may have been offline, and a host that seemed lost may be
+        // fine. So before reporting a host loss that no majority has confirmed, only test whether the receiver is reachable.
         message.isProbe =
             channel.wasUnreachable && message.incident.suspectedRunnerStart != nil
             && message.incident.end == nil
@@ -151,8 +152,8 @@ final class AlertDispatcher {
                     history.record(
                         .alert, "cannot deliver alerts to \(message.receiver.label): \(failure.text)")
                 }
-                // Cap the failure count while the receiver is unreachable, so that these attempts don't lengthen the backoff if
-                // the receiver later rejects an alert.
+                // Count at most 5 failures while the alert's receiver is unreachable. Otherwise these attempts would lengthen the
+                // backoff that applies if the receiver later rejects an alert.
                 channel.failures =
                     failure == .unreachable ? min(channel.failures + 1, 5) : channel.failures + 1
                 channel.wasUnreachable = failure == .unreachable
@@ -174,8 +175,8 @@ final class AlertDispatcher {
             }
             alerting.channels[id] = channel
         }
-        // Clear a receiver's delivery failure once no message is pending for it: another manager has delivered the alert, or the
-        // alert was dropped.
+        // Forget that delivery to a receiver has failed once no message is waiting for that receiver. This happens if another
+        // manager has delivered the alert, or the alert was dropped.
         for receiver in alerting.settings.receivers
         where !alerting.status.ledger.incidents.contains(where: { $0.pendingMessageCount(to: receiver) > 0 })
         {

@@ -21,7 +21,8 @@ struct ManagedInstanceFiles {
         @Boxed var spec: WorkloadSpec
         var number: UInt32
         var isWanted: Bool
-        /// The instance's placement; nil if an earlier release ran the instance on this host only, without a deployment order.
+        /// The scheduler's decision to run the instance on this host. Nil if an earlier release ran the instance locally, without
+        /// a stored deployment order.
         var placement: InstanceSupervisor.PlacementDecision?
     }
 
@@ -41,8 +42,8 @@ struct ManagedInstanceFiles {
     func launchRecordPath(_ name: WorkloadName) -> String { directory(name) + "/launch" }
     func exitNotificationFIFOPath(_ name: WorkloadName) -> String { directory(name) + "/exit" }
 
-    /// Saves an instance's spec and config without fsync, because the placer assigns the instance again after a power loss.
-    /// Unchanged files aren't rewritten, so that a full disk doesn't prevent an existing instance from running again.
+    /// Saves an instance's spec and config. No fsync is needed, because the scheduler assigns the instance again after a power
+    /// loss. Unchanged files aren't rewritten, so that a full disk doesn't prevent an existing instance from running again.
     func saveSpecAndConfig(
         _ spec: WorkloadSpec, shouldRun isWanted: Bool, placement: InstanceSupervisor.PlacementDecision
     )

@@ -62,8 +62,8 @@ final class LauncherWatcher {
         close(fifo)
     }
 
-    /// Starts the stop timeout for each draining launcher whose workload was stopped or changed. Sends a signal to each launcher
-    /// whose timeout has expired.
+    /// Limits how long launchers may keep delivering the last traffic of their exited programs. A launcher's stop timeout starts
+    /// when its workload is stopped or changed, or on shutdown. A launcher whose timeout has expired gets a signal.
     func enforceDrainTimeouts(_ supervisor: InstanceSupervisor, isShuttingDown: Bool, at now: MonotonicTime) {
         for (process, launch) in draining {
             let isCurrent: Bool = supervisor.instances(of: launch.workload).contains {
@@ -75,7 +75,7 @@ final class LauncherWatcher {
         }
     }
 
-    /// Reads an exit notice, and returns the slot whose instance now counts as exited, if any.
+    /// Reads a launcher's message that its program has exited. Returns the instance that now counts as exited, if any.
     func readExitNotice(of process: pid_t, _ supervisor: InstanceSupervisor, staysUp: (WorkloadName) -> Bool)
         -> Slot?
     {
@@ -103,7 +103,7 @@ final class LauncherWatcher {
         return nil
     }
 
-    /// Stops tracking a launcher that has exited, and returns whether it was draining.
+    /// Stops tracking a launcher that has exited. Returns whether the launcher had been delivering its exited program's last traffic.
     @discardableResult
     func stopTrackingDrainingLauncher(_ process: pid_t) -> Bool {
         draining.removeValue(forKey: process) != nil

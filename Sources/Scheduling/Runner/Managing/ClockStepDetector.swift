@@ -31,7 +31,8 @@ struct ClockStepDetector {
 }
 
 extension InstanceSupervisor.SupervisedInstance {
-    /// Whether the instance should run, and its last launcher exited with code 125, which means that the program wasn't started.
+    /// Whether the instance should run, but is waiting for another attempt because its launcher couldn't start the program (exit
+    /// code 125).
     fileprivate var isAwaitingLaunchRetry: Bool {
         guard case .idle = phase, case .exited(code: 125, _)? = lastEnd else { return false }
         return startsImmediately

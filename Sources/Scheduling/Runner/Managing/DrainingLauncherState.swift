@@ -12,7 +12,7 @@ package struct DrainingLauncherState: Sendable {
         case kill
     }
 
-    /// The time that a launcher gets to write its records between the `giveUp` signal and being killed.
+    /// How long a launcher has to write its flow records after it is told to stop delivering traffic (`giveUp`). Then it is killed.
     private static let killDelay = MonotonicTime.Duration.seconds(5)
 
     package let workload: WorkloadName

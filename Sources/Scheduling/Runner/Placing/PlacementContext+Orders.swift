@@ -1,4 +1,5 @@
-// Validates and stores orders from `mesh`, the disk and the domain's store, and passes them to the placer.
+// Validates and stores deployment orders (decisions to run or stop a workload), and passes them to the scheduler. The orders come
+// from the `mesh` command, from disk, or from the store that the domain's hosts share.
 
 import Identity
 import Orders
@@ -12,8 +13,8 @@ extension PlacementContext {
         orders[PlacementOrder.storeKey(of: name)]?.order
     }
 
-    /// Returns the deployment order whose store key sorts next after `key`. Both the current and the previous orders of workloads
-    /// are included.
+    /// Returns the stored deployment order with the smallest key that is greater than `key`. The search covers each workload's
+    /// current order and its previous order.
     func nextDeploymentOrderEntry(afterKey key: String) -> (key: String, value: [UInt8])? {
         allKeys.filter { $0 > key }.min().flatMap { next in
             encodedDeploymentOrder(forStoreKey: next).map { (next, $0) }
@@ -34,8 +35,8 @@ extension PlacementContext {
         order: PlacementOrder, bytes: [UInt8]
     ) {
         var order = try decodeOrderRequiringFullSpec(bytes)
-        // If a local order holds the settings of this host, store the order without the host's name, so that it still applies
-        // after the host is renamed.
+        // An order that applies only on this host may hold the host's own settings. Store such an order without the host's name,
+        // so that it still applies after the host is renamed.
         if scope == .host, case .host(_, let duty, let labels) = order.subject {
             order.subject = .host("", duty: duty, labels: labels)
         }
@@ -47,16 +48,16 @@ extension PlacementContext {
             throw RunnerFailure(
                 "another host made a conflicting change", fix: "check mesh ps --wide and try again")
         }
-        // If the spec is unchanged, reuse the timestamp of the stored deployment order. Stopping a workload then changes only one
-        // byte of the order's file.
+        // If the workload's spec is unchanged, reuse the timestamp from the stored order. Stopping the workload then changes only
+        // one byte of the file that stores the order.
         if let known, scope == .host, !isChange, !hasPresignedFallback(for: known.order) {
             order.issuedAt = known.order.issuedAt
         }
         return (order, scope == .host ? order.encodedUnsigned() : bytes)
     }
 
-    /// Saves to disk the batch's deployment orders that start a workload. If a write fails, the files already written are
-    /// restored to the orders that are currently in effect.
+    /// Saves to disk those deployment orders in `batch` that start a workload. If a write fails, reverts the files that were
+    /// already written, so that they match the orders currently in effect.
     func saveRunOrdersOrRollBack(_ batch: [(order: PlacementOrder, bytes: [UInt8])], at now: MonotonicTime)
         throws(RunnerFailure)
     {
@@ -98,13 +99,14 @@ extension PlacementContext {
         return order
     }
 
-    /// Stores a deployment order that the `mesh` command submits as a workload's previous order. Examples are a fallback order,
-    /// or an order that was signed again with another key.
+    /// Stores `bytes` as a workload's previous deployment order, at the request of the `mesh` command. For example, this may be
+    /// the order to fall back to, or an order that was signed again with another key.
     func acceptSubmittedPreviousOrder(_ bytes: [UInt8], at now: MonotonicTime) throws(RunnerFailure) {
         savePreviousDeploymentOrder(bytes, forKey: try decodeOrderRequiringFullSpec(bytes).key, at: now)
     }
 
-    /// Decodes and verifies an order. Throws for a redacted order (outline), which would replace the full spec if it were signed again.
+    /// Decodes and verifies a deployment order. Throws if the order has only the unencrypted fields of its spec (an outline).
+    /// Signing such an order again would replace the full spec with those fields.
     func decodeOrderRequiringFullSpec(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
         let order = try decodeAndVerifyDeploymentOrder(bytes)
         guard let spec = order.spec, spec.isOutline else { return order }
@@ -116,13 +118,14 @@ extension PlacementContext {
     func savePreviousDeploymentOrder(_ bytes: [UInt8], forKey key: String, at now: MonotonicTime) {
         formerOrders[key] = bytes
         recomputeFallbackOrder(forKey: key)
-        // In a domain the file isn't synced, because the shared store also has the order.
+        // Skip the fsync if this host is in a domain, because the store that the hosts share also gets the deployment order.
         files.saveOrScheduleRetry(
             bytes, as: PlacementOrder.formerPrefix + key, isSynced: store == nil, at: now)
         store?.enqueueWrite(PlacementOrder.formerPrefix + key, bytes)
     }
 
-    /// Stops managing a workload as local to this host, because the domain now manages it. The workload isn't stopped.
+    /// Drops this host's local deployment of a workload, because the domain's hosts now manage the workload together. The
+    /// workload keeps running.
     func handOverLocalWorkloadToDomain(_ name: WorkloadName) {
         removeDeploymentOrders(of: name)
         placer.forgetWorkloadLeavingInstances(name)
@@ -148,7 +151,7 @@ extension PlacementContext {
             if scope == .domain, let other = PlacementOrder(accepted: bytes)?.domain,
                 let own = try? trust.loadCurrentVerifier().bundle.id, other != own
             {
-                // Delete an order of a domain that this host has left.
+                // This deployment order belongs to a domain that this host has left, so delete it.
                 files.removeOrder(forKey: key)
             } else if key.hasPrefix(PlacementOrder.formerPrefix) {
                 formerOrders[String(key.dropFirst(PlacementOrder.formerPrefix.count))] = bytes
@@ -166,8 +169,8 @@ extension PlacementContext {
         }
     }
 
-    /// Creates, stores and applies an order for this host only. This is for specs that don't come from `mesh`, such as the
-    /// gateway's or an adopted instance's.
+    /// Creates, stores and applies a deployment order that applies on this host only. Used for workloads that the `mesh` command
+    /// didn't submit, such as the gateway, or an instance that was found on disk without an order.
     func createLocalDeploymentOrder(_ spec: WorkloadSpec, isStopped: Bool, at now: MonotonicTime) {
         let order = PlacementOrder(
             domain: nil, issuedAt: WallTime.current(), subject: .run(spec, isStopped: isStopped, turn: 0))
@@ -192,7 +195,7 @@ extension PlacementContext {
         } catch { throw RunnerFailure(error) }
     }
 
-    /// Validates the stored orders again, to apply changes of the trust bundle and of the revocations.
+    /// Verifies the stored deployment orders again, because the domain's trusted root keys or its revocations may have changed.
     func reverifyDeploymentOrdersIfDue(at now: MonotonicTime) {
         guard store != nil, nextRevalidationAt <= now, let trust = try? trust.loadCurrentVerifier() else {
             return
@@ -211,8 +214,9 @@ extension PlacementContext {
         isOutdated = true
     }
 
-    /// Carries out a step of conflict resolution: writes a deployment order back to the shared store, or puts an order into
-    /// effect. The order's file isn't synced to disk, because other hosts have the order too.
+    /// Carries out one step in resolving a conflict between deployment orders. The step either writes an order back to the store
+    /// that the hosts share, or puts an order into effect. The order's file isn't synced to disk, because other hosts have the
+    /// order too.
     private func applyOrderConflictResolution(
         _ step: DeploymentOrderConflictResolver.ResolutionAction, at now: MonotonicTime
     ) {
@@ -264,11 +268,12 @@ extension PlacementContext {
         }
     }
 
-    // MARK: Passing orders to the placer
+    // MARK: Passing deployment orders to the scheduler
 
-    /// Updates the placer's inputs from a deployment order.
+    /// Updates the inputs of the scheduler (`placer`) from a deployment order.
     ///
-    /// - Parameter isNew: whether the order was submitted here, in which case this host places its instances.
+    /// - Parameter isNew: whether the order was submitted on this host. If so, this host chooses the hosts for the workload's
+    ///   instances.
     private func passDeploymentOrderToPlacer(_ order: PlacementOrder, isSubmittedHere isNew: Bool) {
         isOutdated = true
         switch order.subject {
@@ -287,10 +292,10 @@ extension PlacementContext {
             placed.ignoresDuty = scope == .host && IdentityPattern.meshOwn.matches(spec.workload)
             placer.updateSpec(placed, wasAppliedHere: isNew)
             facts.obstacles[spec.workload] = scope == .domain ? ineligibilityReason(for: spec) : nil
-            // Check now which of the spec's images this host has. Otherwise a placement forecast would treat the images as
-            // missing until the next periodic check.
+            // Check now which of the workload's images this host has. Otherwise a prediction of where the workload will run would
+            // treat the images as missing until the next periodic check.
             if scope == .domain { refreshImageAvailability(of: spec) }
-            // Rescan the volumes immediately, because the workload's volumes may have just been moved here.
+            // Check immediately which volumes this host stores, because the workload's volumes may have just been moved here.
             if !spec.volumes.isEmpty { store?.nextCheckAt = MonotonicTime.current() }
             changed.insert(spec.workload)
             if !IdentityPattern.meshOwn.matches(spec.workload),
@@ -323,8 +328,8 @@ extension PlacementContext {
         case .host(let name, PlacementOrder.removedDuty, _):
             placer.removeHost(name, unlessRestartedAfter: order.lostHostCutoffMilliseconds)
         case .host(let name, _, _):
-            // Pass the readmitted host's last status to the placer again. That status may have arrived before the order that
-            // readmits the host, and the host doesn't resend an unchanged status.
+            // The host may be scheduled again, so give its last status to the scheduler once more. That status may have arrived
+            // while the host was still excluded, and the host doesn't resend an unchanged status.
             guard placer.readmitHost(name), let status = store?.statuses[name] else { return }
             placer.recordHostStatus(status, at: MonotonicTime.current())
         }
@@ -343,21 +348,21 @@ extension PlacementContext {
         // Stop a scheduled workload before replacing it, so that its next run starts on the same host as the last.
         if spec.schedule.isSet { work.placement.endsFirst = true }
         if scope == .host {
-            // A standalone host can run a project file that was written for several hosts. So ignore the file's home host, and
-            // drop each placement condition on a label that this host doesn't have.
+            // A host outside a domain can run a project file that was written for several hosts. So ignore which host the file
+            // names for storing the volumes. Also drop each placement condition that tests a label that this host doesn't have.
             work.placement.conditions.removeAll { facts.labels[$0.label] == nil }
             work.placement.home = ""
         }
         return work
     }
 
-    /// Returns whether the workload is meant to run, now or after a pause.
+    /// Returns whether the workload should be running, or is stopped only until some command has finished.
     func shouldRunNowOrAfterPause(_ name: WorkloadName) -> Bool {
         works[name]?.shouldRun == true || currentDeploymentOrder(of: name)?.isPause == true
     }
 
-    /// Returns whether the spec is for a port relay, a workload that opens published ports on hosts of earlier releases. This
-    /// host doesn't need the relay, because the gateway opens those ports here.
+    /// Returns whether the spec is for a port relay: a workload that opens another workload's published ports on hosts of earlier
+    /// releases. This host needs no port relay, because its gateway sidecar opens those ports.
     func isPortRelayReplacedByGateway(_ spec: WorkloadSpec) -> Bool {
         IdentityPattern.meshOwn.matches(spec.workload)
             && orders.values.contains { order, _ in
@@ -365,7 +370,7 @@ extension PlacementContext {
             }
     }
 
-    /// The orders whose published ports should be open.
+    /// The deployment orders of the workloads that publish ports, and that should be running or are only paused.
     var ordersWithOpenPorts: [PlacementOrder] {
         orders.values.map(\.order).filter { order in
             order.spec.map { !$0.published.isEmpty && shouldRunNowOrAfterPause($0.workload) } ?? false

@@ -1,4 +1,5 @@
-// Detects the alert conditions that need the agent's view of the domain, and writes them to a file that the runner reads.
+// Detects the problems that need an alert and that take the agent's knowledge of all hosts to find. The agent writes them to a
+// file, which the runner process reads.
 
 import AgentLogic
 import HostClient
@@ -24,8 +25,8 @@ struct DomainAlertMonitor {
         else { return }
         nextLookAt = MonotonicTime.millisecondsExcludingSuspend() + DomainAlertMonitor.intervalMilliseconds
         var troubles: [AlertCondition] = []
-        // Only one host raises the alerts for waiting services, so that each service is reported once: the first live host whose
-        // release reports volume histories (`lineages`).
+        // Only one host raises the alerts for services that are waiting to run, so that each is reported once. The first live
+        // host whose release reports volume histories (`lineages`) does so.
         if view.hosts.first(where: { $0.isAlive && $0.hostStatus.details.lineages != nil })?.hostStatus.host
             == own.host
         {

@@ -1,4 +1,5 @@
-// Parses a record's members in place, because parsing tens of megabytes into JSON trees takes seconds.
+// Reads the JSON members of a flow record (a log line about one connection) in place. Parsing tens of megabytes into JSON trees
+// would take seconds.
 
 import Glibc
 import HostSupport
@@ -58,7 +59,8 @@ package struct FlowRecordLine {
         self.received = received
     }
 
-    /// Returns whether the line is metadata instead of a flow record: a signature, a gap, or a deletion notice.
+    /// Returns whether the line describes the records file instead of a flow. Such a line is a signature, a notice of lost
+    /// records, or a notice of deleted records.
     static func isMetadataLine(_ line: UnsafeRawBufferPointer) -> Bool {
         isSignatureLine(line) || hasEventAtFixedOffset(line, event: #"","event":"gap","#)
             || hasEventAtFixedOffset(line, event: cut)

@@ -12,7 +12,7 @@ struct ACMEAccount {
     /// The account's private key, in PEM format.
     let key: String
 
-    /// Generates a new account key, and returns a record with the key and its thumbprint (RFC 7638).
+    /// Generates a new account key. Returns the credential to share between hosts, with the key and its thumbprint (RFC 7638).
     static func generateAccountKeyRecord() throws -> SharedSiteCredentialRecord {
         var record = SharedSiteCredentialRecord(.account)
         record.key = try SiteExternalProgram.generateP256Key()

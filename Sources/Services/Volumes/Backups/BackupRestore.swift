@@ -17,9 +17,9 @@ package enum BackupRestore {
     /// Restores `volume`, and the project's other volumes in the same backup.
     ///
     /// - Parameters:
-    ///   - repository: nil to use the repository in the service's deployment order.
+    ///   - repository: the backup repository; nil to use the one that the service was deployed with.
     ///   - stopsAll: whether `stopProject` also stops the services that mount `volume` itself.
-    ///   - stopProject: called after the backup has been read, if it contains volumes of services that must be stopped.
+    ///   - stopProject: called after the backup has been read, if the backup has volumes whose services must be stopped.
     /// - Returns: the restored volumes, and the backup's age in seconds.
     package static func restore(
         _ volume: ManagedVolume, from repository: String?, _ choice: BackupCatalog.BackupSelector,
@@ -81,7 +81,8 @@ package enum BackupRestore {
         }
         if volumes.contains(where: { others.contains($0.qualifiedName) }) { try stopProject() }
         for volume in volumes { try volume.requireNotRunning(directories) }
-        // Set all volumes aside first, so that after a crash midway the services can't start on a mix of old and restored data.
+        // Rename all existing volume directories before restoring any, so that a crash midway can't leave the services to start
+        // on a mix of old and restored data.
         for volume in volumes where volumes.count > 1 { try volume.setDirectoryAsideKeepingRecords(paths) }
         for volume in volumes { try volume.restoreContent(from: "\(tree)/\(volume.name)", paths) }
         return (volumes, max(0, WallTime.currentSeconds() - backup.seconds))
@@ -101,8 +102,9 @@ package enum BackupRestore {
         }
     }
 
-    /// Returns the volumes of services outside `group`. A restore skips these volumes even if they are in the backup. Membership
-    /// is decided by the specs' group keys, which stay valid during a move to another host.
+    /// Returns the volumes of services that are unrelated to `group`. A restore skips these volumes even if they are in the
+    /// backup. Services are related if they share a volume, or their specs have the same `placement.data.group`. That value stays
+    /// valid during a move to another host.
     private static func volumesOfUnrelatedServices(outside group: VolumeGroup, in groups: [VolumeGroup])
         -> [String]
     {
@@ -113,8 +115,8 @@ package enum BackupRestore {
         }.flatMap(\.volumes)
     }
 
-    /// Sets `key` as the backup key in the project's deployment orders. A `mesh apply` before the restore may have generated a
-    /// new key that can't open the repository.
+    /// Updates the project's deployed services to use `key` for their backups. A `mesh apply` before the restore may have
+    /// generated a new key that can't open the repository.
     private static func setBackupKeyInDeploymentOrders(
         _ key: BackupKey, at place: String?, of volume: ManagedVolume, _ paths: MeshPaths
     ) throws {
@@ -124,7 +126,7 @@ package enum BackupRestore {
             })?
             .backups
             .first, own.password.isEmpty, own.keyID != key.id,
-            // Skip backups to a `host:` destination, because such a destination has a separate repository for each backup key.
+            // Change nothing if the backups go to another host (`host:`). That host has a separate repository for each backup key.
             own.host == nil,
             try place.map(BackupSettings.validateRepository) ?? own.repository == own.repository
         else { return }
@@ -149,10 +151,10 @@ package enum BackupRestore {
         }
     }
 
-    /// Starts the service on this host if the service's home host is no longer listed in the domain, and this host may run and
-    /// operate the service.
+    /// Starts the service on this host if the host that stored its volumes is no longer listed in the domain. This host must be
+    /// allowed to run and to deploy the service.
     ///
-    /// - Returns: a line that reports the start or suggests the next step. Empty unless the service's home host is known to be down.
+    /// - Returns: a line that reports the start or suggests the next step. Empty unless that other host is known to be down.
     package static func startRestoredService(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> String {
         guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
             let own = AuthenticatedHost.localHost(paths),
@@ -207,8 +209,8 @@ package enum BackupRestore {
             throw CommandError(
                 "the backup key is missing", fix: "set the variable RESTIC_PASSWORD", exitCode: 64)
         }
-        // A `host:` backup destination has one repository for each backup key. If `repository` is such a directory, use the
-        // subdirectory of this key.
+        // Backups that go to another host (`host:`) are stored in one subdirectory for each backup key. If `repository` has a
+        // subdirectory for `key`, use that as the repository.
         if repository != nil, FileStatus("\(settings.repository)/\(key.id)/config") != nil {
             settings.repository += "/\(key.id)"
         }

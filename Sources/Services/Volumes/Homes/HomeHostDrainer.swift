@@ -1,4 +1,4 @@
-// Moves workloads off their home host, and formats the errors of `HomeHostSelector`.
+// Moves workloads away from the host that stores their data. Also formats the errors of `HomeHostSelector`, which picks the new host.
 
 import AgentLogic
 import HostClient
@@ -9,9 +9,9 @@ import Placement
 import Workloads
 
 package enum HomeHostDrainer {
-    /// Moves the workloads whose home host is `host` to other hosts. A workload stays if no other host can take it.
+    /// Moves the workloads that are tied to `host`, their home host, to other hosts. A workload stays if no other host can take it.
     ///
-    /// - Parameter namespaces: the projects whose data stays on `host`.
+    /// - Parameter namespaces: the projects to skip. Their data stays on `host`.
     /// - Returns: an error message for each move that has failed.
     package static func moveWorkloads(
         offHomeHost host: String, excludingNamespaces namespaces: Set<String> = [], hosts: DomainHosts

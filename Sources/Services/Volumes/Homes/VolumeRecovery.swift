@@ -12,7 +12,7 @@ import SystemIO
 import Workloads
 
 package enum VolumeRecovery {
-    /// Makes `host` accept whatever its directories of the group's volumes now contain as the valid data.
+    /// Tells `host` to treat the current content of its directories as the valid data of the volumes in `group`.
     package static func acceptCurrentDirectories(
         of group: VolumeGroup, scope acceptance: HostMessage.VolumeAcceptanceScope, on host: String,
         _ paths: MeshPaths
@@ -26,11 +26,12 @@ package enum VolumeRecovery {
         }
     }
 
-    /// Unblocks the group's blocked volumes by accepting their current content, so that the service starts with that content.
+    /// Lets the services in `group` start although their volumes don't hold the expected data. The volumes' current content is
+    /// accepted as valid.
     package static func unblockVolumesWithCurrentData(of group: VolumeGroup, _ hosts: DomainHosts) throws {
         try acceptCurrentDirectories(of: group, scope: .held, on: group.home, hosts.runner.paths)
-        // Update the deployment order if it still has the ID of an earlier machine that had this host name. The stale ID would
-        // block the next new volume.
+        // The deployment stores the ID of the machine that holds the volumes. Update that ID if it belongs to an earlier machine
+        // with the same host name, because it would prevent this machine from creating the next new volume.
         let machine: UInt64? = try hosts.fetchDomainVolumeView().status(of: group.home)?.details.machine
         if hosts.scope == .domain, hosts.mayOperateAllServices(in: group),
             group.members.contains(where: { ![0, machine].contains($0.spec.placement.data.homeMachine) })
@@ -39,7 +40,8 @@ package enum VolumeRecovery {
         }
     }
 
-    /// Returns the group that uses `volume`, or nil if there is none or its home host is unreachable.
+    /// Returns the group of services that uses `volume`. Returns nil if there is none, if the host that stores the volume is
+    /// unreachable, or if the state that the hosts share isn't available.
     package static func volumeGroupWithReachableHome(containing volume: String, _ paths: MeshPaths) throws
         -> (
             VolumeGroup, DomainHosts
@@ -55,7 +57,8 @@ package enum VolumeRecovery {
     /// Throws if a running service uses `volume`, because its content must not be replaced while in use.
     package static func requireNotRunning(_ volume: String, _ paths: MeshPaths) throws {
         guard let (group, hosts) = try volumeGroupWithReachableHome(containing: volume, paths) else { return }
-        // Check only the services that use this volume, because the restore itself stops the project's other services.
+        // Check only the services that use this volume. The project's other services may still be running, because the restore
+        // stops them.
         let part: VolumeGroup = group.subgroup(containingVolume: volume)
         guard !part.members.allSatisfy(\.isStopped),
             try BlockedVolumeDiagnosis(among: group.volumes, home: group.home, hosts) == nil
@@ -65,8 +68,8 @@ package enum VolumeRecovery {
             fix: "mesh stop \(part.workloads.joined(separator: " ")) first")
     }
 
-    /// Returns the services that mount `volume` but needn't be stopped for a restore. These services are already stopped, or are
-    /// waiting for a blocked volume.
+    /// Returns the services that mount `volume` but needn't be stopped for a restore. For example, a service may already be
+    /// stopped, or be unable to start because one of its volumes lacks the expected data.
     static func stoppedOrBlockedServices(mounting volume: String, in group: VolumeGroup, _ hosts: DomainHosts)
         throws
         -> [String]
@@ -82,7 +85,7 @@ package enum VolumeRecovery {
         }.map(\.spec.workload.description)
     }
 
-    /// Refuses to restore a backup on a host where its services can't continue.
+    /// Throws if the backup's services couldn't move to this host to use the restored data.
     ///
     /// - Parameter restored: all volumes that the command restores.
     static func requireServicesCanMoveHere(volume: String, restoring restored: [String], _ paths: MeshPaths)
@@ -113,8 +116,8 @@ package enum VolumeRecovery {
             ? nil : "this host is cordoned or drained, or may not run it"
     }
 
-    /// Throws while the project is moving between hosts. A backup has the whole project's data, but during a move only the
-    /// services on one of the hosts would use the restored data.
+    /// Throws if the project of `volume` is moving between hosts. A backup has the whole project's data, but during a move the
+    /// services are on different hosts. Only the services on one host would use the restored data.
     static func requireNoMoveInProgress(_ volume: String, _ paths: MeshPaths) throws {
         guard let (group, hosts) = try volumeGroupWithReachableHome(containing: volume, paths),
             hosts.mayOperateAllServices(in: group)
@@ -136,10 +139,10 @@ package enum VolumeRecovery {
             fix: "try again in a minute")
     }
 
-    /// Moves the service to the host that stores the newest copy of its volumes, and continues from that copy. The former home
-    /// host sets its volumes aside (keeps them under other names).
+    /// Moves the service to the host that has the newest copy of its volumes, where the service continues from that copy. The
+    /// host that stored the volumes until now keeps its data under other names.
     ///
-    /// - Returns: the new home host and the copy's record.
+    /// - Returns: the new host, and the details of its copy.
     package static func failOverToNewestCopy(_ group: VolumeGroup, _ hosts: DomainHosts) throws -> (
         host: String, record: VolumeRecord
     ) {
@@ -179,8 +182,8 @@ package enum VolumeRecovery {
 
     /// Makes the service use the volumes that this host has just restored. Moves the service to this host if possible.
     ///
-    /// - Returns: `lines`, the messages for the user; and `isUsed`, which is false if a reachable home host continues to use its
-    ///   own data.
+    /// - Returns: `lines`, the messages for the user, and `isUsed`. `isUsed` is false if the service stays on another reachable
+    ///   host, and so keeps using the data there.
     package static func switchServiceToRestoredData(of volume: String, _ paths: MeshPaths) throws -> (
         lines: [String], isUsed: Bool
     ) {
@@ -218,8 +221,8 @@ package enum VolumeRecovery {
         return (lines + ["warning: " + line], false)
     }
 
-    /// Waits until this host's published status reflects the current state of `volumes`, because the next command chooses a home
-    /// host from the statuses.
+    /// Waits until the status that this host reports to the others shows the current state of `volumes`. The next command uses
+    /// the hosts' statuses to choose which host stores the volumes.
     package static func waitUntilHostStatusShowsVolumes(_ volumes: [String], _ hosts: DomainHosts) throws {
         let paths: MeshPaths = hosts.runner.paths
         guard let own = ImageServerWorkload.localHostName(paths) else { return }
@@ -245,8 +248,9 @@ package enum VolumeRecovery {
         }
     }
 
-    /// Throws unless the home host accepts a connection. A host that was just partitioned is still listed as alive, and may have
-    /// restarted the service. Skips the check if the home host is this host, or its release can't copy volumes.
+    /// Throws unless the host that stores the volumes accepts a connection. A host that has just been cut off from the network is
+    /// still listed as alive, and may have restarted the service. Skips the check if this host stores the volumes, or if the
+    /// other host's release can't copy volumes.
     private static func requireHomeReachable(
         of group: VolumeGroup, _ view: VolumePlacementView, _ paths: MeshPaths
     )

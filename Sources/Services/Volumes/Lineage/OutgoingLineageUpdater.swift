@@ -1,5 +1,5 @@
-// Advances the lineages (version histories) of the volumes that a home host sends. The marker on the volume's directory is
-// written first, then the volume's lineage record, and only then is the data offered to the other host.
+// Updates the version histories (lineages) of the volumes that this host sends to another host. The new version is first written
+// to an extended attribute of the volume's directory, and then to the stored history. Only then is the data offered.
 
 import HostClient
 import HostSupport
@@ -10,7 +10,7 @@ struct OutgoingLineageUpdater {
     private let volumes: [String]
     private let paths: MeshPaths
     private let records: VolumeLineageStore
-    /// The version of the content that is being sent, by volume. The version is created when the content is first offered.
+    /// The version that is being sent, for each volume. A volume gets this version when its content is first offered to the other host.
     private var points: [String: VolumeVersion] = [:]
 
     init(of volumes: [String], _ paths: MeshPaths) {
@@ -21,9 +21,9 @@ struct OutgoingLineageUpdater {
 
     /// Records that the volumes' content is being offered to `host`.
     ///
-    /// - Parameter marks: whether to update the marker (an extended attribute) on each volume's directory. False for PostgreSQL's
-    ///   log, whose batches are too frequent to update the marker each time.
-    /// - Returns: the lineages (version histories) to send.
+    /// - Parameter marks: whether to also write the new version to an extended attribute of each volume's directory. False when
+    ///   sending PostgreSQL's log, because its batches are too frequent for that.
+    /// - Returns: the volumes' version histories, to send to `host`.
     mutating func recordContentOffered(to host: String, updatesMarker marks: Bool = true) throws -> [String:
         VolumeLineage]
     {
@@ -58,8 +58,8 @@ struct OutgoingLineageUpdater {
         return offered
     }
 
-    /// Records that `host` has received the content. Errors are ignored, because a version that was offered but not confirmed
-    /// stays in the volume's history for a few more offers.
+    /// Records that `host` has received the volumes' content. Errors are ignored. Even without this confirmation, a volume's
+    /// history remembers the last few versions that were offered to `host`.
     func recordContentReceived(by host: String) {
         for (volume, point) in points {
             records.withLock(volume) {

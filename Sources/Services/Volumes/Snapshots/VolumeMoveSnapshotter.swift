@@ -15,9 +15,9 @@ package final class VolumeMoveSnapshotter {
 
     deinit { live?.deleteStoreDirectory() }
 
-    /// Takes the next snapshot of the volumes that are being moved.
+    /// Takes the next snapshot of the volumes that are being moved to another host.
     ///
-    /// - Parameter all: all volumes of the volume group, including volumes that don't exist yet.
+    /// - Parameter all: all volumes of the services that move together, including volumes that don't exist yet.
     func takeNextSnapshot(
         of volumes: [String], allVolumesOfGroup all: [String], tries: Int, _ paths: MeshPaths
     ) throws
@@ -27,8 +27,8 @@ package final class VolumeMoveSnapshotter {
             if let snapshot = try? VolumeSnapshot(of: volumes, in: own, tries: tries, paths) {
                 return snapshot
             }
-            // Recreate the snapshot store's directory, because the move writes its receipt file there. The receipt shows that the
-            // other host received all data.
+            // The failed snapshot may have deleted the store's directory, so recreate it. The move later writes a file there to
+            // record that the other host has received all data.
             try? own.createDirectories()
         }
         let store = try live ?? SnapshotStore(.live, of: all, in: paths)

@@ -12,7 +12,7 @@ import SystemIO
 import Workloads
 
 struct VolumeSnapshot {
-    /// The error if the changed files can't be read within the pause limit.
+    /// The error to report if reading the changed files would pause the volume's programs for longer than allowed.
     static let tooBusy = CommandError(
         "the volume's files change too fast to be read within the pause limit",
         fix: "try again at a quieter time, or raise the one-second limit, for example with pause: 30s")
@@ -21,15 +21,16 @@ struct VolumeSnapshot {
     /// The point in time that the snapshot represents.
     private(set) var time = WallTime.current()
     private(set) var pauseMilliseconds = 0
-    /// The scan session that reads blocks directly from the volumes. Set only if the `SnapshotStore` has the purpose `live`,
-    /// because such a store holds no file contents.
+    /// Reads file blocks directly from the volumes. Set only if the snapshot's store has the purpose `.live`, because such a
+    /// store holds an index but no file contents.
     private(set) var liveReader: VolumeScanSession?
-    /// Whether this is a `live` snapshot of volumes that programs are writing to, and so isn't consistent.
+    /// Whether the snapshot is inconsistent, because the volumes were scanned without pausing the programs that write to them.
     private(set) var isDraft = false
     /// Whether the snapshot is identical to the store's previous snapshot.
     private(set) var isUnchanged = true
 
-    /// Takes a snapshot. Returns nil if every attempt exceeded the pause limit, or throws if the cause of that is known.
+    /// Takes a snapshot, pausing the volumes' programs if necessary. Returns nil if every attempt needed a longer pause than
+    /// allowed. Throws instead if the reason for that is known.
     ///
     /// - Parameters:
     ///   - volumes: the volumes' names, as `NAMESPACE/NAME`.
@@ -58,8 +59,8 @@ struct VolumeSnapshot {
                 isWhole = try attemptSnapshot(volumes, worker, paths)
             }
             overrun = worker.overrun
-            // Run another pass, because an interrupted pass leaves an index that doesn't match the files. Skip this if exceeding
-            // the pause limit was only predicted (`overrun`), because then no pass was interrupted.
+            // A scan that was interrupted leaves an index that doesn't match the files, so scan again. Skip this if `overrun` is
+            // set: the pause was then only predicted to take too long, and no scan was interrupted.
             if !isWhole, overrun == nil {
                 _ = try worker.runScanPass(VolumeWriterProcesses(of: volumes, in: paths))
             }
@@ -103,7 +104,7 @@ struct VolumeSnapshot {
     )
         throws -> Bool
     {
-        // Run up to three passes before pausing, because each leaves fewer changes for the next.
+        // Scan the volumes up to three times before pausing their programs, because each scan leaves fewer changes for the next.
         for _ in 0..<3 {
             let generation = VolumeWriterProcesses.instanceListChangeStamp(paths)
             let writers = VolumeWriterProcesses(of: volumes, in: paths)
@@ -135,7 +136,7 @@ struct VolumeSnapshot {
         time = WallTime.current()
         let processes = Set(writers.programProcessIDs())
         let outcome = Result { try worker.runScanPass(writers, until: pause.deadline) }
-        // Check that no program or process started during the pause, because it wouldn't have been paused.
+        // Check that no new program or process has started during the pause. Such a process wouldn't have been paused with the others.
         let isAlone =
             VolumeWriterProcesses(of: volumes, in: paths) == writers
             && processes.isSuperset(of: writers.programProcessIDs())

@@ -14,8 +14,8 @@ final class HTTP2Stream {
         case trailers(HPACKHeaders)
     }
 
-    // The HTTP/2 relay sets `call` and `counterpart` (the paired stream on the other connection), and clears them when the stream
-    // closes.
+    // `call` is the stream's request and response. `counterpart` is the paired stream on the other HTTP/2 connection. The code
+    // that forwards between the two connections sets both, and clears them when the stream closes.
     var call: HTTP2Exchange?
     var counterpart: HTTP2Stream?
 
@@ -74,7 +74,8 @@ final class HTTP2Connection {
     private let codec: InMemoryHTTP2Codec
     private let isServer: Bool
     private var events = CircularBuffer<Event>(initialCapacity: 4)
-    /// The requests that wait for the server's settings, its stream limit, or room in the pipe.
+    /// The requests that haven't been sent yet. They wait for the server's SETTINGS frame, for a free stream under the server's
+    /// limit, or for room in the connection's output.
     private var unstarted = CircularBuffer<HTTP2Stream>(initialCapacity: 2)
     private var sending: [HTTP2Stream] = []
     private var receiving: [HTTP2Stream] = []
@@ -89,8 +90,8 @@ final class HTTP2Connection {
     /// The amount of unsent output at which a server stops reading, so that responses can't pile up. Clients never pause, to
     /// avoid deadlock.
     private static let pausingOutputBytes: Int = 1 << 20
-    /// The amount of unsent output at which the connection is aborted. Flow control keeps DATA frames below this limit, so only a
-    /// flood of other frames reaches it.
+    /// The connection is aborted when this many bytes of output are unsent. Flow control keeps DATA frames below this limit, so
+    /// only a flood of other frames reaches it.
     private static let outputBytesMaximum: Int = 128 << 20
 
     init(_ mode: NIOHTTP2Handler.ParserMode, pipe: HTTPProcessStream) {
@@ -198,8 +199,8 @@ final class HTTP2Connection {
         }
     }
 
-    /// Returns why a stream was closed. If a GOAWAY has an error code, streams above its last stream ID may still have been
-    /// processed, because some servers always report that ID as 0 in such a frame.
+    /// Returns why a stream was closed. A stream above the last stream ID of a GOAWAY counts as unprocessed, unless the GOAWAY
+    /// has an error code. Some servers always set that ID to 0 when they report an error, even if they have processed streams.
     private func closeCause(of id: HTTP2StreamID, _ code: HTTP2ErrorCode?) -> CloseCause {
         if let goAway, id > goAway.lastStream {
             return goAway.code == .noError ? .unprocessed : .connectionLost
@@ -390,7 +391,7 @@ final class HTTP2Connection {
 }
 
 extension Limits {
-    /// How long a request waits for a stream, if its client has exceeded the program's limit.
+    /// How long a request waits for a free stream while the program's limit on concurrent streams is reached.
     static let http2LimitWait: MonotonicTime.Duration = .seconds(10)
     /// How long a request waits for a program that hasn't sent its settings or isn't reading.
     static let http2ProgramWait: MonotonicTime.Duration = .seconds(60)

@@ -21,8 +21,8 @@ extension StateReplica {
         }
     }
 
-    /// Moves the string assignments at the start of the keyspace's mutations into the delta that this event loop iteration will
-    /// commit. See `ReplicatedStore.stageLeadingSetStringMutations`.
+    /// Takes the leading run of mutations that set a string value from the keyspace's pending mutations. Adds them to the delta
+    /// that this event loop iteration will commit. See `ReplicatedStore.stageLeadingSetStringMutations`.
     private static func stageLeadingSetStringMutations(
         from keyspace: inout Keyspace, into store: inout ReplicatedStore, at now: Now
     ) {
@@ -94,12 +94,13 @@ final class ReplicaStatistics {
     var refusals: UInt64 = 0
     /// The peers that reject this replica's changes.
     var refusedBy: [String] = []
-    /// As of the last gossip round: each replica's lifecycle status (`standings`), the change counters that each replica has seen
-    /// (`contexts`), and the connected replicas (`connected`).
+    /// These three fields are refreshed together, for example after a gossip round. `standings` says whether each replica is live
+    /// or has left. `contexts` holds the counters of the changes that each replica has seen. `connected` lists the connected
+    /// replicas.
     var standings: [ReplicaLifecycle] = []
     var contexts: [[UInt64]] = []
     var connected: [ReplicaID] = []
-    /// Whether a client has requested a snapshot (BGSAVE) during this turn.
+    /// Whether a client has requested a snapshot (BGSAVE) during this event loop iteration.
     var wantsSnapshot = false
     var lastSnapshot: WallTime?
     /// The hashes of the replicas that a client has removed with CRDT.FORGET during this event loop iteration.
@@ -129,7 +130,8 @@ extension StateReplica {
         return hooks
     }
 
-    /// Updates the number of replicas that WAIT reports, after a peer has reported its progress.
+    /// Recounts the peers that have all of this replica's changes, which is the number that WAIT returns. Called after a peer has
+    /// reported its progress.
     mutating func updateAcknowledgingReplicaCount() {
         facts.acknowledged = gossip.countPeersWithOwnChanges(
             through: store.version[store.replica], store: store)

@@ -10,7 +10,7 @@ extension StateLogContents {
     /// The consistency mode that wrote these contents, inferred from the snapshot or the first record.
     package var kind: ConsistencyMode {
         if let first = records.first, chunks.isEmpty {
-            // Under eventual consistency, the log's first record is the replica's 4-byte epoch.
+            // A log that was written under eventual consistency starts with a 4-byte record: the epoch counter of the replica's ID.
             return first.type == StateReplica.LogRecordType.epoch && first.payload.count == 4
                 ? .eventual : .strong
         }

@@ -38,13 +38,14 @@ struct SnapshotCopyReceiver {
     private var unfinishedFile: String { store.directory + "/unfinished" }
     private var emptyIndex: PagedIndex { PagedIndex(in: store.directory) }
 
-    /// - Parameter volumes: as `NAMESPACE/NAME`.
+    /// Creates a receiver that writes snapshots of `volumes` into `store`. Each volume is named as `NAMESPACE/NAME`.
     init(of volumes: [String], in store: SnapshotStore) {
         self.volumes = volumes
         self.store = store
     }
 
-    /// Responds to another host's offer of the snapshot with this digest. Returns once the store holds that snapshot.
+    /// Receives the snapshot that another host has offered, unless the store already has it. `digest` identifies the snapshot.
+    /// Returns once the store holds that snapshot.
     ///
     /// - Parameter willCommit: called once all of the new snapshot has arrived, while the store still holds the older snapshot.
     func receiveSnapshot(
@@ -58,7 +59,7 @@ struct SnapshotCopyReceiver {
         let new: PagedIndex
         var isDraft = false
         var isPaged = false
-        // Detect the unpaged index that release 0.2.0 sends, which is a CBOR array of arrays.
+        // Release 0.2.0 sends the snapshot's whole index at once, instead of in pages. Recognize that format, a CBOR array of arrays.
         if bytes.count > 1, bytes[1] >> 5 == 4 {
             let whole = try SnapshotIndex(canonical: bytes)
             try beginTransfer(volumeNames: whole.volumes)
@@ -76,14 +77,14 @@ struct SnapshotCopyReceiver {
             index: new, isPaged: isPaged, isDraft: isDraft, over: link, willCommit: willCommit)
         guard isDraft else { return }
         try link.send(HostMessage.done.encoded())
-        // The received snapshot is a draft: the inconsistent first pass of a move. Throw, so that no caller records the draft as
-        // a valid copy.
+        // The received snapshot is only the first pass of a move to this host, and is inconsistent. Throw, so that no caller
+        // records it as a valid copy.
         throw CommandError(
             "the volume's copy is incomplete: only the first pass of its move was received",
             fix: "finish the move")
     }
 
-    /// Throws if the stored snapshot can't be unpacked on this host because of the owners of its files.
+    /// Throws if the stored snapshot can't be unpacked here, because this host can't assign the user or group IDs that own its files.
     func requireUsableFileOwners() throws {
         try replayJournal()
         let held: PagedIndex = try loadIndex(at: indexFile)
@@ -91,8 +92,9 @@ struct SnapshotCopyReceiver {
             for: held, in: store.directory)
     }
 
-    /// Checks that the sender offers the expected volumes, and creates the marker file `unfinished`. The marker file is made
-    /// non-empty if an earlier transfer may have left stray files in the store.
+    /// Checks that the sender offers the expected volumes, and creates the file `unfinished`, which shows that a transfer is
+    /// under way. The file gets a size of 1 if an earlier transfer may have left stray files in the store, and is empty
+    /// otherwise.
     private func beginTransfer(volumeNames names: [String]) throws {
         guard names.sorted() == volumes.map({ String($0.split(separator: "/").last ?? "") }).sorted() else {
             throw HostMessage.unexpected
@@ -102,7 +104,8 @@ struct SnapshotCopyReceiver {
         try OpenSnapshotFile(unfinishedFile, O_WRONLY | O_CREAT).resize(isClean ? 0 : 1)
     }
 
-    /// Loads the index at `path`, converting the format of 0.2.0 to pages. Returns an empty index if the file is missing or damaged.
+    /// Loads the snapshot index at `path`. An index that release 0.2.0 wrote in one piece is split into pages. Returns an empty
+    /// index if the file is missing or damaged.
     private func loadIndex(at path: String) throws -> PagedIndex {
         guard FileStatus(path) != nil else { return emptyIndex }
         let bytes = try FileContent.read(path, atMost: HostMessage.bytesMaximum)
@@ -127,13 +130,13 @@ struct SnapshotCopyReceiver {
     ) throws {
         var old = try loadIndex(at: indexFile)
         defer {
-            // After an interruption, retain the new files for a resume, unless the disk has filled up.
+            // If the transfer was interrupted, keep the received files so that it can resume. Delete them if the disk is full.
             if FileStatus(nextFile) == nil, FileStatus(unfinishedFile) != nil,
                 (try? DiskSpace.requireSpace(1, at: store.directory)) == nil
             {
                 try? removeFilesAndPages(notReferencedBy: [loadIndex(at: indexFile)])
             }
-            // Delete the journal last, because freeing its space earlier would hide that the disk is full.
+            // Delete the journal only after the check above. Freeing its space earlier would hide that the disk is full.
             if FileStatus(nextFile) == nil { unlink(journalFile) }
         }
         let wanted: [RequestedFile]
@@ -146,8 +149,8 @@ struct SnapshotCopyReceiver {
                 try old.forEachNode { _, _ in }
                 throw CommandError(damage)
             } catch is PagedIndex.CorruptionError {
-                // The old index is damaged, so the stored copy is unusable. Start over, and treat the stored files as leftovers
-                // of an interrupted initial transfer.
+                // The index of the stored snapshot is damaged, so that snapshot is unusable. Start over as if this were the first
+                // transfer, and treat the stored files as leftovers of an interrupted attempt.
                 unlink(indexFile)
                 try DiskSpace.syncFile(store.directory)
                 try OpenSnapshotFile(unfinishedFile, O_WRONLY).resize(1)
@@ -161,7 +164,7 @@ struct SnapshotCopyReceiver {
         if isPaged {
             try link.send(HostMessage.expecting(bytes: UInt64(asked.reduce(0) { $0 + $1.bytes })).encoded())
         }
-        // Request all files at once from release 0.2.0, which responds to exactly one request.
+        // A sender of release 0.2.0 responds to exactly one request, so ask such a sender for all files at once.
         let step = isPaged ? SnapshotCopyReceiver.requestMaximum : max(1, asked.count)
         for start in stride(from: 0, to: max(asked.count, isPaged ? 0 : 1), by: step) {
             let files = asked[start...].prefix(step)
@@ -189,7 +192,8 @@ struct SnapshotCopyReceiver {
         unlink(unfinishedFile)
     }
 
-    /// Fetches the new index pages, and returns the blocks that the store lacks. For a draft, includes only the blocks of new files.
+    /// Fetches the missing pages of the new snapshot's index, and returns the file blocks that the store lacks. For the
+    /// inconsistent first pass of a move (`isDraft`), returns only the blocks of new files.
     private func fetchIndexAndFindMissingBlocks(
         _ new: PagedIndex, since old: PagedIndex, isDraft: Bool, over link: some SnapshotTransferConnection
     )
@@ -217,7 +221,7 @@ struct SnapshotCopyReceiver {
             if isNew || !blocks.isEmpty {
                 wanted.append(RequestedFile(id: id, blocks: blocks, bytes: size, isNew: isNew))
             }
-            // Count journaled blocks twice, because they may need space in both the journal and their file.
+            // Count the changed blocks of an existing file twice, because they may need space in both the journal and the file.
             bytes += size * (isNew ? 1 : 2)
         }
         try DiskSpace.requireSpace(bytes + 1, at: store.directory)
@@ -262,8 +266,8 @@ struct SnapshotCopyReceiver {
         let file = wanted.isNew ? try OpenSnapshotFile(path, O_WRONLY) : journal
         for block in wanted.blocks {
             let content = try link.receive(atMost: SnapshotIndex.blockBytes)
-            // Skip the hash check for a draft (an inconsistent first pass), whose files change while they are sent. The next
-            // transfer hashes those files before it resumes them.
+            // Skip the hash check in the inconsistent first pass of a move (`isDraft`), because the files change while they are
+            // sent. The next transfer hashes the received files before it reuses them.
             guard content.count == node.length(of: block),
                 isDraft || content.withUnsafeBytes(SnapshotIndex.hash)[...] == node.hash(of: block)
             else { throw SnapshotCopyReceiver.hashMismatchError("block") }
@@ -348,7 +352,7 @@ struct SnapshotCopyReceiver {
         }
     }
 
-    /// Removes the files and pages that none of `indexes` refers to.
+    /// Removes the stored content files and index pages that none of the snapshot indexes in `indexes` refers to.
     private func removeFilesAndPages(notReferencedBy indexes: [PagedIndex]) throws {
         var files: Set<UInt64> = []
         var pages: Set<String> = []

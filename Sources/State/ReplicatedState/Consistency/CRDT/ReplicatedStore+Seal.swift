@@ -32,24 +32,26 @@ import Primitives
 enum ReplicaLifecycle: Hashable, Sendable {
     case live
     case left
-    /// The change `by`, written at `time`, has sealed the replica: it records the replica's agreed last change. `at` is the
-    /// replica's last counter, unless the seal was reopened (ReplicatedStore+Reopen.swift).
+    /// The live replicas have agreed on this departed replica's last change. The change `by`, written at `time`, records that
+    /// agreement (the seal). `at` is the counter of that last change, unless more changes were found later
+    /// (ReplicatedStore+Reopen.swift).
     case sealed(by: CompactChangeID, at: UInt64, time: HybridTimestamp)
     case retired(time: HybridTimestamp)
-    /// The replica index is unused.
+    /// No replica currently has this index in the store's table of replicas.
     case free
 
     var isRetired: Bool { if case .retired = self { true } else { false } }
 }
 
-/// A departed replica, whose changes are now accepted only through other replicas.
+/// A replica that has left. The store now accepts that replica's changes only if another replica forwards them.
 struct DepartedReplica: Hashable, Sendable {
     var replica: ReplicaID
-    /// Whether the replica was removed permanently, rather than having restarted in a later epoch or shut down cleanly.
+    /// Whether the replica was removed permanently. False if it has restarted under a new ID, or has shut down cleanly.
     var isRemoved: Bool
 }
 
-/// A statement that the last change of `replica` has the number `counter`. `by` identifies the change that made the statement.
+/// The agreement that the departed `replica` wrote no change after number `counter`. `by` identifies the change that recorded
+/// this agreement.
 struct DepartedReplicaSeal: Hashable, Sendable {
     var replica: ReplicaID
     var counter: UInt64
@@ -61,7 +63,7 @@ extension ReplicatedStore {
 
     /// Permanently removes a replica whose data directory no longer exists. If the replica returns anyway, it is rejected.
     ///
-    /// - Returns: whether this store knew the replica, in any epoch.
+    /// - Returns: whether this store knew any replica ID with this hash.
     @discardableResult
     package mutating func removeReplica(withHash hash: UInt64) -> Bool {
         var isKnown = false
@@ -73,8 +75,8 @@ extension ReplicatedStore {
         return isKnown
     }
 
-    /// Marks a replica's epoch as having left if a later epoch of that replica is known. Also marks each epoch of a removed
-    /// replica that this store learned of after the removal.
+    /// Marks a replica ID as having left if the replica has since restarted under a newer ID (a later epoch). Also marks the IDs
+    /// of a removed replica that this store learned of only after the removal.
     mutating func markRestartedOrRemovedReplicasAsLeft() {
         for index in standings.indices.dropFirst() where isLive(replicaAt: index) {
             let name = replicas.names[index]
@@ -85,18 +87,19 @@ extension ReplicatedStore {
         }
     }
 
-    /// Marks a replica as having left. From now on, digests report the replica's counter, and peers rely on that value.
+    /// Marks a replica as having left. From now on, this store tells its peers the counter of the last change that it has from
+    /// that replica, and the peers rely on that value.
     ///
-    /// The buffered deltas of all departed replicas are dropped. Those deltas could later raise a reported counter, although a
-    /// power failure may have erased them everywhere else. Any replica that has the deltas sends them again.
+    /// Also drops the buffered deltas of all departed replicas. Applying them later could raise a counter that was already
+    /// reported, although a power failure may have erased them everywhere else. Any replica that has the deltas sends them again.
     mutating func markReplicaAsLeft(at index: Int) {
         standings[index] = .left
         let departed = Set(standings.indices.filter { !isLive(replicaAt: $0) }.map { replicas.names[$0] })
         early.removeAll { departed.contains($0.origin) }
     }
 
-    /// The replicas that have left but aren't sealed yet, as a digest lists them. A departed replica's changes are accepted only
-    /// through other replicas.
+    /// The replicas that have left, and whose last change isn't agreed on yet. The store reports this list to its peers. The
+    /// changes of these replicas are accepted only if another replica forwards them.
     var departedReplicas: [DepartedReplica] {
         var closed: [DepartedReplica] = []
         for index in standings.indices where standings[index] == .left {
@@ -106,7 +109,7 @@ extension ReplicatedStore {
         return closed.sorted { $0.replica < $1.replica }
     }
 
-    /// The seals (records of a departed replica's last change) that some live replica may not have seen yet.
+    /// The agreed last changes of departed replicas. Lists only the agreements (seals) that some live replica may not have seen yet.
     var unacknowledgedSeals: [DepartedReplicaSeal] {
         var seals: [DepartedReplicaSeal] = []
         for (index, standing) in standings.enumerated() {
@@ -119,7 +122,8 @@ extension ReplicatedStore {
         return seals.sorted { $0.replica < $1.replica }
     }
 
-    /// Records which replicas have left according to a live peer, and the peer's change counter for each of those replicas.
+    /// Records a live peer's report of which replicas have left. For each of them, also records the counter of the last change
+    /// that the peer has from it.
     mutating func recordDeparturesReportedByPeer(
         _ closed: [DepartedReplica], version: VersionVector, reportedBy replica: ReplicaID
     ) {
@@ -130,20 +134,22 @@ extension ReplicatedStore {
             if closing.isRemoved { removeReplica(withHash: closing.replica.hash) }
             closings[position]?[other] = version[closing.replica]
         }
-        // If this store has no changes from some replica, also record the peer's change counter for that replica.
+        // Also record the peer's counter for each replica from which this store has no changes at all.
         for entry in version.entries {
             guard let other = replicas.position(of: entry.replica), seen[other] == 0 else { continue }
             closings[position]?[other] = entry.counter
         }
     }
 
-    /// Seals each departed replica whose last counter all live replicas agree on. Only the live replica with the lowest id does so.
+    /// Writes a seal, a change that records a departed replica's last change, for each departed replica on whose last change all
+    /// live replicas agree. Only the live replica with the lowest id writes seals.
     ///
     /// - Returns: the delta for the other replicas and the durable log; nil if nothing was sealed.
     package mutating func sealDepartedReplicasIfPeersAgree(at now: Now) -> Delta? {
         markRestartedOrRemovedReplicasAsLeft()
         let live = standings.indices.filter { isLive(replicaAt: $0) }
-        // Don't seal while no other live replica is known, because this one can't tell which changes others have seen.
+        // Don't declare any replica's last change while no other live replica is known. This store can't then tell which changes
+        // others have seen.
         guard live.count > 1 else { return nil }
         guard live.allSatisfy({ $0 == 0 || replica < replicas.names[$0] }) else { return nil }
         var dots: [Dot] = []
@@ -157,7 +163,8 @@ extension ReplicatedStore {
         return commitReplicaSeals(dots.sorted(), at: now)
     }
 
-    /// Returns whether this store saw the seal of `replica` before writing its own change number `counter`.
+    /// Returns whether this store knew the agreed last change (the seal) of the departed `replica` before it wrote its own change
+    /// number `counter`.
     func wasSealSeen(of replica: ReplicaID, beforeLocalCounter counter: UInt64) -> Bool {
         guard let position = replicas.position(of: replica) else { return false }
         switch standings[position] {
@@ -167,7 +174,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// Applies a local or remote seal, in causal order.
+    /// Applies `change`, which declares `dot` to be the last change of a departed replica. `change` may be local or remote, and
+    /// is applied in causal order.
     mutating func applyReplicaSeal(lastChange dot: Dot, sealingChange change: StampedCRDTOperation) {
         lastSeal = max(lastSeal, change.time)
         guard let position = replicas.position(of: dot.replica), position != 0 else { return }
@@ -178,8 +186,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// Adds the changes of sealed replicas to the causal context of `replica`, for each seal that `replica` has seen. Seeing a
-    /// seal implies seeing all changes of the sealed replica, although later deltas don't state that.
+    /// Updates which changes `replica` is known to have seen. If `replica` has seen the seal that records a departed replica's
+    /// last change, it has seen all of that replica's changes. Later deltas don't state this, so it is inferred here.
     mutating func addSealedChangesToCausalContext(ofReplicaAt replica: Int) {
         var hasMore = true
         while hasMore {
@@ -190,13 +198,14 @@ extension ReplicatedStore {
                     index >= contexts[replica].count || contexts[replica][index] < counter
                 else { continue }
                 raiseSeenCounter(of: replica, forOrigin: index, to: counter)
-                // Repeat, because the sealed replica may itself have sealed another.
+                // Repeat, because the changes just added may include the record of another departed replica's last change.
                 hasMore = true
             }
         }
     }
 
-    /// Retires the sealed replicas whose seal every live replica has seen.
+    /// Retires each departed replica, which drops it from version vectors, once every live replica has seen the record of its
+    /// last change (its seal).
     mutating func retireReplicasWithAcknowledgedSeals() {
         for other in standings.indices.dropFirst() where isLive(replicaAt: other) {
             addSealedChangesToCausalContext(ofReplicaAt: other)
@@ -220,15 +229,15 @@ extension ReplicatedStore {
         }
     }
 
-    /// Retires each replica whose seal was written by a replica that is now retired. Version vectors omit retired replicas, so no
-    /// digest would ever show that a peer has seen such a seal.
+    /// Retires each departed replica whose seal (the record of its last change) was written by a replica that is now retired.
+    /// Version vectors omit retired replicas, so a peer could never show that it has seen such a seal.
     private mutating func retireReplicasWhoseSealerIsRetired() {
         for (index, standing) in standings.enumerated() {
             guard case .sealed(let by, _, let time) = standing, standings[by.replica].isRetired else {
                 continue
             }
             markReplicaAsRetired(at: index, sealTime: time)
-            // Start over, because the newly retired replica may have written the seal of another replica.
+            // Start over, because the replica just retired may itself have recorded the last change of another departed replica.
             return retireReplicasWhoseSealerIsRetired()
         }
     }
@@ -237,9 +246,9 @@ extension ReplicatedStore {
         dot.replica < counters.count && counters[dot.replica] >= dot.counter
     }
 
-    /// Retires a replica whose changes all live replicas have seen, and adds those changes to each live replica's causal context.
-    /// Departed replicas' contexts stay unchanged, because their deltas that are still in flight may predate some of those
-    /// changes.
+    /// Retires a departed replica, which drops it from version vectors, and records that each live replica has seen all its
+    /// changes. The same isn't recorded for other departed replicas. Their deltas may still be in flight, and may predate some of
+    /// those changes.
     private mutating func retireReplica(at index: Int, sealTime time: HybridTimestamp) {
         markReplicaAsRetired(at: index, sealTime: time)
         for other in contexts.indices where isLive(replicaAt: other) {
@@ -247,9 +256,9 @@ extension ReplicatedStore {
         }
     }
 
-    /// Marks a replica as retired, as when another store reports the retirement. No causal context is raised: a live replica
-    /// whose disk has lost data may lack some of the retired replica's changes. That live replica then states its context in its
-    /// first delta.
+    /// Marks a departed replica as retired (dropped from version vectors), for example because another store reports that.
+    /// Doesn't record that the live replicas have seen all its changes, because a live replica whose disk has lost data may lack
+    /// some. Such a replica states what it has seen in its first delta.
     mutating func markReplicaAsRetired(at index: Int, sealTime time: HybridTimestamp) {
         standings[index] = .retired(time: time)
         lastSeal = max(lastSeal, time)
@@ -257,7 +266,8 @@ extension ReplicatedStore {
         closings[index] = nil
     }
 
-    /// Forgets the retired replicas that no stored dot (change id) refers to, which frees their indices.
+    /// Forgets each retired replica if no stored value refers to one of its changes any more, and frees its index. A retired
+    /// replica is a departed one that version vectors already omit.
     mutating func forgetUnusedReplicas() {
         var isUsed = [Bool](repeating: false, count: seen.count)
         for entry in entries.entries { entry.value.forEachDot { isUsed[$0.replica] = true } }
@@ -270,20 +280,20 @@ extension ReplicatedStore {
                 forgetReplica(at: index, sealTime: time)
             }
         }
-        // Remember how many retired replicas are still in use. Scanning the whole store again is worthwhile only after several
-        // more replicas are retired.
+        // Remember how many retired (departed) replicas couldn't be forgotten yet. Scanning the whole store again is worthwhile
+        // only after several more replicas are retired.
         retiredInUse = standings.count { $0.isRetired }
     }
 
-    /// Returns whether every live peer has reported having no changes from the replica at `index`.
+    /// Returns whether every live peer has reported that it has received no changes from the replica at `index`.
     private func allLivePeersReportNoChanges(ofReplicaAt index: Int) -> Bool {
         standings.indices.dropFirst().allSatisfy { other in
             !isLive(replicaAt: other) || closings[other].map { ($0[index] ?? 0) == 0 } ?? false
         }
     }
 
-    /// Returns whether the replica at `index` has an earlier epoch that isn't retired yet. Forgetting the epoch at `index` would
-    /// make the earlier epoch count as forgotten too.
+    /// Returns whether the replica at `index` had an earlier ID (epoch) that hasn't been retired from version vectors yet.
+    /// Forgetting the ID at `index` would make that earlier ID count as forgotten too.
     private func hasUnretiredEarlierEpoch(ofReplicaAt index: Int) -> Bool {
         let name = replicas.names[index]
         return standings.indices.contains {
@@ -303,7 +313,7 @@ extension ReplicatedStore {
         }
     }
 
-    /// Frees the replica's index.
+    /// Removes the replica at `index` from the store's per-replica tables, so that the index can be reused.
     private mutating func releaseReplicaIndex(_ index: Int) {
         replicas.removeReplica(at: index)
         seen[index] = 0

@@ -76,8 +76,8 @@ package enum RaftDiskRecord: Hashable, Sendable {
     /// Replaces the entry at `index`, and drops all later ones.
     case entry(index: UInt64, RaftEntry)
     case hardState(RaftHardState)
-    /// Starts an empty log after the given position. Written when a new Raft group forms, or when a witness (a voter without
-    /// data) records a later position.
+    /// Starts an empty log after the given position. Written when a new Raft group forms. Also written when a witness, a replica
+    /// that votes but stores no data, advances to a later position.
     case begin(RaftLogPosition, RaftMembership)
 
     var type: UInt8 {
@@ -131,7 +131,8 @@ extension RaftHardState {
     }
 }
 
-/// A replica's state on disk: its hard state, a snapshot, and the entries after that, applied or not.
+/// The Raft state that a replica stores on disk: `hardState`, a snapshot, and the log entries that follow the snapshot. The
+/// entries needn't have been applied yet.
 package struct RaftPersistentState: Hashable, Sendable {
     package var hardState = RaftHardState()
     package var snapshot = RaftSnapshot()
@@ -156,7 +157,8 @@ package struct RaftPersistentState: Hashable, Sendable {
         while reader.remaining > 0 { entries.append(try RaftEntry(from: &reader)) }
     }
 
-    /// Returns whether `record` would replace an entry of a later term. Used only by the test defect `recoversByTerm`.
+    /// Returns whether `record` would replace a log entry of a later term. Used only by `recoversByTerm`, a bug that tests inject
+    /// on purpose.
     func wouldOverwriteLaterTermEntry(_ record: RaftDiskRecord) -> Bool {
         guard case .entry(let index, let entry) = record, index > snapshot.lastIncluded.index else {
             return false

@@ -106,9 +106,9 @@ struct ACLSelector {
         }
     }
 
-    /// Applies one command rule to `allowed` and `firstArguments`.
+    /// Applies one command rule, such as `+get` or `-@admin`, to `allowed` and `firstArguments`.
     ///
-    /// - Returns: true if the rule could affect commands of a later mesh release, even if the rule changes nothing in this release.
+    /// - Returns: true if the rule could affect commands that a later mesh release adds, even if it changes nothing in this release.
     private mutating func applyCommandRule(_ rule: String) throws(ACLRuleError) -> Bool {
         let allows = rule.hasPrefix("+")
         let name = String(rule.dropFirst())
@@ -223,7 +223,8 @@ struct ACLDenial {
 
 enum ACLRuleError: Error {
     case syntax, unknown, firstOfSubcommand, noSuchPassword, badHash
-    /// A rule added a pattern after the pattern `*`, which already matches everything. The value is `keys` or `channels`.
+    /// A rule has added a pattern although the pattern `*` already matches everything. The value is the kind of pattern: `keys`
+    /// or `channels`.
     case after(String)
 
     var text: String {

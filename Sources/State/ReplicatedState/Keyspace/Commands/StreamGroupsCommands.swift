@@ -60,8 +60,8 @@ extension Keyspace {
         return true
     }
 
-    /// Makes the consumer group forget that the entry `id` was acknowledged. If the acknowledgement applies to the entry's stored
-    /// delivery record, that record is removed too.
+    /// Makes the consumer group forget that the entry `id` was acknowledged. If the group still stores the delivery that was
+    /// acknowledged, that delivery is removed too.
     mutating func forgetAcknowledgement(of id: EntryID, in open: ConsumerGroupContext) {
         guard let done = open.group.done[id] else { return }
         if open.group.deliveries[id]?.fingerprint == done {
@@ -89,8 +89,8 @@ extension Keyspace {
         case (_, _?, nil): notifyKeyEvent(.stream, "xgroup-destroy", key)
         case (.consumer, let old?, let new?) where new.consumers.count != old.consumers:
             notifyKeyEvent(.stream, value == nil ? "xgroup-delconsumer" : "xgroup-createconsumer", key)
-        // Send the event only under eventual consistency. Under strong consistency, every delivery moves the group's start
-        // position, so a move doesn't mean that XGROUP SETID was run.
+        // Send the `xgroup-setid` event only under eventual consistency. Under strong consistency, the group's start position
+        // changes with every delivered entry, so a change doesn't mean that XGROUP SETID was run.
         case (.start, let old?, let new?) where new.start != old.start && settings.hasReplicas:
             notifyKeyEvent(.stream, "xgroup-setid", key)
         default: break

@@ -98,7 +98,8 @@ extension Keyspace {
             let milliseconds = max(UInt64(max(now, 0)), last.milliseconds)
             let own = settings.streamSequence
             if milliseconds > last.milliseconds { return EntryID(milliseconds: milliseconds, sequence: own) }
-            // Compute this replica's next sequence number. Each replica's numbers are `streamSequenceStep` apart.
+            // The new ID has the same millisecond as the last one, so it needs a higher sequence number. If there are other
+            // writers, the numbers that this replica generates are `streamSequenceStep` apart.
             let step = KeyspaceSettings.streamSequenceStep
             let (sum, over) = last.sequence.addingReportingOverflow(own == 0 ? 1 : step)
             guard !over else { return EntryID(milliseconds: milliseconds &+ 1, sequence: own) }
@@ -237,8 +238,8 @@ extension Keyspace {
         object.removed &+= Int64(count)
         object.highestDeleted = max(object.highestDeleted, deleted)
         recordMutation(object.removalCountersMutation(of: databaseQualifiedKey(key)))
-        // Remove the acknowledgement records that remain when one replica acknowledged an entry while another replica removed the
-        // entry.
+        // Remove the acknowledgements of entries that no longer exist. They are left behind when one replica acknowledges an
+        // entry while another replica removes it.
         for group in object.sortedGroups where group.done.count > 2 * object.count {
             for id in group.done.keys.sorted() where !object.contains(id) {
                 forgetAcknowledgement(
@@ -354,8 +355,8 @@ extension Keyspace {
 
     // MARK: Parsing entry IDs
 
-    /// Parses a stream ID of the form `ms-seq`. `ms` alone gets the given sequence. If `knowsEnds` is true, `-` and `+` are the
-    /// least and greatest IDs.
+    /// Parses a stream ID of the form `ms-seq`. If `-seq` is missing, the ID gets the sequence number `sequence`. If `knowsEnds`
+    /// is true, `-` and `+` are accepted as the least and the greatest ID.
     static func parseStreamID(
         _ text: ByteString, defaultSequence sequence: UInt64, allowsMinAndMax knowsEnds: Bool = false
     ) throws(RedisError) -> EntryID {
