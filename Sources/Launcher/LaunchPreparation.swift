@@ -13,7 +13,8 @@ struct LaunchPreparation {
     let handed: [Int32]
     /// The account that starts the launcher, whose node and trust domain are used.
     let account = UnixAccount.current()
-    /// The instance directory and sidecar, which are started before planning finishes. Unused unless the action is a launch.
+    /// Holds the instance's directory and its sidecar process, which are set up before the launch plan is complete. Unused unless
+    /// `arguments.action` is `.launch`.
     let earlyLaunch = EarlySidecarAndDirectory()
 
     /// Returns the configuration to run, merged from the config file and the flags.
@@ -33,7 +34,8 @@ struct LaunchPreparation {
         var configuration = try arguments.overrides.effectiveConfiguration(
             overriding: file, command: told, nameSuffix: LaunchPreparation.randomSuffix(),
             trustDomain: localTrustDomain, requiresCommand: arguments.action != .printConfiguration)
-        // Drop the readiness check for an unmanaged launch, because only the runner would ever report the workload as ready.
+        // Drop the readiness check if the runner (the host's supervisor process) didn't start this launch. Only the runner would
+        // ever report the workload as ready.
         if arguments.action == .launch, !arguments.keepsChanges { configuration.readiness = nil }
         if arguments.forwards, configuration.isGateway {
             for index in configuration.publish.indices { configuration.publish[index].isForwarded = true }
@@ -201,8 +203,8 @@ struct LaunchPreparation {
                 images.first { $0.identity.writer != .anybody }?.identity ?? image.identity
             } else { try IDMappingPlan.forUserSetting(configuration.user, launcherAccount: account) }
         guard arguments.action == .launch else { return identity }
-        // An unmanaged gateway has no program, so it needs no user namespace. A managed gateway (one that the runner starts)
-        // still gets a user namespace, so that the runner's user can inspect the gateway's process.
+        // A gateway is a sidecar without a program, so it normally needs no user namespace. If the runner starts the gateway,
+        // create a user namespace anyway, so that the runner's user can inspect the gateway's process.
         try earlyLaunch.startSidecar(
             in: try InstanceDirectory(instance, in: paths), try programs.meshExecutablePath("mesh-sidecar"),
             configuration.isGateway && !isManaged ? nil : identity,
@@ -418,7 +420,8 @@ extension LaunchPlan {
     ) throws(LaunchFailure) {
         var image = prepared.image
         try image.throwIfAnyVolumeIsMasked(by: masks)
-        // All programs share the workload's ID mapping, so that mapping decides whether this program is limited to a single ID.
+        // All of a workload's programs share its ID mapping. If that mapping has a single ID, this program can't change its user
+        // or groups either.
         image.rights.isAlone = identity.writer == .anybody
         parts.append(
             ProgramImagePlan(

@@ -81,8 +81,7 @@ extension TopicTable {
         handlePolicyEvents(policy?.handleFetchTimeout(at: now) ?? [], effects: &effects)
     }
 
-    /// Sends a new client the opening messages of the policy exchange: the epoch and hash of each current policy, and the
-    /// freshness beacon if there is one.
+    /// Sends a new client the version number and hash of each current policy, and the signed policy heartbeat if there is one.
     mutating func sendInitialPolicyMessages(_ client: ClientConnectionID, effects: inout [Effect]) {
         clients[client]?.hearsPolicy = true
         for message in policy?.openingMessages ?? [] { effects.append(.send(client, .policy(message))) }
@@ -92,9 +91,10 @@ extension TopicTable {
         for message in policy?.openingMessages ?? [] { effects.append(.tell(neighbour, .policy(message))) }
     }
 
-    /// Returns the messages to send to a host that the policy has removed. Such a host may fetch that policy and nothing else.
+    /// Returns the messages to send to a host that the policy has removed from the domain. Such a host may fetch the policy and
+    /// nothing else.
     ///
-    /// - Parameter message: the host's last message; nil if it has just connected.
+    /// - Parameter message: the last message from that host; nil if the host has just connected.
     package func policyMessagesForRemovedHost(after message: NodeMessage?) -> [NodeMessage] {
         guard let policy else { return [] }
         switch message {
@@ -118,8 +118,8 @@ extension TopicTable {
             case .send(.client(let client), let message): effects.append(.send(client, .policy(message)))
             case .send(.neighbour(let neighbour), let message):
                 effects.append(.tell(neighbour, .policy(message)))
-            // A node never gets this request to parse a policy off the event loop. The node parses policies on its event loop,
-            // because it carries no workload traffic that parsing could delay.
+            // `toBeRead` asks for a policy to be parsed off the event loop, and never occurs in a node. A node parses policies on
+            // its event loop, because it carries no workload traffic that parsing could delay.
             case .toBeRead: break
             case .adopted(let signed):
                 effects.append(.log(.notice, "received policy \(signed.head)"))

@@ -26,7 +26,7 @@ package struct OverlayPeerSelector: Sendable {
 
     /// The peers that are currently linked, regardless of which side initiated the link.
     package private(set) var linked: [Peer] = []
-    /// The peers that this node wants links to, whether or not they are linked.
+    /// The peers that this node wants connections to, whether or not they are connected now.
     package private(set) var desired: [Peer] = []
     private var candidates: [Peer] = []
     private var lost: [Peer] = []
@@ -76,7 +76,7 @@ package struct OverlayPeerSelector: Sendable {
         if let index = lost.firstIndex(of: peer) { lost.remove(at: index) }
     }
 
-    /// Records that a link has closed, or couldn't be established.
+    /// Records that the connection to `peer` has closed, or couldn't be established.
     ///
     /// - Parameter isLost: whether the peer may return, and should be retried later.
     package mutating func recordConnectionClosed(to peer: Peer, shouldRetry isLost: Bool) {
@@ -141,7 +141,8 @@ package struct OverlayPeerSelector: Sendable {
         return (dial, dropSurplusConnection(at: now))
     }
 
-    /// Drops one surplus link at a time, since other nodes drop theirs too.
+    /// If this node has too many connections, picks one to close. Only one is closed at a time, because other nodes close their
+    /// surplus connections too.
     private mutating func dropSurplusConnection(at now: MonotonicTime) -> [Peer] {
         guard linked.count > links.upperBound, nextParting <= now else { return [] }
         let own = linked.filter { desired.contains($0) }

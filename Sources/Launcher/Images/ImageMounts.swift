@@ -46,7 +46,8 @@ struct ImageMounts {
         }
         for volume in image.volumes {
             guard case .host(let path) = volume.source else { continue }
-            // Don't resolve symlinks in a nested volume's path, because a workload could have created them.
+            // Don't resolve symlinks if the volume lies inside a workload-writable directory, because a workload could have
+            // created them.
             let real: String = volume.isNested ? path : PathMaskPlan.resolvingSymlinks(path)
             try ImageLaunchPlan.throwIfVolumePathIsMasked(real, by: plan.masks)
             volumes[volume.target] = try cloneHostMount(
@@ -249,7 +250,8 @@ struct ImageMounts {
         }
         for directory in ["pts", "shm", "mqueue"] { mkdir("/dev/" + directory, 0o755) }
         let still = flags | MountFlag.noExecution
-        // GID 5 is the tty group in every distribution. Retry without it, because a single-ID user namespace doesn't map it.
+        // GID 5 is the tty group in every distribution. If the mount fails, retry without `gid=5`, because a user namespace that
+        // maps a single ID has no GID 5.
         let terminals = "newinstance,ptmxmode=0666,mode=0620"
         if mount("devpts", "/dev/pts", "devpts", still, terminals + ",gid=5") < 0 {
             try throwIfMountFailed(mount("devpts", "/dev/pts", "devpts", still, terminals), "/dev/pts")

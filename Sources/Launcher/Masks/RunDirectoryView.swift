@@ -24,7 +24,7 @@ final class RunDirectoryView {
     let path: String
     /// A descriptor of the directory that holds the view's entries. The init process modifies the entries through this descriptor.
     private(set) var directory: Int32 = -1
-    /// The root of the view as it is mounted in the workload's tree.
+    /// A descriptor of the workload's private /run, as mounted in the workload's file system tree.
     var mounted: Int32 = -1
 
     var notices = PrivateRunDirectoryWarnings()
@@ -34,7 +34,8 @@ final class RunDirectoryView {
     let access: MaskedMountTree.MountAccess
     let gate: RunDirectoryOpenInterceptor
     var isGated: Bool = false
-    /// A tmpfs that always covers the host's /run, so that the host's entries stay hidden while the view above it is replaced.
+    /// A tmpfs that always covers the host's /run. The workload's private /run is mounted on top, and the tmpfs keeps the host's
+    /// entries hidden while that mount is replaced.
     var base: Int32 = -1
     /// The backing directory if the view uses hard links; nil if the view is a tmpfs.
     var store: RunViewBackingDirectory?
@@ -43,22 +44,25 @@ final class RunDirectoryView {
     /// The mount IDs of the entries that are mount points on the host. They are tracked because a cloned mount outlives the
     /// host's unmount.
     var hostMounts: [OSString: UInt64] = [:]
-    /// The names of files that the workload has just created, but that were replaced by another process's file. Keyed by inode number.
+    /// Maps inode numbers to names, for files that the workload has just created and that another process's file has then replaced.
     var displaced: [UInt64: OSString] = [:]
     /// When to repair the view after a process on the host has started deleting it. The delay lets the deletion finish.
     private var repairAt: MonotonicTime?
-    /// When to recheck an SQLite journal that hasn't been propagated yet (`SQLiteCompanionFile`); nil if there is none.
+    /// When to recheck an SQLite journal file that hasn't been synchronized yet (see `SQLiteCompanionFile`). Nil if no journal is
+    /// waiting.
     var journalsDueAt: MonotonicTime?
-    /// Until this time, entries missing from the view are restored, instead of being deleted from the host.
+    /// Until this time, an entry that is missing from the workload's /run is restored there, instead of being deleted from the
+    /// host's /run.
     var distrustedUntil = MonotonicTime(nanoseconds: 0)
-    /// The detached mount of a new hard-linked view. `attachPendingMounts` attaches it, followed by the mounts in `pending`.
+    /// The detached mount of a new private /run that is made of hard links. `attachPendingMounts` attaches this mount first, and
+    /// then the mounts in `pending`.
     var pendingView: Int32?
     var pending: [(name: OSString, tree: Int32)] = []
 
     private static let repairDelay: MonotonicTime.Duration = .milliseconds(200)
     private static let distrustDuration: MonotonicTime.Duration = .seconds(60)
-    /// The maximum number of pending mounts. Each pending mount uses a descriptor. The limit doesn't apply to the first update,
-    /// because the program starts right after that update.
+    /// The maximum number of mounts that wait to be attached, each of which uses a descriptor. The first synchronization with the
+    /// host's /run is exempt, because the program starts right after it.
     static let pendingMaximum: Int = 256
     static let displacedMaximum: Int = 1_024
 
@@ -79,7 +83,8 @@ final class RunDirectoryView {
         self.gate = gate
     }
 
-    /// The path of the view's backing directory, or nil if the workload's entries aren't propagated to the host.
+    /// The path of the directory that stores the workload's private /run. Nil if files that the workload creates there don't
+    /// appear in the host's /run.
     var backingPath: String? { store?.entriesPath }
 
     /// The time at which `synchronize` must run again even if nothing changes, or nil.
@@ -87,7 +92,7 @@ final class RunDirectoryView {
 
     var hasPendingMounts: Bool { !isAttached || pendingView != nil || !pending.isEmpty }
 
-    /// The inode numbers that the view had at the last update.
+    /// The inode numbers of the entries in the workload's private /run, as of the last synchronization.
     var inodes: [UInt64] { entries.values.compactMap(\.view) }
 
     // MARK: Synchronizing in the host's mount namespace
@@ -131,7 +136,8 @@ final class RunDirectoryView {
         }
     }
 
-    /// Decides whether to allow the workload's open(2). If the file is new in this view, also hard-links it into the host's /run.
+    /// Decides whether to allow the workload's open(2). If the file is new in the workload's private /run, also hard-links the
+    /// file into the host's /run.
     ///
     /// - Returns: false if another process's file has taken the name.
     func authorizeOpenAndExportFile(_ descriptor: Int32, named name: OSString, hiding hidden: Set<String>)
@@ -161,7 +167,8 @@ final class RunDirectoryView {
                     update)
             }
         }
-        // Check the link count too, because the file system may reuse the inode number of a deleted file.
+        // A matching inode number isn't enough, because the file system may reuse a deleted file's number. So also check that the
+        // file has no links left.
         guard let lost = displaced[inode], RunDirectoryEntryStatus(descriptor)?.linkCount == 0 else {
             return true
         }
@@ -169,7 +176,7 @@ final class RunDirectoryView {
         return false
     }
 
-    /// Warns if the workload has given a new name to another process's file.
+    /// Warns if the workload has renamed or hard-linked a file that belongs to another process.
     private func warnIfForeignFilesRenamed(
         hostInodes hosts: [OSString: UInt64], viewInodes views: [OSString: UInt64]
     ) {
@@ -180,7 +187,8 @@ final class RunDirectoryView {
         }
     }
 
-    /// Reopens the view's backing directory in the current mount namespace, because a hard link can't cross mounts.
+    /// Reopens the directory that stores the workload's private /run, in the current mount namespace. Hard links to the host's
+    /// files need this, because a hard link can't cross mounts.
     private func reopenBackingDirectory() {
         guard let backingPath else { return }
         if directory >= 0 { close(directory) }
@@ -193,8 +201,8 @@ final class RunDirectoryView {
         )
     }
 
-    /// Returns whether one of the host's directories has vanished from the view. If so, a host process deleted it, because the
-    /// directory is a mount point, which the workload can't delete.
+    /// Returns whether a directory of the host's /run has vanished from the workload's private /run. If so, a host process
+    /// deleted it there, because the workload can't delete a mount point.
     private func isHostDirectoryMissing(
         _ hosts: [OSString: UInt64], _ views: [OSString: UInt64], host: Int32
     )
@@ -208,9 +216,10 @@ final class RunDirectoryView {
 
     /// Creates the view's backing directory, initially or to replace one that was deleted.
     private func createBackingDirectory(mode: mode_t) throws(LaunchFailure) {
-        // Don't reset `distrustedUntil`, because a slow deletion of the view may continue in the new backing directory.
+        // Don't reset `distrustedUntil`, because a process that is slowly deleting the old directory may go on to delete entries
+        // in the new one.
         (entries, hostMounts) = ([:], [:])
-        // Drop the old store first, so that it releases its lock.
+        // Release the old backing directory before creating the new one, so that the old directory's lock is freed.
         store = nil
         if access != .readOnly { store = RunViewBackingDirectory(name, mode: mode) }
         if base < 0 {

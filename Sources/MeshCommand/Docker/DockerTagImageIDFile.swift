@@ -34,8 +34,8 @@ struct DockerTagImageIDFile {
         return verdict == .take && own != nil && isSame && json["RepoTags"].list.count > 1 ? .warn : verdict
     }
 
-    /// Records the image id that docker's tag now refers to. Write errors are ignored, because docker's timestamps are used if
-    /// the record is missing.
+    /// Saves the ID of the image that docker's tag now refers to. Write errors are ignored, because the next comparison with
+    /// mesh's image uses docker's timestamps if no ID is saved.
     func saveDockerImageID(_ id: String, meshImage own: ImageComparisonInfo?) {
         let text: String = "\(id) \(own?.named ?? 0)"
         guard FileBytes.readText(file) != text else { return }

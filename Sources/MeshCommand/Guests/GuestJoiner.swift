@@ -7,16 +7,17 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// Joins a domain as a guest. The same steps renew the certificate, so they may be repeated at any time.
+/// Joins this container to a domain without making it a host. The same steps renew the container's certificate, so they may be
+/// repeated at any time.
 struct GuestJoiner {
-    /// The guest tokens, in the order in which they are tried.
+    /// The tokens that let a container join the domain, in the order in which they are tried.
     let tokens: [GuestToken]
     let name: String
     /// The workload whose launcher started this command, if any.
     let workload: WorkloadName?
     let paths: MeshPaths
 
-    /// Whether a guest's certificate can stay in use without a renewal.
+    /// Returns whether the certificate that this container got when it joined can stay in use without a renewal.
     static func isCertificateUsableWithoutRenewal(
         _ issuer: Certificate, in bundle: TrustBundle, tokenIDs: [[UInt8]], revoked: Set<[UInt8]>,
         at now: WallTime
@@ -53,8 +54,8 @@ struct GuestJoiner {
         var failures: [CommandError] = []
         for token in tokens {
             do throws(CommandError) {
-                // Reject a revoked token locally, because a manager that was restored from an older disk may not know of the
-                // cancellation yet.
+                // Reject a revoked token here rather than relying on the manager host. A manager that was restored from an older
+                // disk may not know of the revocation yet.
                 guard !revoked.contains(token.id) else {
                     throw CommandError(refusal: "\(JoinRefusal.guestTokenCancelled)")
                 }
@@ -95,7 +96,8 @@ struct GuestJoiner {
             try TrustDomainMigration.installTrustGrant(grant, issuerKey: secret, paths)
             return grant.issuer
         }
-        // Write the trust bundle first, because a running issuer needs the root of its new certificate.
+        // Write the trusted roots before the new certificate, because a running certificate authority needs the root that signed
+        // its new certificate.
         if grant.bundle != current.bundle {
             try KeyFiles.writeAtomically(paths.trustBundleFile, grant.bundle.encoded)
         }
@@ -104,7 +106,7 @@ struct GuestJoiner {
         return grant.issuer
     }
 
-    /// The workloads that a new certificate has to cover.
+    /// The workloads that this container's new certificate must allow: those that are running, and `workload`.
     private var workloads: [WorkloadName] {
         let running: [Instance] = ((try? Instance.allRunning(in: paths)) ?? []).filter {
             (try? $0.status.get()) != nil
@@ -112,7 +114,7 @@ struct GuestJoiner {
         return running.compactMap { $0.configuration?.workload } + [workload].compactMap { $0 }
     }
 
-    /// Returns the addresses of the hosts that the guest's node knows, managers first.
+    /// Returns the addresses of known hosts that accept containers joining the domain. The addresses of manager hosts come first.
     private func knownHostAddressesManagersFirst(roster: ManagerRoster) -> [JoinToken.Address] {
         let managers: Set<[UInt8]> = Set(roster.managers.map(\.hostKeyID))
         let hosts: [KnownHost] = KnownHosts.savedHostsOrEmpty(paths).values.filter(\.acceptsGuests).shuffled()

@@ -108,8 +108,8 @@ struct Drain: Command {
     }
 
     /// Returns the stopped projects that `mesh eject` has handed over to docker. Docker now uses their bind mounts, so moving
-    /// their volumes would mark live data as outdated. Returns an empty set unless this command runs on the drained host, because
-    /// no other host records an ejection.
+    /// their volumes would mark live data as outdated. Only the host being drained knows which of its projects were handed over,
+    /// so the result is empty on any other host.
     private func ejectedProjects(_ hosts: DomainHosts) throws -> Set<String> {
         let paths: MeshPaths = hosts.runner.paths
         guard host == ImageServerWorkload.localHostName(paths) else { return [] }
@@ -170,14 +170,16 @@ struct Drain: Command {
         }
     }
 
-    /// Returns a message for each workload that the drained host manages locally, because no other host can take those over.
+    /// Returns a message for each workload that the host being drained runs on its own, outside the domain's scheduling. No other
+    /// host can take over such a workload.
     private func messagesForLocallyManagedWorkloads(_ hosts: DomainHosts) throws -> [String] {
         let own = try hosts.allHosts().first { $0.hostStatus.host == host && $0.isAlive }?.hostStatus.details
             .own
         return (own ?? []).sorted().map { "\($0) stays on \(host), which manages it locally" }
     }
 
-    /// Returns a message for each volume group that is still stored on the drained host, whether or not its services are running.
+    /// Returns a message for each group of services whose volumes are still on the host being drained, whether or not the
+    /// services are running.
     private func messagesForVolumesStillOnHost(_ hosts: DomainHosts) throws -> [String] {
         try hosts.volumeGroups().filter { hosts.scope == .host || $0.home == host }.map {
             "the data of \($0.title) is still on \(host): \($0.volumes.joined(separator: ", "))"
@@ -205,8 +207,8 @@ struct Drain: Command {
         }
         let unseen = specs.filter { $0.imageNames.contains { ImageStore(paths: paths).image($0) == nil } }
         guard !unseen.isEmpty else { return lines }
-        // This host lacks the images of the `unseen` workloads, so it can't tell which volumes the images declare. Wait two
-        // heartbeats, and read the volumes from the drained host's status instead.
+        // The local host lacks images of the workloads in `unseen`, so it can't tell which volumes those images declare. Instead,
+        // wait for two heartbeats, and read the volumes from the status that the drained host reports.
         sleep(2)
         let aside = try HostStatusLookup.hostStatus(of: host, hosts).volumes.subtracting(before.volumes)
             .filter {
@@ -219,8 +221,8 @@ struct Drain: Command {
     }
 
     private func declareHostDownAndFailOver(_ hosts: DomainHosts) throws -> CommandOutput {
-        // Accept an unknown host if it is still the home host of some workloads. Those workloads may still be waiting for a host
-        // that was declared off earlier.
+        // Accept an unknown host name if some workloads still have their volumes assigned to that host. The user may have
+        // declared the host down earlier, and those workloads may still be waiting for it.
         if try !hosts.placedWorkloads().works.contains(where: { $0.homeHost == host }) {
             try HostStatusLookup.requireKnownHost(host, hosts)
         }

@@ -64,7 +64,8 @@ struct TrustPolicyKey: Command {
         try KeyFiles.writeAtomically(paths.policyCertificateFile, certificate.encoded)
     }
 
-    /// Returns the root's key from `--root` or from this host, or nil if neither has it.
+    /// Returns the domain's root signing key from the `--root` directory, or else from this host. Returns nil if `--root` isn't
+    /// given and this host has no root key.
     private func rootKey(_ files: StoredTrustState, _ paths: MeshPaths) throws(CommandError)
         -> SigningKeyPair?
     {

@@ -49,11 +49,11 @@ struct VolumeCopy: Command {
             exitCode: problems.isEmpty ? 0 : 1, warning: problems)
     }
 
-    /// Waits until `host`, which has a copy of the volumes, also has the group's container images. `host` fetches the images in
-    /// the background too, but a user may shut down the home host right after this command. Does nothing unless the local host
-    /// may operate the group.
+    /// Waits until `host`, which has a copy of the volumes, also has the container images of the services in `group`. `host`
+    /// fetches the images in the background too, but a user may shut down the services' current host right after this command.
+    /// Does nothing unless the local host may operate all these services.
     ///
-    /// - Returns: an error message if `host` isn't ready to run the group.
+    /// - Returns: an error message if `host` isn't ready to run the services.
     private func prefetchImages(_ host: String, for group: VolumeGroup, _ hosts: DomainHosts) -> String? {
         guard group.fixedMount == nil, hosts.mayOperateAllServices(in: group) else {
             return nil

@@ -36,7 +36,8 @@ extension HostPlacer {
             let changed = claims.filter { $0.version == spec.version }
             guard changed.allSatisfy(\.hasProvedStable) else { return false }
             if number > slot.number || !changed.isEmpty { return true }
-            // If a lower-numbered instance has no assigned host, wait for that instance, unless no host can accept it.
+            // Instances with lower numbers are updated first. If such an instance isn't assigned to a host yet, wait for it,
+            // unless no host can accept it.
             return claims.isEmpty && (!holders.isEmpty || !isPlaceable(other, spec))
         }
     }

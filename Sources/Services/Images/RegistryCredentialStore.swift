@@ -24,7 +24,8 @@ package struct RegistryCredentialStore {
         self.paths = paths
     }
 
-    /// The stored variables of each repository. The login is stored with them, under the key `login`.
+    /// The stored proxy and certificate environment variables of each image repository. The repository's login is stored among
+    /// them, under the key `login`.
     private var entries: [String: [String: String]] {
         let item: CBOR? = FileBytes.read(paths.registryAccessFile, followsLink: false).flatMap {
             try? CBOR(canonical: $0)
@@ -80,8 +81,8 @@ package struct RegistryCredentialStore {
         }
     }
 
-    /// Stops other processes from removing unused entries until this process exits, because `mesh apply` stores a login before an
-    /// order uses its repository.
+    /// Stops other processes from removing unused logins until this process exits. `mesh apply` needs this, because it stores a
+    /// login before deploying the workload that uses the login.
     package func blockEntryRemovalUntilExit() {
         try? paths.makeImageDirectories()
         flock(open(paths.registryAccessLockFile, O_RDONLY | O_CREAT | O_CLOEXEC, 0o600), LOCK_SH)
@@ -103,15 +104,16 @@ package struct RegistryCredentialStore {
         return try body()
     }
 
-    /// Removes the entries of repositories that no workload follows any more.
+    /// Removes the logins and proxy settings of image repositories that no workload watches for updates any more.
     ///
-    /// - Parameter removed: the workloads whose repositories are checked even during `blockEntryRemovalUntilExit`.
+    /// - Parameter removed: workloads that were removed. Their repositories are checked even while `blockEntryRemovalUntilExit`
+    ///   protects the other entries.
     package func removeUnusedEntries(after removed: [WorkloadSpec] = []) {
         guard FileStatus(paths.imagesDirectory) != nil else { return }
         try? updateEntries { entries in
             guard !entries.isEmpty else { return }
-            // Check the lock before reading the deployment orders, so that the orders include those of a `mesh apply` that has
-            // just finished.
+            // Check the lock before reading which workloads are deployed, so that the list includes those of a `mesh apply` that
+            // has just finished.
             let lock: OpenSnapshotFile? = try? OpenSnapshotFile(paths.registryAccessLockFile, O_RDONLY)
             let isSuspended: Bool = lock.map { flock($0.descriptor, LOCK_EX | LOCK_NB) != 0 } ?? false
             let swept: [String] =

@@ -6,7 +6,7 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// Passes the workload's DNS queries to the core, and to the host's resolver if the core says so.
+/// Passes the workload's DNS queries to `SidecarCore`, and on to the host's resolver if `SidecarCore` asks for a lookup.
 final class WorkloadDNS {
     private let driver: SidecarDriver
     private(set) lazy var server = DNSServer(loop: driver.loop) { [unowned self] query, question in
@@ -21,7 +21,7 @@ final class WorkloadDNS {
     }
     private var refusedLookupCount: UInt64 = 0
     private var nextWarning = MonotonicTime(nanoseconds: 0)
-    /// Queries held until the first certificate arrives, because the core knows no callees before that.
+    /// DNS queries that wait for the sidecar's first certificate. Until then, `SidecarCore` doesn't know which workloads can be called.
     private var pendingQueries: [SidecarCore.Input] = []
 
     init(_ driver: SidecarDriver) { self.driver = driver }

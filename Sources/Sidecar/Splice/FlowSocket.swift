@@ -38,7 +38,7 @@ final class FlowSocket: TCPFlowHandler, SocketHandler {
     /// The socket's descriptor, or -1 once it is closed.
     private var socket: Int32
 
-    /// The link to the peer, or nil while the flow waits for its callee.
+    /// The transport that carries this connection to the other sidecar. Nil while the connection waits for the called workload.
     private var link: (any StreamTransport)?
     private var stream = StreamID(number: 0)
 
@@ -53,7 +53,7 @@ final class FlowSocket: TCPFlowHandler, SocketHandler {
     private var watchesRoom = false
     private var isWatched = false
 
-    /// Whether all of the workload's data has been passed to the link.
+    /// Whether all data from the workload has been passed to `link`, the transport to the other sidecar.
     private var isInputOver = false
     private var peerEnded = false
     /// Whether all of the peer's data, and its FIN, have been written to the workload.
@@ -62,9 +62,10 @@ final class FlowSocket: TCPFlowHandler, SocketHandler {
     private var resetDeadline: TransferStallTimeout?
     /// The errno of a failed write, saved because the write clears the socket's error.
     private var writeError: Int32 = 0
-    /// Whether the user-space stack saw a FIN, rather than a reset, from the workload. Nil until the stack reports either.
+    /// True if the user-space TCP stack (libslirp) saw a FIN from the workload, and false if it saw a reset. Nil until the stack
+    /// reports either.
     private var isStackEndClean: Bool?
-    /// Whether the socket has reached EOF before the user-space stack has reported how the connection ended.
+    /// Whether the socket has reached EOF, but the user-space TCP stack hasn't yet reported whether the workload sent a FIN or a reset.
     private var isAwaitingStack = false
     /// Whether the flow has ended or been cut, so that nothing more is reported about it.
     private var isOver = false
@@ -97,13 +98,13 @@ final class FlowSocket: TCPFlowHandler, SocketHandler {
         if !isWatched { resetStreamAndAbortSocket() }
     }
 
-    /// Whether the socket can be handed over to another sidecar now. The flow must be open, `isLendable` and not yet attached to
-    /// a stream, and must have no `preface` or user-space stack connection.
+    /// Whether the socket can be handed over to another sidecar now. That requires an open flow with `isLendable` set and an
+    /// empty `preface`. The flow must not have a stream to a peer yet, and must not use the user-space TCP stack.
     var canBeLent: Bool {
         socket >= 0 && !isOver && link == nil && stack == nil && preface.isEmpty && isLendable
     }
 
-    /// Gives up ownership of the socket and returns it. The flow ends without being reported.
+    /// Gives up ownership of the socket and returns its descriptor. The flow ends without notifying `owner`.
     func releaseSocket() -> Int32 {
         if isWatched { events.unwatch(socket) }
         isOver = true
@@ -153,7 +154,7 @@ final class FlowSocket: TCPFlowHandler, SocketHandler {
         if !isClean { handleResetFromWorkload() }
     }
 
-    /// Reads from the socket and writes to the link, while there is input and the link has room.
+    /// Forwards the workload's data from the socket to the other sidecar, while there is input and `link` has room for more.
     private func forwardInputToPeer() {
         var rounds = 0
         while hasInput, isLinkReady, !isInputOver, socket >= 0 {
@@ -177,8 +178,8 @@ final class FlowSocket: TCPFlowHandler, SocketHandler {
         }
     }
 
-    /// Handles the end of the data that the workload sends. `link` has room at this point, so `link` holds no queued data that
-    /// would be lost when the flow's permit (its right to move bytes) is released.
+    /// Handles the end of the data that the workload sends. `link` has room at this point, so it has no queued data. Such data
+    /// would be lost when the flow gives up its authorization to send.
     private func handleInputEnd(isClean: Bool) {
         guard let isClean = stack == nil ? isClean : isStackEndClean else {
             hasInput = false
@@ -211,7 +212,8 @@ final class FlowSocket: TCPFlowHandler, SocketHandler {
         resetStreamIfDataDelivered()
         guard !isOver else { return }
         let now = MonotonicTime.current()
-        // While there is no link to a peer, keep waiting past the deadline. The core has its own timeout for finding a callee.
+        // Ignore the deadline while the flow isn't connected to another sidecar yet. `SidecarCore` has its own timeout for
+        // finding the called workload.
         guard link == nil || resetDeadline?.checkExpiry(remainingWork: undeliveredByteCount, at: now) == nil
         else {
             return resetStreamAndAbortSocket()
@@ -280,8 +282,8 @@ final class FlowSocket: TCPFlowHandler, SocketHandler {
 
     func receiveReset(_ reason: CloseReason) {
         guard !isOver else { return }
-        // Close the socket before ending the flow. Delivering the remaining data needs the flow's authorization, which `owner`
-        // discards when the flow ends.
+        // Close the socket before ending the flow, because `owner` then discards the flow's authorization. The remaining data
+        // can't be delivered without that authorization.
         closeSocket(after: reason)
         markEndedAndNotifyOwner(reason: reason)
     }

@@ -1,15 +1,16 @@
-// The policy that a sidecar enforces, together with its time reference and beacon freshness.
+// The policy that a sidecar enforces, when it was adopted, and how long the last signed policy heartbeat keeps it fresh.
 
 import Identity
 import Primitives
 
-/// The policy that is in force. If several concurrent policies are in force, the strictest of their verdicts applies.
+/// The policy that is in force. Several policies may be in force if they were signed concurrently, and the strictest decision
+/// then applies.
 package struct ActivePolicySet: Sendable {
     package private(set) var policies: [CompiledPolicy]
-    /// When the policy was adopted. The policy's steady clock is this time plus the monotonic time since, so it ignores
-    /// wall-clock adjustments.
+    /// When the policy was adopted. Adding the monotonic time that has passed since then gives a clock that ignores wall-clock
+    /// adjustments.
     private let adoptedAt: Now
-    /// The time until which the latest beacon keeps the policy fresh. Nil before the first beacon.
+    /// The time until which the latest signed policy heartbeat keeps the policy fresh. Nil before the first heartbeat.
     package var freshUntil: MonotonicTime?
 
     package init(_ policy: CompiledPolicy, at now: Now) {
@@ -17,10 +18,10 @@ package struct ActivePolicySet: Sendable {
         adoptedAt = now
     }
 
-    /// Adds a policy that is in force alongside the existing ones.
+    /// Adds a concurrently signed policy. The existing policies stay in force too.
     package mutating func addAlongsideExistingPolicies(_ rival: CompiledPolicy) { policies.append(rival) }
 
-    /// Replaces the list of policies in force. The first policy in `held` must be the same as before.
+    /// Replaces the list of policies in force with `held`, which must start with the same policy as the current list.
     package mutating func replacePolicies(with held: [CompiledPolicy]) { policies = held }
 
     /// Whether any policy has rules about individual channels, so that the channels of one flow may get different verdicts.
@@ -34,7 +35,8 @@ package struct ActivePolicySet: Sendable {
         WallAndSteadyTime(clock: now.wall, steady: adoptedAt.wall + (now.monotonic - adoptedAt.monotonic))
     }
 
-    /// Returns the strictest verdict of the enforced policies, including the freshness check, and any denial by a policy in audit mode.
+    /// Evaluates `question` against all policies. `verdict` is the strictest decision of the enforced policies, which includes
+    /// checking for a recent signed policy heartbeat. `audited` is a denial by a policy in audit mode, if any.
     func strictestVerdict(
         for question: PolicyQuery, at now: Now
     ) -> (verdict: PolicyVerdict, audited: PolicyVerdict?) {
@@ -67,8 +69,8 @@ package struct ActivePolicySet: Sendable {
             isAllowed: false, rule: "policy \(policy.head.epoch) no fresh beacon", reason: .freshness)
     }
 
-    /// Returns a verdict that denies all traffic of these subjects, or nil if there is none. The cause is a revocation, a lock (a
-    /// temporary block of an identity) or a missing freshness beacon.
+    /// Returns a denial if a policy blocks all traffic of one of these workloads; otherwise nil. The cause is a revocation, a
+    /// temporary block of an identity, or a missing signed policy heartbeat.
     func verdictBlockingAllTraffic(of subjects: [PolicySubject], at now: Now) -> PolicyVerdict? {
         let time = clockReadings(at: now)
         for policy in policies where policy.document.mode == .enforce {
@@ -85,7 +87,8 @@ package struct ActivePolicySet: Sendable {
         policies.contains { $0.document.mode == .enforce && $0.isRevoked(subject) }
     }
 
-    /// Returns the next time at which a verdict can change through the passage of time, by either clock, or nil if there is none.
+    /// Returns when a policy decision can next change merely because time passes, or nil if none can. Checks both the wall clock
+    /// and the clock that ignores wall-clock adjustments.
     package func nextVerdictChangeTime(after now: Now) -> MonotonicTime? {
         let time = clockReadings(at: now)
         var next: [MonotonicTime] = []

@@ -74,8 +74,8 @@ package struct PolicyRule: Hashable, Sendable {
     package var `protocol`: FlowProtocol?
     /// The callee's certificate must grant one of these topics. Nil if the rule has no such condition.
     package var topics: [String]?
-    /// The Redis-style channel patterns to which the rule is limited, for messages from `from` to subscribers in `to`. Such a
-    /// rule has no ports or topics. Nil in other kinds of rules.
+    /// The Redis-style patterns of the pub/sub channels that the rule applies to. Such a rule covers messages from `from` to
+    /// subscribers in `to`, and has no ports or topics. Nil in other kinds of rules.
     package var channels: [String]?
     /// The HTTP requests to which the rule is limited. Nil in other kinds of rules.
     package var requests: [RequestRule]?
@@ -100,7 +100,7 @@ package struct PolicySubject: Hashable, Sendable {
     package var topics: [String] = []
     package var instance: InstanceID?
     package var issuerKeyID: [UInt8] = []
-    /// The ID of the guest token, if the workload runs in a guest container.
+    /// If the workload runs in a container that joined without being a host, the ID of the token with which the container joined.
     package var guestTokenID: [UInt8]?
     package var serial: UInt64?
 
@@ -129,18 +129,17 @@ package struct PolicyQuery: Hashable, Sendable {
     package var port: ServicePort
     /// The pub/sub channel to authorize, or nil if the query is about a network flow.
     package var channel: ChannelSelector?
-    /// Other queries that describe the same flow. The flow is denied if a rule denies any of these queries. To allow the flow, a
-    /// rule needs to allow only one of them.
+    /// Alternative descriptions of the same flow, such as with another port number. The flow is denied if a rule denies any
+    /// description. To allow the flow, a rule needs to allow only one description.
     package var beside: [PolicyQuery] = []
-    /// Whether allow rules apply to this query when it is listed in another query's `beside`, as an alternative description of
-    /// the flow. Deny rules always apply.
+    /// Whether allow rules apply to this query when it is an alternative description of a flow (see `beside`). Deny rules always apply.
     package var mayAllow = true
-    /// Whether the callee authorizes each HTTP request of the flow. Nil if the querying sidecar doesn't know, and so leaves the
-    /// check to the callee.
+    /// Whether the called workload's sidecar authorizes each HTTP request of the flow. Nil if the sidecar that evaluates this
+    /// query doesn't know, and so leaves the check to the called side.
     package var isInspected: Bool?
 
     package enum ChannelSelector: Hashable, Sendable {
-        /// Asks whether any channel is allowed.
+        /// Asks whether the policy allows at least one pub/sub channel.
         case any
         case named([UInt8])
     }

@@ -21,7 +21,7 @@ extension Limits {
     package static let issuerLifetime = MonotonicTime.Duration.seconds(90 * 86_400)
     /// The clock skew allowed when verifying a peer's certificate. None is allowed for a sidecar's own certificate.
     package static let peerClockSkew = MonotonicTime.Duration.seconds(30)
-    /// The maximum number of roots that a trust bundle lists.
+    /// The maximum number of root certificates in a domain's trust bundle (its list of trusted roots).
     package static let trustBundleRootsMaximum = 8
     package static let trustBundleBytesMaximum = 9216
     package static let announcementBytesMaximum = 600
@@ -71,7 +71,7 @@ extension Limits {
     /// The maximum size of a request to start an additional program in a workload. The request holds the arguments and
     /// environment, of which the kernel accepts a few megabytes.
     package static let programOrderBytesMaximum = 8 << 20
-    /// The maximum number of additional programs that run concurrently in one workload.
+    /// The maximum number of programs started on request, as by `mesh exec`, that run concurrently in one workload.
     package static let orderedProgramsMaximum = 128
 
     // MARK: Sessions: handshake
@@ -128,7 +128,7 @@ extension Limits {
     package static let streamWindowMaximumBytes = 4 << 20
     /// The maximum total growth of the flow-control windows of one session's streams.
     package static let sessionWindowGrowthBytesMaximum = 64 << 20
-    /// The maximum total number of bytes that one session buffers for streams whose flows aren't authorized yet.
+    /// The maximum number of bytes that one connection between two sidecars buffers, in total, for streams that aren't authorized yet.
     package static let sessionHeldBytesMaximum = 16 << 20
     /// A peer's session is closed if more than this many unsent bytes are queued for the peer. Queueing of payload stops far
     /// below this limit, but replies to the peer's frames are still queued.
@@ -140,10 +140,11 @@ extension Limits {
     package static let datagramBytesMaximum = 65_507
     /// The maximum number of queued datagrams per UDP association and direction. At the limit, the oldest is dropped.
     package static let waitingDatagramsMaximum = 64
-    /// The maximum number of ports in one CALLS or VERDICTS frame. Further ports are left out of the frame, so flows to them
-    /// aren't allowed.
+    /// The maximum number of ports in one CALLS frame (the ports that a caller wants) or VERDICTS frame (the reply). Further
+    /// ports are left out of the frame, so flows to those ports aren't allowed.
     package static let statedPortsMaximum = 512
-    /// The maximum length of a rule's text in a VERDICTS frame. Longer texts are truncated.
+    /// The maximum length of a rule's text in a VERDICTS frame, which tells a caller which ports it may use. Longer texts are
+    /// truncated.
     package static let ruleTextBytesMaximum = 96
 
     // MARK: User-space stack
@@ -154,9 +155,10 @@ extension Limits {
     package static let stackHeldMaximum = 512
     /// The maximum size of a SYN segment that the user-space stack holds back: its headers, and a little TCP Fast Open data.
     package static let stackHeldBytesMaximum = 2_048
-    /// How long the user-space stack waits for the sidecar's first answer about a connection whose SYN it holds back.
+    /// The user-space TCP stack holds back a SYN until the sidecar decides on the connection. This is how long the stack waits
+    /// for the sidecar's first answer.
     package static let stackAnswerTime = MonotonicTime.Duration.seconds(10)
-    /// How long the user-space network stack holds back a connection's SYN after the sidecar has told the stack to `wait`.
+    /// How long the user-space TCP stack holds back a connection's SYN in total, if the sidecar answers `wait` instead of deciding.
     package static let stackWaitTime = MonotonicTime.Duration.seconds(60)
     /// The maximum number of libslirp sockets. libslirp terminates its process if it runs out of file descriptors, so the
     /// process's own limit is higher by `stackDescriptorsSpare`.
@@ -168,15 +170,16 @@ extension Limits {
     package static let stackPartialsMaximum = 8
     /// The maximum number of egress allowances (permissions to reach a destination outside the mesh).
     package static let stackAllowancesMaximum = 4_096
-    /// The maximum number of egress allowances for networks and port ranges, which are searched linearly for each new flow.
+    /// The maximum number of networks and port ranges outside the mesh that a workload is allowed to reach. The list is searched
+    /// linearly for each new flow.
     package static let stackRangesMaximum = 1_024
     /// The maximum number of UDP flows that leave the mesh, and the idle timeout of each.
     package static let stackAssociationsMaximum = 1_024
     package static let associationIdleTime = MonotonicTime.Duration.seconds(300)
     /// The minimum idle time before a UDP association may be evicted when there are too many.
     package static let associationIdleLeast = MonotonicTime.Duration.seconds(1)
-    /// Refused connection attempts of the same kind are reported together. These limits are the number of kinds tracked at a
-    /// time, and the interval that one report covers.
+    /// Refused connection attempts of the same kind are reported together. `stackRefusalsMaximum` is the number of kinds tracked
+    /// at a time, and `stackRefusalTime` is the interval that one report covers.
     package static let stackRefusalsMaximum = 64
     package static let stackRefusalTime = MonotonicTime.Duration.seconds(1)
     /// The maximum number of messages between the user-space stack and the sidecar that are queued while their socket is full.

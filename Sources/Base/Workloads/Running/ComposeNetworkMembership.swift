@@ -10,8 +10,8 @@ package struct ComposeNetworkMembership: Hashable, Sendable {
     package var isNamed: Bool
     /// The names by which other services in this network look up the service.
     package var aliases: [String]
-    /// Whether this membership adds entries to the service's `calls` list and to its `accepts` list, respectively. If `x-mesh`
-    /// sets the key `calls` or `accepts`, that key gives the complete list, and the matching property is false.
+    /// `calls`: whether this network adds entries to the list of workloads that the service may call. `accepts`: the same for the
+    /// list of its allowed callers. Each is false if `x-mesh` sets the key of that name, which then gives the complete list.
     package var calls = true
     package var accepts = true
 

@@ -10,7 +10,8 @@ package struct EmbeddedFileSource: Hashable, Sendable {
     package let path: String
     /// The directory that symbolic links in `path` must not lead out of.
     package let confinement: String?
-    /// The host on which the workload was applied; empty in a deployment order for a single host.
+    /// The host on which `mesh apply` was run for the workload. Empty if the workload is deployed on a single host rather than in
+    /// a domain.
     package var host: String
 
     package init(program: String, target: String, path: String, confinement: String?, host: String) {

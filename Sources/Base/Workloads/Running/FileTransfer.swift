@@ -12,8 +12,8 @@ package struct FileTransfer: Hashable, Sendable {
         case unpack = 2
     }
 
-    /// The environment variable that passes a transfer to `mesh exec`, or to a launch of a stopped instance. Earlier releases
-    /// ignore it, and run `tarCommand`.
+    /// The environment variable that passes a `FileTransfer` to `mesh exec`, or to the launcher if the instance is stopped.
+    /// Earlier releases ignore the variable, and run `tarCommand` instead.
     package static let variableName: String = "MESH_FILE_TRANSFER"
 
     package let action: Action

@@ -24,7 +24,7 @@ extension SidecarCore {
     /// An instance's ability to accept a flow, from best to worst.
     enum PortAvailability: Int, Comparable {
         case open
-        /// The instance's program has yet to open the port.
+        /// The program in the called instance hasn't opened the port yet.
         case starting
         case silent
         case down
@@ -39,8 +39,8 @@ extension SidecarCore {
         links[id]?.verdicts?.ports.first { $0.port == port }
     }
 
-    /// Returns whether the callee instance on session `id` can accept a flow to `port`. Returns nil if the instance hasn't sent
-    /// its verdicts (which ports it allows) yet, or if the two sidecars have never agreed on a policy.
+    /// Returns whether the called instance on session `id` can accept a flow to `port`. Returns nil if the instance hasn't yet
+    /// said which ports it allows, or if the two sidecars have never agreed on a policy.
     func instanceAvailability(forPort port: ServicePort, onSession id: LinkID) -> PortAvailability? {
         guard let link = links[id], let peer = link.peer, peer.hasAgreed, link.verdicts != nil
         else { return nil }
@@ -67,7 +67,8 @@ extension SidecarCore {
         return best
     }
 
-    /// Whether the instance allows no port. Its session then doesn't count toward the session limit.
+    /// Returns whether the called instance has reported that it allows no port. A session with such an instance doesn't count
+    /// toward the session limit.
     func instanceAllowsNoPorts(onSession id: LinkID) -> Bool {
         links[id]?.verdicts?.ports.contains { $0.verdict == .allow } == false
     }
@@ -97,13 +98,13 @@ extension SidecarCore {
         callees[name]?.sessions.contains { links[$0]?.verdicts != nil } == true
     }
 
-    /// How far the discovery of a set of peers has progressed, such as the callees for which `calls` lists no ports. The cases
-    /// mean: finished, no instance announced yet, and connecting to an announced instance.
+    /// How far this sidecar has got in finding a set of peers, such as the workloads that `calls` lists without ports.
+    /// `complete`: finished. `unannounced`: no instance has announced itself yet. `meeting`: connecting to an announced instance.
     package enum PeerDiscoveryProgress: Comparable { case complete, unannounced, meeting }
 
     package var calleeDiscovery: PeerDiscoveryProgress {
-        // If this workload calls its own instances, ignore that callee until an instance is announced. Otherwise instances that
-        // start together would wait for each other.
+        // If this workload calls itself, don't wait for its other instances until one of them has announced itself. Otherwise
+        // instances that start together would wait for each other.
         let unknown = callees.filter { name, callee in
             callee.interest == .anyPort && !callee.isSettled
                 && (!isOwnWorkloadWithInstanceAddresses(name) || !callee.providers.isEmpty)
@@ -112,16 +113,16 @@ extension SidecarCore {
         return unknown.contains { !$0.providers.isEmpty } ? .meeting : .unannounced
     }
 
-    /// Returns whether `name` is this sidecar's own workload and its instances have individual addresses. As a callee, the name
-    /// then refers to the other instances.
+    /// Returns whether `name` is this sidecar's own workload, and each of its instances has its own address. In that case, a call
+    /// to `name` goes to the other instances.
     func isOwnWorkloadWithInstanceAddresses(_ name: WorkloadName) -> Bool {
         statement != nil && name == configuration.workload
     }
 
     // MARK: Waiting for instances
 
-    /// Resumes the DNS queries and flows that wait for the callee `name`. They keep waiting while a better instance of the callee
-    /// may still respond.
+    /// Resumes the DNS queries and flows that wait for the called workload `name`. A query or flow keeps waiting while a better
+    /// instance of that workload may still respond.
     mutating func resumeDNSQueriesAndFlows(waitingFor name: WorkloadName) {
         guard let callee = callees[name], hasPortVerdictsFromAnyInstance(of: name) else { return }
         if !callee.isSettled {
@@ -136,8 +137,8 @@ extension SidecarCore {
         routeWaitingFlows(for: name)
     }
 
-    /// Returns whether the callee has no open port yet and all of its allowed ports are starting. DNS queries for the callee can
-    /// be delayed until a port opens.
+    /// Returns whether the called workload has no open port yet, and its program is still starting on every port that it allows.
+    /// DNS queries for that workload can be delayed until a port opens.
     func isCalleeStarting(_ name: WorkloadName) -> Bool {
         guard let callee = callees[name], callee.interest == .anyPort, callee.listeners.isEmpty,
             !isOwnWorkloadWithInstanceAddresses(name)
@@ -155,10 +156,11 @@ extension SidecarCore {
         routeWaitingFlows(for: name)
     }
 
-    /// Whether all ports that `calls` lists for the callee are open. False if `calls` lists no ports, because any instance may
-    /// then report another port.
+    /// Returns whether the called workload has opened all the ports that the config's `calls` lists for it. False if `calls`
+    /// lists no ports, because any instance may then still report another port.
     private func areAllConfiguredPortsOpen(on callee: CalleeState, named name: WorkloadName) -> Bool {
-        // Return false if the callee has a traffic split, because splitting flows requires knowing all of its versions.
+        // Return false if the policy splits traffic between versions of the called workload, because splitting requires knowing
+        // all of those versions.
         guard case .ports(let numbers) = callee.interest, splits[name] == nil else { return false }
         let open = mostPermissivePortVerdicts(of: name).filter { $0.verdict == .allow && !$0.isStarting }
         return numbers.allSatisfy { number in open.contains { $0.port.port == number } }
@@ -208,7 +210,8 @@ extension SidecarCore {
         return callee.sessions.count > 1 || callee.providers.count > 1
     }
 
-    /// Retries a flow on another instance. The flow must only have been offered, which means that none of its data has been sent.
+    /// Retries a flow on another instance of the called workload. Does nothing unless the flow is still holding its data back
+    /// until an instance accepts it.
     mutating func retryOnAnotherInstance(_ id: FlowHandle, _ reason: CloseReason, notifyPeer: Bool) {
         guard let flow = flows[id], flow.isOffered, let link = flow.link else { return }
         recordFlowEndInStatistics(id, reason: reason)
@@ -229,8 +232,8 @@ extension SidecarCore {
         assignFlowToInstance(id)
     }
 
-    /// Handles a flow that wasn't accepted in time, and moves it if another instance is at least as
-    /// available.
+    /// Handles a flow that the called instance didn't accept in time. If the flow has sent no data, it moves to another instance
+    /// that is at least as available, if there is one.
     mutating func handleAcceptTimeout(_ id: FlowHandle) {
         guard let flow = flows[id], let link = flow.link else { return }
         if instanceAvailability(forPort: flow.port, onSession: link) == .open {
@@ -239,7 +242,8 @@ extension SidecarCore {
                 log(.info, "an instance of \(flow.workload) is not responding; preferring other instances")
             }
         }
-        // Only an offered flow can move, because bytes already sent to one instance can't be redirected to another.
+        // A flow can move only while it is holding its data back, because bytes already sent to one instance can't be redirected
+        // to another.
         guard flow.isOffered else { return }
         var elsewhere = flow
         elsewhere.refusals.insert(link)
@@ -257,7 +261,8 @@ extension SidecarCore {
 }
 
 extension PortAccessDecisions.Port {
-    /// The sort order of this verdict. When instances disagree about a port, the caller uses the verdict with the lowest rank.
+    /// The sort order of an instance's decision about a port, most permissive first. When instances disagree about a port, the
+    /// caller uses the decision with the lowest rank.
     fileprivate var rank: Int {
         switch verdict {
         case .allow: isStarting ? 1 : 0

@@ -26,9 +26,10 @@ extension SidecarCore {
             var port: ServicePort
         }
 
-        /// The paused attempts that wait for the port query in flight.
+        /// The paused connection attempts that wait for the replies to the current query for the called workload's open ports.
         var asked: [PausedAttempt] = []
-        /// The paused attempts that wait for the next port query.
+        /// The connection attempts that were paused after the current query for open ports was sent. These attempts wait for the
+        /// next query.
         var next: [PausedAttempt] = []
         /// The sessions to the callee's instances that haven't replied to the port query yet.
         var awaited: Set<LinkID> = []
@@ -52,7 +53,7 @@ extension SidecarCore {
         if callee.held.asked.isEmpty { startPortQuery(forCallee: name) }
     }
 
-    /// Whether the port has a listener on this address.
+    /// Returns whether this sidecar listens on `port` at `address`, a virtual IP of the called workload.
     private func hasListener(_ port: ServicePort, of callee: CalleeState, at address: UInt32) -> Bool {
         if callee.address == address { return callee.listeners.contains(port) }
         return callee.routes.subsets.values.contains { $0.address == address && $0.listeners.contains(port) }
@@ -70,7 +71,8 @@ extension SidecarCore {
         if callee.sessions.isEmpty { finishPortQuery(forCallee: name) }
     }
 
-    /// Sends the called ports (a CALLS frame) on a new session, and includes the session in any pending port query.
+    /// Tells a newly connected instance which ports this workload wants to call (a CALLS frame). If a query for open ports is
+    /// pending, the instance is asked that query too.
     mutating func sendCalledPorts(onNewSession id: LinkID, toCallee name: WorkloadName) {
         guard let callee = callees[name] else { return }
         guard !callee.held.asked.isEmpty else { return effects.append(.send(id, .calls(callee.interest))) }
@@ -79,10 +81,10 @@ extension SidecarCore {
         sendPortQuery(on: id, calledPorts: callee.interest, queryNumber: callee.held.question)
     }
 
-    /// Asks a callee instance for its current ports.
+    /// Asks an instance of the called workload for its current ports.
     ///
-    /// A sidecar of release 0.1.0 closes the session if it receives a numbered query, so it is sent a plain CALLS frame instead.
-    /// A peer that hasn't reported a trust bundle is treated as such a sidecar.
+    /// A sidecar of release 0.1.0 closes the session if it receives a query with a number. So such a sidecar gets a plain CALLS
+    /// frame (the list of wanted ports) instead. A peer counts as release 0.1.0 if it hasn't reported its trust bundle.
     ///
     /// - Parameter question: the query's number, or 0 if any reply is sufficient.
     mutating func sendPortQuery(
@@ -92,7 +94,8 @@ extension SidecarCore {
         effects.append(.send(id, isEarly ? .calls(interest) : .ask(interest, question)))
     }
 
-    /// Handles an instance's reply to the pending port query. The listeners must already have been updated for the new verdicts.
+    /// Handles an instance's reply to the pending query for its open ports. Before calling this, update this sidecar's listeners
+    /// to match the ports in the reply.
     mutating func handlePortQueryReply(
         queryNumber question: UInt64?, from id: LinkID, callee name: WorkloadName
     ) {
@@ -129,7 +132,8 @@ extension SidecarCore {
         if callees[name]?.held.asked.isEmpty == true { finishPortQuery(forCallee: name) }
     }
 
-    /// Releases the query's dials once all instances have replied or timed out, and starts the next query.
+    /// Resumes the connection attempts that waited for the current query for open ports, and starts the next query. Called once
+    /// all instances have replied or timed out.
     mutating func finishPortQuery(forCallee name: WorkloadName) {
         timers.remove(.question(name))
         for dial in callees[name]?.held.asked ?? [] { effects.append(.releaseDial(dial.id)) }
@@ -158,7 +162,7 @@ extension Limits {
     /// How long connection attempts stay paused if the callee doesn't answer a port query. Equals the time that a program may
     /// take to open its first port.
     static let portQueryTimeout = startTimeout
-    /// How long to wait for the second reply to a port query from a peer of an earlier release, which replies before and after
-    /// its port scan.
+    /// A sidecar of an earlier release replies twice to a query for its open ports: before and after scanning them. This is how
+    /// long to wait for the second reply.
     static let secondAnswerDuration = MonotonicTime.Duration.milliseconds(20)
 }

@@ -1,4 +1,4 @@
-// Port discovery: a workload configured with callers but no ports serves the ports its program listens on.
+// Port discovery. If a workload's config allows callers but lists no ports, the workload serves the ports that its program listens on.
 
 import Identity
 import Primitives
@@ -18,8 +18,8 @@ extension WorkloadConfiguration {
         }
         let named = listedServedPorts + listeners.map(\.port).filter(isInServedPortRange)
         guard serves.contains(.any) else { return Set(named).sorted() }
-        // Ports on 127.0.0.1 aren't served if the program also listens on an external address. They are never served for a
-        // program from an image, because such programs are written for containers.
+        // Don't discover ports on 127.0.0.1 if the program also listens on an external address. Never discover them for a program
+        // from an image, because such programs are written for containers.
         let isLocal = image.name.isEmpty && listeners.allSatisfy { $0.isLocal || $0.mayBeClient }
         let open = listeners.filter { $0.mayBeClient ? !$0.isLocal : $0.isLocal == isLocal }
         return Set(open.map(\.port) + named).sorted()
@@ -52,7 +52,8 @@ extension SidecarCore {
 
     /// Updates the served ports from a scan of the program's sockets.
     mutating func updateServedPorts(from listeners: [ProgramListeningSocket]) {
-        // Ignore scans while the program is being replaced, because it closes its ports but callers must keep waiting for them.
+        // Ignore port scans while the program is being replaced. The old program closes its ports, but callers must keep waiting
+        // for those ports.
         guard configuration.servesDetectedPorts, !isStopping, !isLeaving else { return }
         let since = portsAwaitedSince ?? now.monotonic
         portsAwaitedSince = since
@@ -74,14 +75,15 @@ extension SidecarCore {
         downPorts.formUnion(published.subtracting(found))
         downPorts.subtract(listeners.map(\.port))
         downPorts.formUnion(left)
-        // While waiting for the program's first port, send the verdicts (per-port access decisions) only if they have changed.
-        // Callers then keep waiting until the start timeout.
+        // Until the program opens its first port, tell callers which ports they may use only if that has changed. Without this
+        // message, callers keep waiting until the start timeout.
         if isChanged || !isAwaitingPorts { sendPortVerdictsToAllCallers() }
         schedulePortScan()
     }
 
-    /// Filters out short-lived UDP sockets, such as those of DNS lookups. A possible client socket is included once it has stayed
-    /// open long enough, or when a caller sends a port query because its datagram found no listener.
+    /// Filters out short-lived UDP sockets, such as those of DNS lookups. A socket that may be a client's is kept if it is
+    /// unconnected and has stayed open long enough. Such a socket is also kept when a caller asks for the open ports because its
+    /// datagram found no listener.
     private mutating func excludingClientSockets(_ listeners: [ProgramListeningSocket])
         -> [ProgramListeningSocket]
     {

@@ -24,7 +24,7 @@ extension SidecarCore {
             workload: nil)
     }
 
-    /// Records a query for a workload that `calls` doesn't list.
+    /// Records a refused DNS query for a workload that the config's `calls` doesn't list.
     mutating func recordRefusedWorkloadDNSQuery(for name: WorkloadName, query question: NameServiceQuery) {
         recordRefusedLookupOrConnection(
             name: MeshDNSNames.dnsName(name, namespace: configuration.workload.namespace),
@@ -82,7 +82,7 @@ extension SidecarCore {
         switch verdict.verdict {
         case .deny: return verdict.rule
         case .down: return RefusalAdvice.down
-        // The port has just been opened, or is about to be.
+        // The called workload allows this port, so its program has just opened the port or is about to.
         case .allow: return verdict.isStarting ? RefusalAdvice.down : RefusalAdvice.notReached
         }
     }

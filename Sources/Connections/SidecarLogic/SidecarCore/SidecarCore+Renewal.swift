@@ -128,8 +128,8 @@ extension SidecarCore {
         for id in links.keys.sorted() { sendTrustBundleSequenceNumber(on: id) }
     }
 
-    /// Sends the peer the sequence number of this sidecar's trust bundle. A dry run of a root rotation uses it to see which
-    /// bundle each sidecar has.
+    /// Sends the peer the sequence number of this sidecar's trust bundle (the list of trusted root keys). A dry run of a root key
+    /// rotation uses the number to see which bundle each sidecar has.
     mutating func sendTrustBundleSequenceNumber(on id: LinkID) {
         guard links[id]?.peer != nil, let number = credential?.bundle.sequence else { return }
         effects.append(.send(id, .bundle(number)))

@@ -45,11 +45,12 @@ struct TCPShutdownState: Sendable {
     var mayEnd = false
     /// The sequence number of a FIN from libslirp that is being withheld from the workload.
     var withheldEnd: UInt32?
-    /// The deadline for the sidecar to confirm the withheld FIN. Without a confirmation, the connection is then reset.
+    /// The deadline for the sidecar to confirm that the peer really sent the FIN that is being held back. If the deadline passes,
+    /// the connection is reset.
     var announcementDue: MonotonicTime?
     /// The side that has reset the connection, and the deadline for delivering its last bytes.
     var failure: (side: ConnectionSide, deadline: TransferStallTimeout)?
-    /// The outcome to report if the gate has closed the connection because the workload exited; otherwise nil.
+    /// The outcome to report if this packet filter has closed the connection because the workload exited; otherwise nil.
     var outcome: EgressFlowReport.CloseCause?
 }
 
@@ -103,9 +104,11 @@ extension StackPacketFilter {
 
     // MARK: From libslirp
 
-    /// Decides whether to drop a segment from libslirp, or to withhold its FIN. Returns nil if the segment passes unchanged.
+    /// Decides whether to drop a TCP segment from libslirp, or to hold back the segment's FIN. Returns nil if the segment passes
+    /// unchanged.
     ///
-    /// - Parameter isAtEnd: whether the socket has reached end of file, without a reset, after the given byte count (modulo 2³²).
+    /// - Parameter isAtEnd: returns whether libslirp's socket has reached end of file, without a reset, after the given number of
+    ///   bytes (modulo 2³²).
     mutating func filterSlirpSegmentForShutdown(
         _ segment: TCPSegment, _ packet: IPv4Packet, in frame: RawSpan, of flow: StackFlowKey,
         at now: MonotonicTime,
@@ -184,7 +187,7 @@ extension StackPacketFilter {
             stall: .seconds(0), limit: .seconds(0), at: now)
     }
 
-    /// Whether a reset is waiting for the connection's last bytes.
+    /// Returns whether one side has reset the connection, and the reset is being held back until the remaining data is delivered.
     package func isResetting(_ flow: StackFlowKey) -> Bool { closings[flow]?.failure != nil }
 
     /// Returns whether the connection has a deadline. If so, `advanceConnectionShutdown` must be called even without socket events, and
@@ -212,8 +215,8 @@ extension StackPacketFilter {
         }
         switch closing.failure?.side {
         case .workload?:
-            // Don't wait for unread bytes on a mesh connection, because the sidecar can still read them after the Unix socket is
-            // closed.
+            // On a connection within the mesh, don't wait for the sidecar to read the remaining bytes. The sidecar can still read
+            // them after libslirp has closed its Unix socket.
             let left: Int = meshRange.contains(flow.destination.address) ? 0 : queues.unacknowledged
             let isLate: Bool =
                 closings[flow]?.failure?.deadline.checkExpiry(remainingWork: queues.unacknowledged, at: now)

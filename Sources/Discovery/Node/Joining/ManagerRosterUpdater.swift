@@ -19,7 +19,8 @@ import Transport
 import Workloads
 
 struct ManagerRosterUpdater {
-    /// A root that a neighbour has offered, with the certificate of that host's issuer.
+    /// A root certificate that another host has offered in order to become a manager, together with the certificate of that
+    /// host's own certificate authority.
     struct OfferedRoot {
         let root: Certificate
         let issuer: Certificate
@@ -28,15 +29,16 @@ struct ManagerRosterUpdater {
     private let paths: MeshPaths
     /// The roots that other hosts have offered, keyed by host name.
     private(set) var offers: [String: OfferedRoot] = [:]
-    /// The confirmation codes of the manager takeovers that an operator has confirmed on this host.
+    /// The codes that an operator has confirmed on this host. Each code approves a statement in which a standby host makes itself
+    /// a manager.
     private var confirmed: Set<String> = []
 
     init(paths: MeshPaths) { self.paths = paths }
 
     // MARK: This host's root
 
-    /// Returns a signed request that offers this host's root to the managers. Returns nil if this host is already a manager or
-    /// may not run all workloads, or if the domain's root is offline.
+    /// Returns a signed request that asks the managers to accept this host's root key. Returns nil if this host is already a
+    /// manager or may not run all workloads, or if the domain's root key is kept offline.
     func signedRootOffer(of domain: IssuerKeyMaterial) throws -> [UInt8]? {
         guard domain.activeRoot == nil, domain.bundle.isLocal,
             domain.issuerCertificate.names.contains(.everything)
@@ -48,8 +50,8 @@ struct ManagerRosterUpdater {
         ).signed(by: key, hostIssuer: domain.issuerKey)
     }
 
-    /// Adds a statement that admits this host's own root, if the manager roster has statements but none for that root. The
-    /// domain's first host is in this situation after a root rotation.
+    /// Adds a signed statement that admits this host's own root key, if the trust bundle has statements about managers but none
+    /// for that key. That happens to the domain's first host after a root key rotation.
     func addOwnRootStatementIfNeeded(_ domain: IssuerKeyMaterial) throws {
         guard !domain.bundle.roster.statements.isEmpty,
             let own = try ownRootAdmissionIfMissing(domain: domain)
@@ -59,8 +61,8 @@ struct ManagerRosterUpdater {
         try addToTrustBundle([own], isSignedByThisHost: true)
     }
 
-    /// Returns a statement in which the domain's first host admits its own root, so that another manager can remove that root.
-    /// Returns nil if such a statement exists, or if this host holds no active root of the trust bundle.
+    /// Returns a signed statement in which the domain's first host admits its own root key. Another manager needs that statement
+    /// to remove the key. Returns nil if the statement exists already, or if this host holds no active root key.
     private func ownRootAdmissionIfMissing(domain: IssuerKeyMaterial) throws -> ManagerChangeStatement? {
         guard let key = domain.activeRoot,
             !domain.bundle.roster.managers.contains(where: { $0.root.signingKey == key.publicKey }),
@@ -136,9 +138,10 @@ struct ManagerRosterUpdater {
             isSignedByThisHost: true)
     }
 
-    /// Signs the removal of `roots`, given as key IDs. The statements that these roots have signed so far stay valid.
+    /// Signs the removal of the root keys whose IDs are in `roots`. The statements about managers that those keys have signed so
+    /// far stay valid.
     ///
-    /// - Parameter keys: key IDs. Certificates that the removed roots have issued for these keys also stay valid.
+    /// - Parameter keys: the IDs of other keys. Certificates that the removed roots have issued for these keys also stay valid.
     func signRootRemovals(
         rootKeyIDs roots: [[UInt8]], of name: String, keepingCertificatesOf keys: [[UInt8]],
         domain: IssuerKeyMaterial
@@ -153,8 +156,8 @@ struct ManagerRosterUpdater {
                 !roster.isRootRemoved(id)
             else { return nil }
             let signed = roster.statements.filter { $0.signer == id }.map(\.id)
-            // The root of a standby (a possible future manager) has signed no certificates, so its removal needs no list of keys
-            // that stay valid.
+            // An inactive root key belongs to a possible future manager, and has signed no certificates. So its removal needs no
+            // list of keys that stay valid.
             let kept = roster.isRootActive(id) ? Set(keys + signed) : []
             guard kept.count <= Limits.managerKeptMaximum else { throw JoinRefusal.rosterFull }
             return try ManagerChangeStatement(
@@ -187,9 +190,9 @@ struct ManagerRosterUpdater {
             kind, root: root, host: issuer.hostName ?? "", hostKeyID: issuer.signingKey.keyID, signedBy: key)
     }
 
-    /// Adds statements to the trust bundle on disk.
+    /// Adds signed statements about managers to the trust bundle on disk.
     ///
-    /// - Parameter isOwn: whether this host signed them, in which case it is an error if any can't be added.
+    /// - Parameter isOwn: whether this host signed the statements. If so, this throws unless all of them can be added.
     private func addToTrustBundle(
         _ statements: [ManagerChangeStatement], isSignedByThisHost isOwn: Bool = false,
         acceptsTakeover accepts: (ManagerChangeStatement, ManagerRoster) -> Bool = { _, _ in true }

@@ -1,4 +1,5 @@
-// Connections from guest containers. They are in `links`, but never in `established`, which contains only hosts.
+// Connections from guests: containers that joined the domain without being hosts. These connections are in `links`, but never in
+// `established`, which contains only hosts.
 
 import Identity
 import Logging
@@ -23,7 +24,8 @@ extension NeighbourConnections {
         relays.removeNeighbour(link.neighbour)
     }
 
-    /// Updates the guest-related state. Called with each new credential of this node.
+    /// Handles a new credential of this node. A host loads and shares the tokens with which containers join. A container that
+    /// joined with such a token reconnects if its token or signing root has changed.
     func updateGuestHandling(forOwnCredential credential: Credential) {
         guard let issuer = credential.chain.first, issuer.isGuest else {
             return guestTokens.loadAndShareTokens(
@@ -36,8 +38,8 @@ extension NeighbourConnections {
         }
     }
 
-    /// Returns whether the guest's current certificate differs from the certificate `issuer` in the root that signed it or in its
-    /// guest token.
+    /// Returns whether this container's current certificate has a different signing root than the earlier certificate `issuer`,
+    /// or was obtained with a different token.
     func hasGuestRootOrTokenChanged(since issuer: Certificate?) -> Bool {
         guard let issuer, let guestIssuer else { return false }
         return issuer.issuerKeyID != guestIssuer.issuerKeyID
@@ -49,8 +51,8 @@ extension NeighbourConnections {
     ) {
         switch message {
         case .guest(.token(let message)): guestTokens.handle(message, from: neighbour)
-        // Offer the guest tokens again after the neighbour's trust bundle changes. The neighbour may have refused the tokens of a
-        // manager that it didn't know yet.
+        // When the neighbour's trust bundle changes, offer it the tokens for joining containers again. The neighbour may have
+        // refused tokens from a manager that it didn't know yet.
         case .trust: guestTokens.offerActiveTokens(to: neighbour)
         default: break
         }
@@ -62,8 +64,8 @@ extension NeighbourConnections {
         let managers: Set<[UInt8]> = Set(delegate.bundle?.roster.managers.map(\.hostKeyID) ?? [])
         return established.filter { neighbour in
             guard let link = links[neighbour], let host = link.session.peer?.issuerKeyID else { return false }
-            // If the list of managers is empty, try all neighbours. No manager statement names the domain's first host while that
-            // host is the only manager.
+            // If the list of managers is empty, try all neighbours. The list is empty while the domain's first host is the only
+            // manager, because no signed statement names that host yet.
             return (managers.isEmpty || managers.contains(host)) && !delegate.isPeerRemovedFromDomain(link)
         }
     }

@@ -46,8 +46,8 @@ package enum StoredPolicyReader {
         return CompiledPolicy(document, head: first.head)
     }
 
-    /// Returns the IDs of the revoked issuer, operator and policy keys. An unreadable policy file is skipped, because whoever
-    /// receives something signed on this host checks it against their own policy.
+    /// Returns the IDs of the revoked keys of hosts' certificate authorities, policy signers and operators. An unreadable policy
+    /// file is skipped, because anything signed on this host is also checked against its receiver's own policy.
     package static func revokedKeyIDs(_ paths: MeshPaths) -> Set<[UInt8]> {
         paths.policyFiles.compactMap { path -> SignedPolicy? in
             guard FileStatus(path) != nil,

@@ -11,11 +11,11 @@ import Workloads
 extension DomainHosts {
     package struct OrderBatchEntry {
         package let subject: PlacementOrder.DeploymentAction
-        /// The deployment order that this entry expects to replace; nil if the workload is expected to have none.
+        /// The workload's current deployment, which this entry expects to replace. Nil if the workload is expected to have none.
         package let expected: PlacementOrder.DeploymentAction?
-        /// The deployment order to fall back to if the new version fails during its trial period.
+        /// The deployment to restore automatically if the new version fails before it has proved stable.
         package var fallback: PlacementOrder.DeploymentAction?
-        /// The signed deployment order that `mesh rollback` should return to.
+        /// The previous deployment order in signed, encoded form. `mesh rollback` returns to this deployment.
         package var former: [UInt8]?
         /// This and the following fields are copied into the `PlacementOrder`, which documents them.
         package var stopTimeout: MonotonicTime.Duration?
@@ -41,16 +41,16 @@ extension DomainHosts {
         return PlacementOrder(accepted: bytes)
     }
 
-    /// Returns the timestamp that a batch of these deployment orders would get. If two concurrent batches name the same
-    /// workloads, the batch with the later timestamp wins for all of them.
+    /// Returns the timestamp that these deployments would get if they were submitted as one batch. If two concurrent batches name
+    /// the same workloads, the batch with the later timestamp wins for all of those workloads.
     package func timestampForNextBatch(of subjects: [PlacementOrder.DeploymentAction]) -> WallTime {
         subjects.map { makeDeploymentOrder(for: $0).issuedAt }.max() ?? WallTime.current()
     }
 
-    /// Submits a batch of orders.
+    /// Submits several deployment orders as one atomic batch.
     ///
-    /// - Parameter given: a timestamp that was chosen in advance; nil for `timestampForNextBatch`.
-    /// - Returns: false, with nothing changed, if a current order differs from the one that its entry expects.
+    /// - Parameter given: a timestamp that was chosen in advance; nil to use `timestampForNextBatch`.
+    /// - Returns: false, with nothing changed, if a workload's current order isn't the one that its entry expects to replace.
     package func submitBatch(_ entries: [OrderBatchEntry], at given: WallTime? = nil) throws(CommandError)
         -> Bool
     {

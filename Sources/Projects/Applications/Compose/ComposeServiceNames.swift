@@ -11,8 +11,8 @@ struct ComposeServiceNames {
         let accept: WorkloadConfiguration.InboundAccessRule
         /// The service's name in the file, in lower case.
         let key: String
-        /// The service's name in the compose file, as an alias. Nil if that name is invalid, or matches the workload's name. A
-        /// matching name needs no alias, because the workload's name already resolves in any letter case and with `_` for `-`.
+        /// The service's name in the compose file, as a DNS alias for its workload. Nil if the name is invalid, or needs no alias
+        /// because it matches the workload's name. A workload's name resolves in any letter case, and with `_` in place of `-`.
         let ownName: NameAlias?
         /// The service's other names: its `container_name` and `hostname`, which apply in every network, and its per-network aliases.
         let others: [(name: NameAlias, network: String?)]

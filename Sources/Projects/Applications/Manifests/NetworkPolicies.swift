@@ -113,8 +113,8 @@ struct NetworkPolicies {
         }
         return (
             found.map { .init(from: $0.from, ports: $0.ports?.sorted() ?? []) },
-            // If the policies allow no port yet, list the workload's declared ports as served anyway. A changed policy can then
-            // open these ports while the program runs.
+            // If the network policies allow no port yet, still list the workload's declared ports as served. A later policy
+            // change can then open these ports without restarting the program.
             served.map { ($0.isEmpty ? member.dialablePorts : $0).sorted() } ?? [.any]
         )
     }

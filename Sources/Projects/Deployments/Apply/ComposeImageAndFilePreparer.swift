@@ -38,7 +38,7 @@ package struct ComposeImageAndFilePreparer {
         throws(CommandError)
     {
         if !isFresh { fetchCurrentlyDeployedImages(of: workloads) }
-        // With `--pull`, skip workloads whose config names an image, because the loop below fetches that image anyway.
+        // With `--pull`, don't pull here for workloads whose config names an image, because the loop below fetches that image anyway.
         let followed = workloads.filter { !isFresh || $0.configuration.image.name.isEmpty }
         ImageStore(paths: paths).pullAgain(followed.flatMap { $0.compose?.followedImages ?? [] })
         let services = workloads.compactMap(\.compose).flatMap(\.services)

@@ -38,7 +38,7 @@ package struct SentProjectMetadata: Sendable {
 
     package var name: String
     var namespace: String
-    /// The command's arguments, for `receive-project`.
+    /// The arguments of the user's command, which `receive-project` gets on the remote host.
     package var words: [String]
     /// The files specified on the command line, relative to the project's directory.
     package var named = CommandLineFilePaths(files: [], composeFiles: [], envFiles: [])
@@ -51,8 +51,8 @@ package struct SentProjectMetadata: Sendable {
     /// The paths of read-only bind mounts and secrets that weren't sent, because the sender lacks or omits them. The paths are
     /// relative to the project's root on the remote host. The receiver keeps its existing files at these paths.
     var unsent: [String] = []
-    /// The sender's uid, or nil if a service runs as that uid. If the receiving user isn't root, that user becomes the owner of
-    /// the files that have this uid.
+    /// The uid of the sending user, or nil if a service runs as that uid. Files with this uid become the receiving user's, unless
+    /// the receiving user is root.
     var ownUser: UInt32?
     /// The project's identity. Nil if the sender runs an earlier release, or if the files aren't a compose project.
     var identity: ComposeProjectIdentity?

@@ -5,8 +5,7 @@ import Orders
 import Workloads
 
 struct ProjectDirectoryArchiver {
-    /// Maps an archive's digest to the workloads for which the archive is new, because their current deployment orders don't
-    /// refer to it.
+    /// Maps each archive's digest to the workloads that will use the archive, but whose current deployments don't refer to it yet.
     private(set) var new: [String: [WorkloadName]] = [:]
     private var stored: Set<String> = []
     private let draft: ChangePlanBuilder
@@ -34,8 +33,8 @@ struct ProjectDirectoryArchiver {
         let relative = String(path.dropFirst(spec.directory.count + 1))
         let former: ArchivedProjectDirectory? = current?.relativePath == relative ? current : nil
         let archive: DirectoryArchiveSummary? = draft.queryArchive(of: path)
-        // If the directory is missing or empty in this checkout of the project, keep the previously applied files, because a
-        // second checkout may simply be incomplete.
+        // If the directory is missing or empty, keep the files that were deployed before, because a second checkout of the
+        // project may simply be incomplete. The exception is an empty directory at the same host and path as before.
         guard let archive, !archive.isEmpty || former?.host == here && former?.path == path else {
             if former != nil {
                 draft.plan.notes.append(
@@ -46,8 +45,8 @@ struct ProjectDirectoryArchiver {
         }
         let digest: String = archive.digest
         if stored.insert(digest).inserted { draft.add(.storeDirectory(path, digest: digest)) }
-        // If the files are identical to those applied from another checkout, keep the reference to that checkout, unless that
-        // checkout has moved.
+        // If identical files were deployed from another checkout of the project, keep referring to that checkout. The exception
+        // is a checkout on this host whose path no longer exists.
         if let former, former.digest == digest, former.host != here || draft.exists(former.path) {
             return former
         }

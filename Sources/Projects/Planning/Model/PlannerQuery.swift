@@ -1,4 +1,5 @@
-// The planner's queries for facts that are too expensive to gather in advance. Answering a query has no side effects.
+// Queries with which the deployment planner asks for facts that are too expensive to gather in advance. Answering a query has no
+// side effects.
 
 import AgentLogic
 import Identity
@@ -10,48 +11,54 @@ import Workloads
 package enum PlannerQuery: Hashable {
     /// Whether a path is missing, an empty directory, or has content; answered by `path`.
     case path(String)
-    /// The other hosts that have each of these paths; answered by `pathOwners`.
+    /// Asks which other hosts have each of these paths. The result is `PlannerQueryResult.pathOwners`.
     case pathOwners([String])
-    /// The markers that identify a path or its parent directories as a volume; answered by `PlannerQueryResult.marks`.
+    /// Asks for the markers that show that this path, or a parent directory, has been used as a volume. The result is
+    /// `PlannerQueryResult.marks`.
     case marks(String)
-    /// The user's edits in a bind mount's directory that haven't been delivered to the mount's volume yet; answered by
-    /// `PlannerQueryResult.edits`.
+    /// Asks which edits the user has made in a bind mount's directory that haven't reached the volume with the mount's data yet.
+    /// The result is `PlannerQueryResult.edits`.
     case edits(BindMountWithDataElsewhere)
-    /// A regular file that can be embedded in a deployment order, unless a symbolic link points outside `confinement`; answered
-    /// by `files`.
+    /// Reads a regular file so that it can be sent inside a deployment. The file isn't read if a symbolic link leads outside the
+    /// directory `confinement`. The result is `PlannerQueryResult.files`.
     case file(String, confinement: String?)
-    /// The files of a volume on this host, as `NAMESPACE/NAME`; answered by `files`.
+    /// Reads the files of the volume `NAMESPACE/NAME` on this host. The result is `PlannerQueryResult.files`.
     case storedVolume(String)
-    /// The files that the project is about to write into a volume; answered by `files`.
+    /// Asks for the files that the project is about to write into the named volume. The result is `PlannerQueryResult.files`.
     case generatedVolume(String)
-    /// Whether this host has a volume; answered by `flag`.
+    /// Asks whether this host has the named volume. The result is `PlannerQueryResult.flag`.
     case hasVolume(String)
-    /// The directory of the user's in which this host last kept the given bind mount volume; answered by `PlannerQueryResult.text`.
+    /// Asks in which of the user's directories this host last kept the data of the named bind mount volume. The result is
+    /// `PlannerQueryResult.text`.
     case bindDirectory(String)
     /// The archive of a directory; answered by `archive`, with nil if the directory is missing.
     case archive(of: String)
-    /// A path with its symbolic links resolved; answered by `text`.
+    /// Resolves the symbolic links in a path. The result is `PlannerQueryResult.text`.
     case realPath(String)
-    /// The backup key with this id, if this host has stored it for the volume; answered by `text`.
+    /// Asks for the backup encryption key with this id, if this host has stored it for the volume. The result is
+    /// `PlannerQueryResult.text`.
     case backupKey(id: String, volume: String)
-    /// The backup key that this host stored most recently for one of these volumes; answered by `text`.
+    /// Asks for the backup encryption key that this host stored most recently for any of these volumes. The result is
+    /// `PlannerQueryResult.text`.
     case lastBackupKey([String])
-    /// The workload's previous deployment order; answered by `order`.
+    /// Asks for the workload's previous deployment. The result is `PlannerQueryResult.order`.
     case formerOrder(WorkloadName, DeploymentOrderScope)
-    /// The result of compiling a config's text; answered by `PlannerQueryResult.configuration`. Needed for specs from the first releases,
-    /// which stored only the text.
+    /// Compiles a config's text. Needed for workloads deployed by the first releases, which stored only the text. The result is
+    /// `PlannerQueryResult.configuration`.
     case configuration(text: [UInt8], source: String)
-    /// Whether the image store has the image with this digest; answered by `flag`.
+    /// Asks whether this host's image store has the image with this digest. The result is `PlannerQueryResult.flag`.
     case hasImage(ContainerImageName, digest: String)
-    /// Whether a program that has just started keeps running; answered by `flag` within seconds.
+    /// Waits up to a few seconds to see whether a program that has just started keeps running. The result is `PlannerQueryResult.flag`.
     case lasts(WorkloadName, DeploymentOrderScope)
-    /// Whether this host is in contact with enough other hosts to know the domain's workloads; answered by `flag`.
+    /// Asks whether this host is in contact with enough other hosts to know which workloads are deployed. The result is
+    /// `PlannerQueryResult.flag`.
     case knowsDomain
-    /// Advice on how to get a new manager host, if none is left; answered by `text`.
+    /// Asks for advice on how to make another host a manager when no manager is reachable. The result is `PlannerQueryResult.text`.
     case managerAdvice
-    /// The one-off runs of a namespace; answered by `runs`.
+    /// Asks for the one-off runs of a project's services, on all hosts. The result is `PlannerQueryResult.runs`.
     case runs(namespace: String)
-    /// The volumes in the workload's volume group on which no program may start; answered by `PlannerQueryResult.holds`.
+    /// Asks which volumes are blocked, so that no program may start on them. Covers the workload's volumes and those that move
+    /// together with them. The result is `PlannerQueryResult.holds`.
     case holds(WorkloadName, DeploymentOrderScope)
     case addressBook
     case policy
@@ -67,7 +74,7 @@ package enum PathContentState: Hashable {
 package struct HostsByPath {
     /// The hosts that have each path.
     package var hosts: [String: [String]] = [:]
-    /// Whether some host hasn't answered.
+    /// Whether some host hasn't said which of the paths it has.
     package var hasUnknown: Bool = false
 
     package init() {}
@@ -102,6 +109,6 @@ package indirect enum PlannerQueryResult {
 }
 
 extension Limits {
-    /// The maximum total size of the files embedded in one deployment order.
+    /// The maximum total size of the files that are sent inside one workload's deployment.
     package static let carriedBytesMaximum: Int = 1 << 20
 }

@@ -1,13 +1,13 @@
-// The parts of a lease that a host stores, sends and shows in its status.
+// The data that a host stores, sends and reports about a failover lease: the expiring permission to run a service on its volumes.
 
 import Primitives
 import Workloads
 
-/// A term (period of ownership) of a failover lease. A term consists of the home host that holds the lease, and the epoch of the
-/// deployment order that made that host the home.
+/// A period during which one host owns a failover lease. A term consists of that host, which stores the service's volumes, and an
+/// epoch: a counter that increases each time a deployment assigns the volumes to a new host.
 package struct LeaseTerm: Hashable, Sendable {
     package var epoch: UInt64
-    /// The name of the host that holds the lease, or empty before the first term.
+    /// The name of the host that owns the failover lease, or empty if no host has owned it yet.
     package var holder: String
 
     package init(epoch: UInt64, holder: String) {
@@ -17,19 +17,20 @@ package struct LeaseTerm: Hashable, Sendable {
 
     package static let none = LeaseTerm(epoch: 0, holder: "")
 
-    /// Returns whether `other` is this lease term, or is allowed to follow it.
+    /// Returns whether `other` is the same period of lease ownership as this one, or is allowed to come after this one.
     package func equalsOrMayPrecede(_ other: LeaseTerm) -> Bool {
         holder.isEmpty || other.epoch > epoch || other == self
     }
 }
 
-/// The hosts whose majority grants a lease.
+/// The hosts that vote on a failover lease. A majority of these hosts grants the lease.
 package struct LeaseVoters: Hashable, Sendable {
     /// The names of the voting hosts, sorted.
     package var hosts: [String]
-    /// The last lease term that these voters have confirmed. The host that holds that term has the newest data.
+    /// The last period of lease ownership that the voting hosts have confirmed. The host that owns the lease in that period has
+    /// the newest data.
     package var term = LeaseTerm.none
-    /// A number that increases with each change of the voters.
+    /// A number that increases each time the set of voting hosts changes.
     package var version: UInt64 = 0
 
     package func isNewer(than other: LeaseVoters) -> Bool {
@@ -37,10 +38,10 @@ package struct LeaseVoters: Hashable, Sendable {
     }
 }
 
-/// A host's durable state of one lease.
+/// The state that a host keeps on disk for one failover lease.
 package struct DurableLeaseState: Hashable, Sendable {
     package let origin: TakeoverLeaseID
-    /// The last lease term (holder and epoch) that this host has voted for.
+    /// The last period of lease ownership that this host has voted for.
     package var promise = LeaseTerm.none
     package var voters: LeaseVoters
 
@@ -49,7 +50,7 @@ package struct DurableLeaseState: Hashable, Sendable {
         voters = LeaseVoters(hosts: [origin.host])
     }
 
-    /// Returns whether this host may ever vote for `term`.
+    /// Returns whether this host may ever vote for `term`, a period in which one host owns the lease.
     package func mayVoteForTerm(_ term: LeaseTerm) -> Bool {
         promise.equalsOrMayPrecede(term) && voters.term.equalsOrMayPrecede(term)
     }
@@ -59,7 +60,8 @@ package struct LeaseStatus: Hashable, Sendable {
     package var record: DurableLeaseState
     /// Whether this host holds the lease.
     package var isHeld = false
-    /// The lease term that has lapsed, if any: this host hasn't heard from the term's holder for `Limits.leaseWaitDuration`.
+    /// The period of lease ownership that has lapsed, if any. A period lapses when this host hasn't heard from the lease's owner
+    /// for `Limits.leaseWaitDuration`.
     package var lapsed: LeaseTerm?
 
     package init(_ record: DurableLeaseState) { self.record = record }
@@ -68,8 +70,8 @@ package struct LeaseStatus: Hashable, Sendable {
 package struct LeaseMessage: Hashable, Sendable {
     package enum Kind: UInt64, Sendable {
         case request = 0
-        /// A lease request from a home host that has been without its lease for a while. Unlike `request`, a late request doesn't
-        /// postpone a takeover by another host.
+        /// A lease request from the host that stores the volumes, after that host has been without its lease for a while. Unlike
+        /// `request`, this request doesn't postpone a failover to another host.
         case lateRequest = 1
         case grant = 2
         case refusal = 3
@@ -79,7 +81,7 @@ package struct LeaseMessage: Hashable, Sendable {
     package var sender: String
     package var origin: TakeoverLeaseID
     package var term: LeaseTerm
-    /// The newest set of voters that the sender knows.
+    /// The hosts that vote on the lease, in the newest version that the sender knows.
     package var voters: LeaseVoters
     /// An ID that distinguishes the lease holder's runner process from earlier runners on that host. Replies repeat this ID.
     package var run: UInt64

@@ -57,7 +57,7 @@ package final class MultiRecipientEncryptor {
     private var number: UInt64 = 0
     private var ciphers: [X25519PublicKey: ChaChaPoly] = [:]
 
-    /// Creates a sealer from a `seed` of 32 random bytes, which must not be used for any other `MultiRecipientEncryptor`.
+    /// Creates an encryptor from a `seed` of 32 random bytes. The seed must not be used for any other `MultiRecipientEncryptor`.
     package init(seed: [UInt8]) {
         self.seed = seed
         pair = X25519KeyPair(secret: BLAKE2b.hash([], key: seed))

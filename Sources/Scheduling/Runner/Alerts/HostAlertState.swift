@@ -1,4 +1,5 @@
-// This host's copy of the alert settings and the alert ledger, their files, and the deliveries in progress.
+// This host's alert state: the settings, the list of incidents and their pending messages, the files that store both, and the
+// deliveries in progress.
 
 import Glibc
 import Placement
@@ -7,12 +8,13 @@ import SystemIO
 import Workloads
 
 struct HostAlertState {
-    /// The state of this host's deliveries to one receiver.
+    /// The state of this host's attempts to send alerts to one configured receiver.
     struct ReceiverDeliveryState {
         var running: (process: pid_t, message: AlertMessage)?
         var failures: UInt64 = 0
         var waitsUntil = MonotonicTime(nanoseconds: 0)
-        /// Whether the last attempt didn't reach the receiver, which suggests that this host may be the partitioned one.
+        /// Whether the last attempt to send an alert didn't reach the receiver. If so, this host may be the one that is cut off
+        /// from the network.
         var wasUnreachable = false
     }
 
@@ -21,7 +23,7 @@ struct HostAlertState {
     var status: AlertStatus
     /// Whether this host has changes that it hasn't yet published to the other managers.
     var isUnshared = true
-    /// The timestamp of the alert settings that each other manager has.
+    /// Maps each other manager host to the timestamp of its copy of the alert settings.
     private(set) var settingsTimes: [String: WallTime] = [:]
     var channels: [String: ReceiverDeliveryState] = [:]
     var view = DomainHealthMonitor()

@@ -15,8 +15,8 @@ extension Runner {
             requests.allSatisfy({ handleRequest($0, &client, token) })
         else {
             let wasWatcher: Bool = clients.disconnect(client, token)
-            // Record a change when a watching client or the `DomainStoreRelayProgram` disconnects. The host agent is a watching client, and
-            // the agent's exit raises no other event.
+            // Reset the idle timer when `DomainStoreRelayProgram`, or a client that watches the runner's state, disconnects. The
+            // host's agent process is such a client, and its exit raises no other event.
             if wasWatcher || relay.token == token { quiescence.resetIdleTimer(at: MonotonicTime.current()) }
             if relay.token == token {
                 relay.detach()
@@ -50,8 +50,8 @@ extension Runner {
                         fix: "try again later"))
         case .stage, .stageFormer:
             client.staged.append(request)
-            // Allow four staged deployment orders per workload: a current and a previous order, and two more for the workload's
-            // port relay.
+            // Limit the uncommitted deployment orders to four per workload: a current and a previous one, and two more for the
+            // extra workload that opens its ports on hosts of earlier releases.
             return client.staged.count <= 4 * Limits.managedWorkloadsMaximum && client.send(.done)
         default:
             history.attributeChangesToClient(socket: client.socket)

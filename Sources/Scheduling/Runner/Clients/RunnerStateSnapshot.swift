@@ -9,8 +9,8 @@ import Workloads
 
 /// The data from which the runner builds its responses. Durations are left out, because they change constantly.
 struct RunnerStateSnapshot: Equatable {
-    /// The state of one scope (this host or the domain). The values share storage with the placer's, so comparing unchanged
-    /// values is cheap.
+    /// The placement state of either this host's own workloads or the whole domain's. The values share copy-on-write storage with
+    /// the originals, so comparing unchanged values is cheap.
     struct PlacementScopeSnapshot: Equatable {
         let orders: [String: [UInt8]]
         let formerOrders: [String: [UInt8]]

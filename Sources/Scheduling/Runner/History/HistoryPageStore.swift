@@ -23,7 +23,7 @@ final class HistoryPageStore {
     private var savesAt = MonotonicTime(nanoseconds: 0)
     /// The numbers of the pages that may be missing or outdated in the shared store.
     private var unshared: Set<Int> = []
-    /// For each page in the shared store, the hash of the keys for which the page is encrypted.
+    /// Maps the number of each history page in the shared store to a hash of the public keys that the page is encrypted for.
     private var sealedFor: [Int: UInt64] = [:]
     private var sharesAt = MonotonicTime(nanoseconds: 0)
     private var absorbsUntil = MonotonicTime(nanoseconds: 0)
@@ -119,7 +119,8 @@ final class HistoryPageStore {
         _ = writePageFile(bytes, number: number, in: directory)
     }
 
-    /// Marks the pages that contain program output for sharing again, if they were encrypted for a different set of managers.
+    /// Marks history pages to be written to the shared store again, if they contain program output and weren't encrypted for
+    /// exactly `readers`, the managers' keys.
     func markPagesForReencryption(readerKeys readers: [X25519PublicKey]) {
         let hash = HistoryJournalPage.hash(ofReaderKeys: readers)
         for (number, entries) in journal.pages
@@ -128,7 +129,8 @@ final class HistoryPageStore {
         }
     }
 
-    /// Writes unshared pages to the shared store, a few at a time so that they don't delay deployment orders and heartbeats.
+    /// Writes the history pages that the shared store lacks or has in an old version. Only a few are written at a time, so that
+    /// they don't delay deployments and heartbeats.
     func writePagesToSharedStore(
         using placing: PlacementContext, encryptingFor readers: [X25519PublicKey], at now: MonotonicTime
     ) {

@@ -9,8 +9,8 @@ import Primitives
 import Workloads
 
 extension Runner {
-    /// Frees `slot` for a new version by moving the old instance to a spare slot, provided that the old instance may keep serving
-    /// while the new one starts.
+    /// Lets the old instance keep serving while a new version starts, if the two may run together. The old instance gets a spare
+    /// instance number, which frees `slot` for the new version.
     ///
     /// - Returns: true only for a rollback, in which the old instance is still running and was moved back into `slot`.
     func moveOldInstanceAsideOrRestoreIt(
@@ -52,21 +52,21 @@ extension Runner {
         guard [old, new].allSatisfy({ $0.mayRunTwice && !$0.writesToHostStorage(paths: paths) }) else {
             return false
         }
-        // A program that runs without an image may need exclusive use of any host file. In that case, run both versions together
-        // only if the availability budget allows no downtime.
+        // A program that runs without an image may need exclusive use of any host file. If the old version may have such a
+        // program, run both versions together only if the workload's availability budget allows no downtime.
         if old.imageNames.isEmpty || !old.programs.isEmpty {
             return new.placement.budget?.maximumUnavailable(of: 1) == 0
         }
-        // Require the two versions to have different images. With the same image, the new instance would take over the files that
-        // the old instance has changed.
+        // Run the two versions together only if their images differ. With the same image, the new instance would take over the
+        // files that the old instance has changed.
         let next = Set(new.imageNames.compactMap { new.storedImage($0, paths)?.digest ?? new.images[$0] })
         return old.imageNames.allSatisfy { name in
             old.storedImage(name, paths).map { !next.contains($0.digest) } ?? false
         }
     }
 
-    /// Moves an instance and its files to another slot number, without affecting its running program. Returns false if a config
-    /// reload is pending or the directory can't be renamed.
+    /// Gives an instance a different instance number and moves its files accordingly, without affecting its running program.
+    /// Returns false if a config reload is pending or the directory can't be renamed.
     private func renumberInstance(from slot: Slot, to other: Slot) -> Bool {
         let name = slot.workload
         guard !reloads.slots.contains(slot),

@@ -25,14 +25,15 @@ extension PlacementContext {
         if isShuttingDown { facts.duty = .drained }
         for name in ownNames { facts.obstacles[name] = "the host runs a local workload with the same name" }
         facts.details.own = ownNames.filter { !IdentityPattern.meshOwn.matches($0) }
-        // Report a volume as present on this host from the first start of its workload.
+        // As soon as a workload is due to run on this host, report its volumes as present here.
         for entry in supervisor.kept.values where entry.placement.scope == .domain && entry.isWanted {
             facts.volumes.formUnion(entry.spec.volumes)
         }
         let running = supervisor.kept.values.filter { $0.phase.process != nil }
         facts.details.volumeTimes = uses.lastUseTimes(
             of: facts.volumes, inUse: Set(running.flatMap(\.spec.volumes)))
-        // A new host reports its instances immediately, but makes no placement decisions until it has the other hosts' statuses.
+        // A new host reports its instances immediately, but doesn't decide where workloads run until it has received the other
+        // hosts' statuses.
         facts.isNewcomer = !hasSyncedDomainState(at: now)
         return facts
     }
@@ -90,8 +91,8 @@ extension PlacementContext {
         return certificate.contents.names.map(\.description)
     }
 
-    /// Copies this host's lineage records (the history of each volume's data) into the host status. Also tells `leases` which
-    /// volumes are blocked on this host, so that this host gives up the failover leases for those volumes.
+    /// Copies the history of each local volume's data into the status that this host reports. Also tells `leases` which volumes
+    /// are blocked from use here, so that this host gives up the failover leases for those volumes.
     func refreshVolumeLineages() {
         let lineages: [String: VolumeIdentityRecord] = VolumeLastUseTracker.readLineageRecords(paths)
         guard lineages != facts.details.lineages else { return }
@@ -101,8 +102,8 @@ extension PlacementContext {
         if held != leases.heldVolumes { (leases.heldVolumes, leases.isOutdated) = (held, true) }
     }
 
-    /// Returns the home hosts of each volume that `spec` uses but that doesn't pin the workload to a host. The home hosts come
-    /// from the deployment orders of other workloads that use the volume.
+    /// Some volumes of `spec` don't tie the workload to a host. For each such volume, returns the hosts that store it for other
+    /// workloads of the same namespace.
     func homeHostsOfUnpinnedVolumes(of spec: WorkloadSpec) -> [String: Set<String>] {
         let owners = works.values.filter {
             !$0.homeHost.isEmpty && $0.workload.namespace == spec.workload.namespace
@@ -118,7 +119,7 @@ extension PlacementContext {
         return homes
     }
 
-    /// Returns whether the order refers to a removed host that had the same name as this host.
+    /// Returns whether the deployment order is meant for a removed host that had the same name as this host.
     func refersToRemovedHostOfSameName(_ order: PlacementOrder) -> Bool {
         PlacementContext.issuerCertificate(paths).map {
             order.isForEarlierHostWithSameName(currentIssuerKeyID: $0.signingKey.keyID)
@@ -152,6 +153,6 @@ extension PlacementContext {
 }
 
 extension Limits {
-    /// How often a host checks for the programs and files that specs require.
+    /// How often a host checks that it has the programs and files that workloads need in order to run.
     static let obstacleDuration = MonotonicTime.Duration.seconds(10)
 }

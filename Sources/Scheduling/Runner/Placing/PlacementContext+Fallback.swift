@@ -13,7 +13,8 @@ import SystemIO
 import Workloads
 
 extension PlacementContext {
-    /// Recomputes a workload's rollback order after its current or previous deployment order has changed.
+    /// Recomputes the deployment to roll back to if a workload's new version fails. Call this after the workload's current or
+    /// previous deployment order has changed.
     func recomputeFallbackOrder(forKey key: String) {
         guard let order = orders[key]?.order, let name = order.spec?.workload else { return }
         fallbacks[name] = nil

@@ -43,8 +43,8 @@ package struct ConnectionEdge {
     package var open: Int { maximumOfCallerAndCallee(\.live) }
     /// The number of flows that were allowed but couldn't be opened.
     package var refused: Int { maximumOfCallerAndCallee(\.refused) }
-    /// The number of denials by a rule. Within the mesh, each decision counts once per session. For destinations outside the
-    /// mesh, each attempt counts.
+    /// The number of times that a rule denied a connection. Within the mesh, each decision counts once per session between two
+    /// sidecars. For destinations outside the mesh, each attempt counts.
     package var denied: Int { maximumOfCallerAndCallee(\.denied) }
     package var bytesToCallee: Int { maximumOfCallerAndCallee(\.toCallee) }
     package var bytesToCaller: Int { maximumOfCallerAndCallee(\.toCaller) }
@@ -130,8 +130,8 @@ package struct ConnectionEdgeTable {
         if time > edges[position].last { edges[position].last = time }
     }
 
-    /// Returns the index of the line's edge, adding the edge if needed. If the table is full, counts the line as omitted and
-    /// returns nil.
+    /// Returns the index of the table entry for this log line's caller, callee, port and protocol, adding the entry if needed. If
+    /// the table is full, counts the line as omitted and returns nil.
     private mutating func indexOfEdgeAddingIfNeeded(for line: FlowRecordLine) -> Int? {
         let isOutside = line.destination.isEmpty
         let destination = isOutside ? ConnectionEdgeTable.destinationHostRange(line) : line.destination
@@ -184,7 +184,7 @@ extension ConnectionEdgeTable {
         return .object(["edges": .list(list), "omitted": .number(omitted), "unreadable": .number(unreadable)])
     }
 
-    /// Merges one host's report into a table that is built from reports only.
+    /// Merges one host's report of its connections into this table. The table must be built from such reports only, not from log lines.
     package mutating func merge(report: JSON) {
         omitted = ConnectionEdgeTable.saturatingSum(omitted, report["omitted"].integer ?? 0)
         unreadable = ConnectionEdgeTable.saturatingSum(unreadable, report["unreadable"].integer ?? 0)

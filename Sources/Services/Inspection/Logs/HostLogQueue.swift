@@ -1,4 +1,4 @@
-// Buffers a host's lines for `DomainLogMerger`, and tracks where to resume after an interruption.
+// Buffers one host's log lines for `DomainLogMerger`, and tracks where to resume reading after an interruption.
 
 import HostSupport
 import Primitives
@@ -11,13 +11,13 @@ final class HostLogQueue {
     private var queue: ArraySlice<(line: OutputLine, origin: Int)> = []
     /// When the current batch of queued lines began to arrive, in monotonic milliseconds.
     private(set) var arrivedAt = 0
-    /// Whether the host may have more lines ready, because it hasn't yet reported a pause.
+    /// Whether the host may have more log lines ready, because it hasn't yet reported that it has sent everything written so far.
     var isBehind = true
     var isWritten = false
     var hasMissed = false
     /// Whether the host's failure was reported, and it hasn't responded since.
     var hasFailed = false
-    /// Maps the host's origin numbers to the numbers used across all hosts.
+    /// Maps the number that the host gave each log directory to that directory's number in the merged output of all hosts.
     var origins: [Int] = []
     /// The time of the newest line, and the number of lines with that time.
     private var newest: (time: [UInt8], count: Int)?
@@ -67,7 +67,7 @@ final class HostLogQueue {
         if newest == nil { newest = state["time"].text.map { (Array($0.utf8), 0) } }
     }
 
-    /// Returns the selection for a new call that resumes after the last received line.
+    /// Returns `selection`, adjusted so that a new request to the host continues after the last log line received.
     func prepareToResume(_ selection: LogSelection) -> LogSelection {
         origins = []
         guard let newest else { return selection }

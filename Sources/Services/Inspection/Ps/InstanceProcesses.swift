@@ -37,7 +37,7 @@ package enum InstanceProcesses {
             $0.process != 0 && names.contains($0.workload.description)
         }
         if let number = query.details["signal"].integer {
-            // A launcher passes the signals that it receives to its program.
+            // Send the signal to each instance's launcher process, which passes it on to the program.
             for instance in instances
             where kill(instance.process, Int32(clamping: number)) < 0 && errno != ESRCH {
                 throw CommandError(
@@ -58,7 +58,8 @@ package enum InstanceProcesses {
         while let process = pending.popLast() {
             guard process.name != "mesh-sidecar" else { continue }
             pending += children[process.id] ?? []
-            // Skip the launcher's direct children, which are its init process and its helpers, and any nested init of the launcher.
+            // Omit mesh's own processes: the launcher's direct children (its init process and helpers), and any nested init
+            // process that runs `mesh-launch`.
             if process.parent != instance.process, process.name != "init" || process.hasOwnExecutable {
                 found.append(process)
             }

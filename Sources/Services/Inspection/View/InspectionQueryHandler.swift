@@ -159,7 +159,8 @@ package struct InspectionQueryHandler {
 
     /// The number of bytes read from the end of each records file, which covers a few hundred records.
     private static let tailBytes = 1 << 18
-    /// The maximum number of other workloads' records files searched for calls to the named workload, newest first.
+    /// The maximum number of other workloads' flow log files to search for refused calls to the named workload. The newest files
+    /// are searched first.
     private static let callersMaximum = 64
 
     /// Returns each instance's status, configuration and leaf certificate, in the format that `FlowParticipant` reads.

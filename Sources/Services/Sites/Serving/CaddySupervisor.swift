@@ -36,7 +36,7 @@ struct CaddySupervisor {
     private static let youth = MonotonicTime.Duration.seconds(15)
 
     /// The environment entry that is set if Caddy's launcher can open and close ports while Caddy runs. An agent of release 0.2.0
-    /// treats the entry as a change and restarts Caddy. The sidecar of 0.2.0 needs that restart.
+    /// sees this entry as a change and restarts Caddy, which is the restart that a sidecar of 0.2.0 needs.
     private static let livePortsMark = "CADDY_PORTS=live"
 
     init(paths: MeshPaths) { self.paths = paths }
@@ -83,7 +83,8 @@ struct CaddySupervisor {
             startingSince = nil
             return
         }
-        // Leave the workload alone if the executable is missing, because a package upgrade may have removed it briefly.
+        // If Caddy's executable is missing, leave the Caddy workload as it is, because a package upgrade may have removed the
+        // file briefly.
         guard let caddy else { return }
         do {
             let configuration = cachedOrNewConfiguration(plan, store)
@@ -92,7 +93,8 @@ struct CaddySupervisor {
                 standing?.environment.contains(CaddySupervisor.livePortsMark) == false && held == ports
             let spec = caddySpec(plan, ports, caddy, configuration, hasLivePorts: !staysEarlier)
             let needsStart: Bool = standing?.environment != spec.environment
-            // Rewrite the config file after a failed launch too, because the old file may have caused the failure.
+            // Write Caddy's config file before a start. Also rewrite it after a failed launch, because the old file may have
+            // caused the failure.
             if needsStart || row?.state != .running && loaded?.process != 0 {
                 try writeStartupConfig(configuration)
                 loaded = (0, ports, nil)
@@ -216,7 +218,8 @@ struct CaddySupervisor {
         return configuration
     }
 
-    /// Writes Caddy's startup config file. The file omits HTTP/3, whose addresses depend on the running instance's datapath.
+    /// Writes Caddy's startup config file. The file omits HTTP/3, because the addresses for HTTP/3 depend on whether the running
+    /// instance's network uses veth or slirp.
     private func writeStartupConfig(_ configuration: CaddyConfiguration) throws {
         try PrivateDirectory.createWithParents(paths.sitesDirectory, inStateDirectoryOf: paths)
         mkdir(directory, 0o700)

@@ -26,8 +26,8 @@ extension ServiceDataDiscardRequest {
             ]))
     }
 
-    /// Decodes a request from another host. Only the services in `owners` are checked against that host's operator key, so data
-    /// outside those services' namespaces is rejected.
+    /// Decodes a request from another host. That host's permission is checked only for the services in `owners`. So a request is
+    /// rejected if it names data outside those services' namespaces.
     package init(_ query: HostToHostQuery) throws {
         func stringsInDetails(_ key: String) -> [String] { query.details[key].list.compactMap(\.text) }
         self.init(owners: try stringsInDetails("owners").map { try WorkloadName(argument: $0) })
@@ -43,7 +43,8 @@ extension ServiceDataDiscardRequest {
         guard areOwn, Set(owners).isSuperset(of: removedStates) else { throw HostMessage.unexpected }
     }
 
-    /// Removes or sets aside the selected data, and returns messages for the user. Throws if an owner is running.
+    /// Deletes the selected data or keeps it under another name, and returns messages for the user. Throws if a service in
+    /// `owners` is running.
     package func removeOrSetAsideLocalData(_ directories: MeshDirectories) throws -> [String] {
         let paths: MeshPaths = directories.paths
         let running: [ManagedWorkload] = try RunnerClient(paths)?.listInstances() ?? []

@@ -1,5 +1,5 @@
-// The last snapshot acknowledged by a host that stores a copy of the volumes. A former home host uses this snapshot to find the
-// volumes that haven't been written to since.
+// The last snapshot of some volumes that another host has confirmed receiving. After the volumes move to a new host, the old host
+// uses this snapshot to find the volumes that haven't been written to since.
 
 import Identity
 import Placement
@@ -14,8 +14,8 @@ struct AcknowledgedSnapshot {
         "\(directory)/sent-\(host)"
     }
 
-    /// Saves this snapshot's digest and its volumes' lineages. Errors are ignored, because a lost or outdated file only causes
-    /// more volumes to be set aside (kept under another name).
+    /// Saves this snapshot's digest, and the identity and history of each volume's data. Errors are ignored, because a lost or
+    /// outdated file only causes more volumes to be kept under another name.
     func saveAsAcknowledged(byHost host: String, in store: SnapshotStore) {
         try? FileBytes.replace(
             AcknowledgedSnapshot.acknowledgementFilePath(forHost: host, in: store.directory),
@@ -24,7 +24,7 @@ struct AcknowledgedSnapshot {
 }
 
 extension AcknowledgedSnapshot {
-    /// Returns nil unless the snapshot in `directory` is the one that `host` acknowledged.
+    /// Loads the snapshot that `host` last confirmed receiving. Returns nil unless that is the snapshot in `directory`.
     init?(to host: String, in directory: String) {
         guard
             let bytes = FileBytes.read(

@@ -33,7 +33,8 @@ package enum BindMountSourceDirectory {
         }
     }
 
-    /// Moves the data of the group's bind mounts that originated on this host back to their original paths.
+    /// Moves bind mount data from mesh's volumes back to the user's original paths. Covers the bind mounts of `group` whose data
+    /// started on this host.
     ///
     /// - Returns: a message for each bind mount that was moved or failed to move.
     package static func moveDataBackToOriginalPaths(of group: VolumeGroup, _ paths: MeshPaths) -> [String] {
@@ -51,9 +52,9 @@ package enum BindMountSourceDirectory {
         }
     }
 
-    /// Moves an unused volume's data to `path`, and renames any directory that is already there.
+    /// Moves a volume's data to `path`, and renames any directory that is already there. Throws if a program is using the volume.
     ///
-    /// - Returns: a message for the user, or nil if the volume is missing or is already a link.
+    /// - Returns: a message for the user, or nil if the volume's directory is missing or is already a symbolic link.
     package static func moveVolumeDataToUserPath(_ volume: ManagedVolume, to path: String, _ paths: MeshPaths)
         throws
         -> String?

@@ -5,8 +5,8 @@ import Primitives
 
 /// The position of the last log page that a copy has.
 struct PostgresLogPosition: Equatable {
-    /// Identifies the run of the PostgreSQL server (`PostgresControlData.identity`). Empty if the copy's files don't show a
-    /// running server.
+    /// Identifies one run of the PostgreSQL server (`PostgresControlData.identity`). Empty if the files in the volume's copy
+    /// don't show a running server.
     var identity: [UInt8] = []
     var page = 0
     /// The time of the copy's snapshot, in milliseconds since 1970.
@@ -32,18 +32,19 @@ struct PostgresWALPageBatch: Equatable {
     static let bytesMaximum = pagesMaximum * (PostgresLog.pageBytes + 8) + 1_024
 
     enum CatchUpStatus: UInt64 {
-        /// The pages contain everything that was committed before `time`.
+        /// The log pages in this batch contain everything that PostgreSQL committed before the batch's `time`.
         case complete
         /// More pages may remain to be sent.
         case partial
         /// The available log doesn't continue from the copy's position, because a segment was removed or the server was restarted.
         case gap
-        /// The log alone can't bring the copy up to date, because no server is running or files outside the cluster have changed.
+        /// The write-ahead log alone can't update the volume's copy. For example, no PostgreSQL server is running, or files
+        /// outside its data directory have changed.
         case unusable
     }
 
     var outcome: CatchUpStatus
-    /// The log position at which this batch starts, as the copy's host requested it.
+    /// The position in the write-ahead log at which this batch starts, as requested by the host that stores the volume's copy.
     var start = PostgresLogPosition()
     /// The time at which the batch was read, in milliseconds since 1970.
     var time: UInt64 = 0

@@ -13,7 +13,8 @@ import Workloads
 package struct PostgresWALSender {
     private static let busySeconds: UInt32 = 1
     private static let idleSeconds: UInt32 = 2
-    /// The minimum interval between snapshots taken to close a gap in the log. Each snapshot pauses the server.
+    /// The minimum interval between the volume snapshots that are taken when the write-ahead log has a gap. Each snapshot pauses
+    /// the PostgreSQL server.
     private static let snapshotMilliseconds = 10_000
     private static let checkMilliseconds = 15_000
 
@@ -29,8 +30,8 @@ package struct PostgresWALSender {
         self.paths = paths
     }
 
-    /// Returns a PostgreSQL process that writes to the group's volumes. Returns nil if there is none, or if several parts of the
-    /// group run PostgreSQL.
+    /// Returns a PostgreSQL process that writes to the volumes of `group`. Returns nil if there is none, or if PostgreSQL runs in
+    /// several sets of the group's services that share no volume.
     package static func serverProcess(of group: VolumeGroup, _ paths: MeshPaths) -> pid_t? {
         let first: pid_t? = VolumeWriterProcesses(of: group.volumes, in: paths).programProcessIDs().first(
             where: isPostgresProcess)
@@ -38,8 +39,8 @@ package struct PostgresWALSender {
             ? nil : first
     }
 
-    /// Among the subgroups of `group` that share volumes (`parts`), returns the one that runs PostgreSQL. Returns nil unless
-    /// exactly one subgroup does, because a volume copy follows only one write-ahead log.
+    /// Splits `group` into sets of services that share volumes, and returns the set that runs PostgreSQL. Returns nil unless
+    /// exactly one set does, because a copy of the volumes follows only one write-ahead log.
     private static func subgroupRunningPostgres(in group: VolumeGroup, _ paths: MeshPaths) -> VolumeGroup? {
         let found: [VolumeGroup] = group.parts.filter {
             VolumeWriterProcesses(of: $0.volumes, in: paths).programProcessIDs().contains(
@@ -53,7 +54,8 @@ package struct PostgresWALSender {
         return ["postgres\n", "postmaster\n"].contains { name.elementsEqual($0.utf8) }
     }
 
-    /// Streams the log. A failure is stored in the volumes' records until the next snapshot is copied.
+    /// Streams the write-ahead log to `host`. A failure is noted in each volume's `VolumeRecord`, and stays there until the next
+    /// snapshot is copied.
     package func run() throws {
         do { try CommandError.withHostPrefix(host, streamWALToHost) } catch {
             guard PostgresWALSender.isPostgresProcess(server) else { return }
@@ -89,7 +91,8 @@ package struct PostgresWALSender {
                 guard let (group, view) = try currentStateIfStillNeeded() else { return }
                 checksAt = MonotonicTime.millisecondsExcludingSuspend() + PostgresWALSender.checkMilliseconds
                 if needsSnapshot {
-                    // Ignore errors, because `VolumeCopySender` itself stores a failure in each volume's `VolumeRecord`.
+                    // Take a snapshot and copy it. Ignore errors, because `VolumeCopySender` itself notes a failure in each
+                    // volume's `VolumeRecord`.
                     _ = try? VolumeCopySender.updateCopiesAndRecordOutcome(group, in: view, tries: 1, paths)
                     snapshotAt =
                         MonotonicTime.millisecondsExcludingSuspend() + PostgresWALSender.snapshotMilliseconds

@@ -110,7 +110,7 @@ package struct ProjectArchiveTransfer {
                 \.appliedSource?.digest))
         let missing: Set<String> = try fetchArchives(
             Set(specs.flatMap(\.archiveDigests)).subtracting(foreign))
-        // Fail only if a current deployment order lacks an archive, because nothing waits for the archives of previous orders.
+        // Fail only if a current deployment needs a missing archive. Nothing waits for the archives of previous deployments.
         guard let digest = missing.intersection(standing).min() else { return }
         throw CommandError(
             "no reachable host provided the project files \(digest.prefix(12))",
@@ -141,11 +141,11 @@ package struct ProjectArchiveTransfer {
 
     // MARK: Pushing archives for `mesh apply`
 
-    /// Sends archives to the hosts that are authorized to have them.
+    /// Sends archives of project files to the hosts that are authorized to have them.
     ///
     /// - Parameters:
-    ///   - archives: the workloads that use each archive, by digest.
-    ///   - isForManagers: whether to stop after the first successful host that may operate all the workloads.
+    ///   - archives: maps each archive's digest to the workloads that use the archive.
+    ///   - isForManagers: whether to try only hosts that may operate all these workloads, and stop after the first success.
     /// - Returns: an error message for each failed transfer, or no messages if `isForManagers` is set and one transfer succeeded.
     package func pushArchivesToAuthorizedHosts(
         _ archives: [String: [WorkloadName]], toOneManagerOnly isForManagers: Bool

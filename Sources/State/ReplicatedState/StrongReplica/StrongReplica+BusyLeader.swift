@@ -10,8 +10,8 @@ struct BusyLeaderState {
     let node: RaftNodeID
     /// The time from which requests are answered BUSY.
     var refusesAt: MonotonicTime
-    /// The time at which the leader no longer counts as busy. Each busy notice is valid for only a second, because the notice
-    /// that the script has ended may be lost.
+    /// When this follower stops treating the leader as busy with a script. Each of the leader's busy notices is valid for only a
+    /// second, because the notice that the script has ended may be lost.
     var endsAt: MonotonicTime
     var held: [RaftClientRequest] = []
 }
@@ -43,7 +43,8 @@ extension StrongReplica {
             endsAt: now.monotonic + .seconds(1), held: busyLeader?.held ?? [])
     }
 
-    /// Returns the requests that may be sent to the leader now. While the leader is busy, requests are held or answered BUSY.
+    /// Returns the client requests that may be sent to the Raft leader now. While the leader runs a long script, requests are
+    /// first held back, and later answered with a BUSY error.
     mutating func holdOrReleaseRequests(_ askings: [RaftClientRequest], at now: Now) -> [RaftClientRequest] {
         guard let busy = busyLeader else { return askings }
         guard now.monotonic < busy.endsAt, busy.node == core?.leader else {
@@ -54,7 +55,8 @@ extension StrongReplica {
             busyLeader?.held += askings
             return []
         }
-        // Also reject the reads that were already sent to the leader. That is safe, because a read changes nothing.
+        // Also answer BUSY to the reads that were already sent to the leader. Rejecting a sent read is safe, because a read
+        // changes nothing.
         let clients: [ClientID] =
             reading.sorted { $0.key < $1.key }.flatMap(\.value) + (busy.held + askings).map(\.client)
         busyLeader?.held = []

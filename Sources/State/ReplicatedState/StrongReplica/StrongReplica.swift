@@ -28,9 +28,11 @@ package struct StrongReplica {
     package struct Settings: Sendable {
         /// This replica's permanent name: the 16 random bytes stored in its directory.
         package var name: [UInt8]
-        /// The group ID in the file headers. It is specific to the workload, and differs from the ID used under eventual consistency.
+        /// The ID that the headers of this replica's files contain. The ID is specific to the workload, and differs from the one
+        /// that the eventually consistent store uses.
         package var files: StateGroupID
-        /// The ID of the group that this replica creates if its directory is empty. If nil, it waits to join an existing group.
+        /// The ID of the Raft group that this replica creates if its directory is empty. If nil, the replica waits to join an
+        /// existing group.
         package var founds: UInt64?
         package var server: StateConfiguration
         /// The group's timeouts and its number of voters.
@@ -38,12 +40,13 @@ package struct StrongReplica {
         /// A random seed for the keyspace's hashes and random choices, and for elections.
         package var seed: UInt64
         package var segmentBytes: Int
-        /// Whether this replica may be short-lived, because it was started in addition to the workload's existing replicas.
+        /// Whether this replica was started as an extra one beside the workload's existing replicas, and so may be short-lived.
         package var isGuest = false
-        /// The group ID that the workload's files would have under the other consistency mode (eventual). Used to explain why the
-        /// files' ID doesn't match.
+        /// The ID that the file headers would contain if the workload used eventual consistency. Used to explain the error when
+        /// the ID on disk isn't `files`.
         package var otherFiles: StateGroupID?
-        /// The workload's name as an argument of `mesh state`, and its directory, for messages to the user.
+        /// Text for messages to the user. `workload` is the workload's name as `mesh state` expects it, and `directory` is the
+        /// replica's directory.
         package var workload = "NAME"
         package var directory = "the directory"
 
@@ -95,7 +98,7 @@ package struct StrongReplica {
     var busyLeader: BusyLeaderState?
     /// Requests that the leader has delayed until all of its entries are committed.
     var waiting: [(RaftRequestID, [UInt8])] = []
-    /// The number of the pending request that expires keys.
+    /// The number of the Raft request that the leader has submitted to expire keys. Nil if no such request is pending.
     var endsKeys: UInt64?
     /// On the leader, the replicas that have announced that they are about to exit.
     var leavers: [RaftNodeID] = []
@@ -111,7 +114,7 @@ package struct StrongReplica {
     var isSnapshotWanted = false
     /// Whether the keyspace has changes that aren't in the log, for example after a truncation.
     var hasDiverged = false
-    /// Whether this replica has already asked to hand over leadership, in preparation for reloading its log.
+    /// Whether this replica has already asked to hand the Raft leadership to another replica, so that it can reload its log.
     var isReplaced = false
     /// `isClosed`: whether the log has been closed so that it can be reloaded.
     /// `jobs`: the number of unfinished disk jobs, of both the closed and the reopened log.
@@ -131,8 +134,8 @@ package struct StrongReplica {
     /// Whether this replica's disk was rolled back to an older state: peers have seen a later incarnation (start number) of this
     /// replica than the disk records.
     var isOutdated = false
-    /// The keepalive that another thread sends while this replica's thread is busy. `pulseLeader` and `arePeersNew` show when the
-    /// keepalive must be rebuilt.
+    /// The keepalive message that another thread sends while this replica's thread is busy. `pulseLeader` and `arePeersNew`
+    /// detect a change of the leader or the peers, after which the message is rebuilt.
     var pulse: RaftKeepalive?
     var pulseLeader: RaftNodeID?
     var arePeersNew = true
@@ -144,7 +147,7 @@ package struct StrongReplica {
     var effects: [Effect] = []
     let published = PublishedMessageQueue()
     let facts = RaftGroupStatistics()
-    /// Whether a turn has passed since the statistics in `facts` were collected.
+    /// Whether an event loop iteration has passed since the Raft statistics in `facts` were collected.
     var areFactsOld = true
     var hooks: StateServerCallbacks
 
@@ -196,7 +199,7 @@ package struct StrongReplica {
 
     // MARK: Timers and event loop turns
 
-    /// Runs due timers, and submits the clients' requests to the group.
+    /// Runs due timers, and submits the clients' requests to the Raft group. Call this after each event loop iteration.
     package mutating func runEndOfLoopIterationWork(at now: Now, effects out: inout [Effect]) {
         if isServing {
             server.runDueWork(at: clock.leaderAlignedTime(at: now))
@@ -205,7 +208,8 @@ package struct StrongReplica {
                 core?.handleDeadline(at: now.monotonic)
                 addNewLearners(at: now)
             }
-            // Check the group in every turn rather than at Raft's deadline, which a follower postpones with each heartbeat.
+            // Check the Raft group for problems in every event loop iteration. Raft's own deadline won't do, because a follower
+            // postpones it with each heartbeat.
             diagnoseRaftGroupIfDue(at: now)
             resendHellosIfKeyEventsChanged()
             submitClientRequests(at: now)

@@ -4,10 +4,10 @@ import Primitives
 struct ReplicaIndexTable: Sendable {
     private(set) var names: [ReplicaID] = []
     private var positions: [ReplicaID: Int] = [:]
-    /// The indices of removed replicas, whose entries in `names` are `nobody`.
+    /// The indices that removed replicas have left free. At these indices, `names` holds the placeholder `nobody`.
     private var free: [Int] = []
 
-    /// The number of times that an index has been freed.
+    /// The number of times that a replica was removed from this table, freeing its index.
     private(set) var removals = 0
 
     static let nobody = ReplicaID(hash: 0, epoch: 0)

@@ -1,4 +1,5 @@
-// Writes amendments: follow-up changes to keys where a remote change conflicted with a local change. See ReplicatedStore+Meet.swift.
+// Writes follow-up changes (amendments) that resolve a conflict between a remote and a local change to a key. See
+// ReplicatedStore+Meet.swift.
 
 import Primitives
 
@@ -31,7 +32,7 @@ extension ReplicatedStore {
     ) {
         if case .returns(let shown, let expiry) = amendment {
             guard expiry == .never || expiry.milliseconds > draft.now.wall.milliseconds else { return }
-            // Don't restore the old contents if the key has since been created again with another Redis type.
+            // Don't restore the expired key's contents if the key has since been created again with another Redis type.
             guard kind == nil || kind == shown.first?.contentKind else { return }
             return rewriteLostContents(key, shown, expiry, &draft, &mutations)
         }
@@ -78,7 +79,7 @@ extension ReplicatedStore {
         mutations.append(.setExpiry(key, expiry.time))
     }
 
-    /// Rewrites the values and list elements in `shown` that the key no longer has.
+    /// Writes back the values and list elements that the key has lost. `shown` describes the key's former contents.
     private mutating func rewriteLostContents(
         _ key: ByteString, _ shown: [Mutation], _ expiry: KeyExpiry, _ draft: inout DeltaBuilder,
         _ mutations: inout [Mutation]
@@ -109,8 +110,8 @@ extension ReplicatedStore {
         if time != .never { mutations.append(.setExpiry(key, time.time)) }
     }
 
-    /// Returns whether the mutation's target (a string, field, member, score or stream entry) currently has an explicitly written
-    /// value. A target that has only increments doesn't count.
+    /// Returns whether the string, field, member, score or stream entry that `mutation` sets currently has a written value. A
+    /// value that results from increments alone doesn't count.
     private func targetCellHasWrittenValue(for mutation: Mutation) -> Bool {
         func holdsWrittenValue<Value>(_ cell: CRDTCell<Value>?) -> Bool {
             !(cell?.parts.registers.isEmpty ?? true)
@@ -169,8 +170,8 @@ extension ReplicatedStore {
         mutations.append(.setEntry(key, id: id.bytes, entry.value))
     }
 
-    /// Withdraws the values that `mesh state import --anew` wrote to `key`, where they would otherwise be summed with the values
-    /// of other replicas.
+    /// Removes values that `mesh state import --anew` wrote to `key`, if they would otherwise be summed with other replicas'
+    /// values and so be counted twice.
     private mutating func undoDoubleCountedImport(
         _ key: ByteString, _ draft: inout DeltaBuilder, _ mutations: inout [Mutation]
     ) {

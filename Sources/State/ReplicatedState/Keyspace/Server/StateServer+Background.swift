@@ -6,7 +6,8 @@ struct BackgroundJobBookkeeping {
     var command: BackgroundCommandJob?
     /// Parsed requests that are waiting for a lock, in arrival order. Their connections are stalled.
     var lockedOut: [(client: ClientID, words: ContiguousArray<ByteString>)] = []
-    /// Keys that have blocked clients and have gained elements from a change that is still being applied in parts.
+    /// Keys that have gained elements from a replicated change that is only partly applied. The clients blocked on these keys are
+    /// served after the last part.
     var ready: [(database: Int, key: ByteString)] = []
     /// The unsent part of each client's long output. The server sends one piece per event loop turn, before the connection's
     /// other output.

@@ -12,8 +12,8 @@ enum ConsumerGroupRecord {
     /// The group's starting position: the group delivers the stream entries after this ID. `read` is the number of entries that
     /// were read up to this ID.
     case start(EntryID, read: Int64?)
-    /// The highest entry ID that the group has delivered. Eventual consistency uses this record, because deliveries there don't
-    /// update the group's `start` record.
+    /// The highest entry ID that the consumer group has delivered. The eventually consistent store needs this record, because its
+    /// deliveries don't update the group's `start` record.
     case progress(StreamConsumerGroup.ReadPosition?)
     /// The time at which the consumer last read or claimed entries.
     case consumer(ByteString, seen: Int64?)
