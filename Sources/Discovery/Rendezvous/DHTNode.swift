@@ -16,7 +16,7 @@ import Primitives
 package struct DHTNode: Sendable {
     package enum DHTEffect: Hashable, Sendable {
         case send([UInt8], to: DHTEndpoint)
-        /// A single response has listed these endpoints as peers under the key.
+        /// A DHT node's response has listed these endpoints as the peers that are announced under the key `under`.
         case found([DHTEndpoint], under: DHTKey)
         case ended(DHTKey, SearchOutcome)
     }
@@ -60,7 +60,7 @@ package struct DHTNode: Sendable {
     private var entries: [DHTEndpoint] = []
     private var questions: [UInt32: PendingQuery] = [:]
     private var searches: [DHTKey: DHTSearch] = [:]
-    /// The announcements in progress, by key: the number of outstanding queries, and the outcome so far.
+    /// The progress of announcing this host under each DHT key: the number of unanswered queries, and the outcome so far.
     private var announced: [DHTKey: (open: Int, outcome: SearchOutcome)] = [:]
     private var timers = TimerQueue<DHTTimerKind, MonotonicTime>()
     private var store: DHTPeerStore

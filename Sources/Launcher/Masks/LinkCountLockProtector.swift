@@ -11,7 +11,7 @@ struct LinkCountLockProtector {
 
     /// The inode numbers of host files that have several names (hard links) directly in /run.
     private var shared: Set<UInt64> = []
-    /// The time at which each delayed name may appear in the workload's view.
+    /// For each new file that is being held back, the time at which the file may appear in the workload's /run. Keyed by file name.
     private var waiting: [OSString: MonotonicTime] = [:]
     private var formerlyWaiting: [OSString: MonotonicTime] = [:]
     /// The names of the files that are bind-mounted into the workload's /run. A hard link would change their link count.
@@ -23,8 +23,8 @@ struct LinkCountLockProtector {
 
     var dueAt: MonotonicTime? { waiting.values.min() }
 
-    /// Starts an update of the /run view. A delayed file name keeps its deadline only if `chooseHardLinkOrMount` is called for it again
-    /// during this update.
+    /// Starts an update of the workload's /run. A file that is being held back keeps its deadline only if `chooseHardLinkOrMount`
+    /// is called for that file again during this update.
     mutating func beginViewUpdate() { (formerlyWaiting, waiting) = (waiting, [:]) }
 
     mutating func findHardLinkedInodes(among inodes: some Sequence<UInt64>) {

@@ -116,7 +116,7 @@ struct InstanceDirectory {
         return text.split(separator: "\n").suffix(5).map { "\n  \($0)" }.joined()
     }
 
-    /// Creates a marker file. From it, `mesh` learns that the program has exited although the launcher and sidecar are still running.
+    /// Creates a marker file, which tells the `mesh` command that the program has exited although the launcher and sidecar still run.
     func markDraining() { try? FileBytes.overwrite(path + "/" + MeshPaths.drainingName, with: []) }
 
     func remove() { _ = try? removeTree(path) }

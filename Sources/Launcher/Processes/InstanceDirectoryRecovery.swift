@@ -41,8 +41,9 @@ struct InstanceDirectoryRecovery {
         -> InstanceDirectory?
     {
         next = nil
-        // If root launched the workload for another user, don't retry after a failure: the node has also lost that user's
-        // permission to use the workload's name. The runner restarts the launch instead, because the directory is missing.
+        // Don't retry after a failure if root launched the workload for another user. That user's permission to use the
+        // workload's name is also gone from the host's node process. The runner notices the missing directory, and restarts the
+        // launch instead.
         guard !hasFailed || !plan.isForOtherUser else { return nil }
         notice.stopWatchingAll()
         notice.watchDirectory(at: directory.path, for: .deleted)

@@ -14,7 +14,7 @@ import Workloads
 struct RunnerWatchdog {
     /// A pidfd that becomes readable when the runner exits, or -1 if no runner is known.
     private(set) var process: Int32 = -1
-    /// When `restartRunnerIfNeeded` is to be called, in nanoseconds.
+    /// The monotonic time at which `restartRunnerIfNeeded` should be called, in nanoseconds.
     private(set) var next: UInt64?
 
     private let paths: MeshPaths

@@ -68,8 +68,8 @@ struct Exec: ParsableCommand {
 
     var tty: Bool { terminal && !noTerminal && !detach }
 
-    /// Returns a `NonConsumingStdinReader`, which lets the program read standard input on demand. Returns nil with `-i`, `-t` or
-    /// `-d`. Also returns nil for a request from another host, because the agent passes such a request's input with `-i`.
+    /// Returns a reader that consumes standard input only if the program reads it. Returns nil with `-i`, `-t` or `-d`. Also
+    /// returns nil if the command came from another host, because this host's agent process then uses `-i` to pass any input.
     func makeOnDemandStandardInput() -> NonConsumingStdinReader? {
         interactive || tty || detach || getenv(ExecSession.orderVariable) != nil
             ? nil : NonConsumingStdinReader()

@@ -5,7 +5,7 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-/// Formats the output of `mesh hosts --guests`.
+/// Formats the output of `mesh hosts --guests`, which lists the containers that have joined the domain without being hosts.
 enum GuestListFormatter {
     static func output(_ paths: MeshPaths, isJSON: Bool) throws(CommandError) -> CommandOutput {
         let (guests, unlisted) = try NodeQueryConnection.guests(paths)

@@ -3,10 +3,10 @@ import Identity
 import Primitives
 import SidecarProtocol
 
-/// A guest token in its text form: `CODE`, an encoded `JoinToken`. If there are more addresses than `CODE` can hold, the form is
-/// `CODE#at=ADDRESS,…`.
+/// The text form of the secret with which a container joins the domain without being a host (as a guest). The form is `CODE`, an
+/// encoded `JoinToken`, or `CODE#at=ADDRESS,…` if there are more addresses than `CODE` can hold.
 ///
-/// Guests built from commit `fbf1f80b` read the `#at=` part of a token file as a comment.
+/// Containers that run a build of commit `fbf1f80b` read the `#at=` part of a token file as a comment.
 struct GuestToken: Equatable {
     let code: JoinToken
     private let furtherAddresses: [JoinToken.Address]
@@ -47,8 +47,9 @@ struct GuestToken: Equatable {
                 ? "" : Self.marker + furtherAddresses.map(\.description).joined(separator: ","))
     }
 
-    /// Returns the addresses for a new token: this host's own, then one for each other manager. Non-managers are added while
-    /// there are fewer than `Limits.invitationEndpointsMaximum` addresses.
+    /// Returns the addresses at which a container can join with a new token. This host's addresses come first. Then each other
+    /// host that accepts such containers adds one address, managers first. Managers are added up to
+    /// `Limits.guestAddressesMaximum` addresses, and other hosts up to `Limits.invitationEndpointsMaximum`.
     static func addressesForNewToken(
         own: [JoinToken.Address], others: [KnownHost], isManager: (KnownHost) -> Bool
     )
@@ -60,7 +61,7 @@ struct GuestToken: Equatable {
         for host in ordered.filter(isManager) + ordered.filter({ !isManager($0) }) {
             let limit: Int =
                 isManager(host) ? Limits.guestAddressesMaximum : Limits.invitationEndpointsMaximum
-            // Skip addresses that aren't unique, because several hosts may have the same address on a local bridge.
+            // Skip an address that several hosts have, as can happen with the address of a local bridge.
             let distinct: [Endpoint] = host.endpoints.filter { endpoint in
                 !own.contains(.endpoint(endpoint)) && others.count { $0.endpoints.contains(endpoint) } == 1
             }

@@ -33,10 +33,11 @@ struct HostRemovalProcedure {
             throw CommandError("unknown host \(name)", fix: "see mesh hosts")
         }
         self.managers = managers
-        // Also look the host up among the managers. The node forgets a host once the policy revokes it, but the host's root key
-        // may still have to be retired.
+        // Also look for the host in the list of managers. The list of known hosts drops a host once the policy revokes its keys,
+        // but the removed host's root key may still have to be retired.
         var keyID = managers.roster.managers.first { $0.host == name.lowercased() }?.hostKeyID
-        // Fall back on the domain's original root key, because nodes of the first release stored no list of hosts.
+        // With `--take-over` and no recorded managers, identify the host by the domain's first root key. The host may be unknown
+        // otherwise, because mesh's first release stored no list of hosts.
         if isForced, managers.roster.managers.isEmpty, WorkloadName.isDNSLabel(name.lowercased()) {
             keyID = managers.roster.founding.first?.signingKey.keyID
         }
@@ -62,8 +63,8 @@ struct HostRemovalProcedure {
 
     // MARK: Obtaining signing authority
 
-    /// Ensures that this host has the authority to sign the host's removal. If the host being removed is the last manager, this
-    /// host takes over as manager.
+    /// Ensures that this host has the authority to sign the other host's removal. If the other host is the domain's last manager,
+    /// this host becomes a manager in its place.
     mutating func takeOverIfNeededAndRequestRemoval() throws(CommandError) {
         if !managers.isManager {
             needsConfirmation = !mayTakeOver
@@ -81,14 +82,14 @@ struct HostRemovalProcedure {
     private var hasPolicyKey: Bool { (try? PolicyKey.loadInstalled(paths)) != nil }
     private var isRemovingManager: Bool { managers.roster.managers.contains { $0.host == host.name } }
 
-    /// The managers that this host must wait for before taking over as manager, each with the remaining time. The host being
-    /// removed is excluded if this host has a policy key with which to revoke it.
+    /// The manager hosts that may still be alive, each with the time that this host must wait before becoming a manager itself.
+    /// The host being removed is left out if this host can revoke it, which needs a key for signing policies.
     private var managersToWaitFor: [(host: KnownHost, left: MonotonicTime.Duration)] {
         managers.timeLeftUntilManagerTakeover(treatingAsRevoked: hasPolicyKey ? [host.issuerKeyID] : [])
     }
 
-    /// Whether this host takes over as manager without having been a standby. Guest containers then can't verify the takeover,
-    /// because no signature links this host's root key to the guests' tokens.
+    /// Whether this host forces its way to being a manager, without having been named as a standby for that role. Containers that
+    /// joined with a token then can't verify the change, because no signature links this host's root key to their tokens.
     var strandsGuests: Bool { isForced && !managers.isManager && !managers.isStandby }
 
     private var mayTakeOver: Bool { managers.isStandby && isRemovingManager && managersToWaitFor.isEmpty }
@@ -119,15 +120,15 @@ struct HostRemovalProcedure {
 
     // MARK: Revoking keys and roots
 
-    /// The ids of the root keys to retire: the removed host's own roots, and the roots that it admitted but that belong to no
-    /// remaining host. Empty unless this host is a manager.
+    /// The ids of the root keys that the domain must stop trusting. These are the removed host's own root keys, and those that it
+    /// added to the domain and that no remaining host owns. Empty unless this host is a manager.
     private var rootsToRetire: [[UInt8]] {
         guard managers.isManager else { return [] }
         let roster = managers.roster
         var roots = (roster.managers + roster.standbys).filter { $0.host == host.name }.map(\.subject)
         if managers.takeover != nil, !managers.files.hasRootKey {
-            // Include the domain's original root keys that no manager statement names, because the domain's first host was lost
-            // before it declared which root is its own.
+            // Also include the domain's original root keys that no signed change to the list of managers mentions. The domain's
+            // first host was lost before it declared which root key is its own.
             let named = roster.statements.map(\.subject)
             roots += roster.founding.map(\.signingKey.keyID).filter { !named.contains($0) }
         }
@@ -140,21 +141,23 @@ struct HostRemovalProcedure {
         return roots
     }
 
-    /// The removed host's root keys that may have signed guest tokens. Unlike `rootsToRetire`, this list is also valid before
-    /// this host has taken over as manager.
+    /// The removed host's root keys, which may have signed the tokens with which containers join. Unlike `rootsToRetire`, this
+    /// list can be used before this host has become a manager.
     var managerRoots: [[UInt8]] {
         let named: [[UInt8]] = roster.managers.filter { $0.host == host.name }.map(\.subject)
-        // Use the domain's original root keys if its first host is the only manager, because no manager statement names that
-        // host's root then.
+        // If the domain's first host is the only manager, use the domain's original root keys. No signed change to the list of
+        // managers names that host's root key then.
         let isFirstReplaced: Bool = roster.managers.isEmpty && !managers.isManager && isForced
         return (rootsToRetire + named + (isFirstReplaced ? roster.founding.map(\.signingKey.keyID) : []))
             .filter(
                 roster.isRootActive)
     }
 
-    /// How many more IDs fit in the list of still-valid keys and statements, in the manager statement that retires the root key.
+    /// How many more IDs can be kept valid when the removed host's root key is retired. The signed statement that retires the key
+    /// has a list of limited size for the keys and earlier statements that stay valid.
     var keptIDCapacity: Int {
-        // Leave room for four more IDs, because taking over as manager adds up to four keys and statements.
+        // Leave room for four more IDs. If this host becomes a manager, it adds up to four keys and signed statements that must
+        // stay valid.
         max(
             0,
             Limits.managerKeptMaximum - remainingHostKeys.count - host.keyIDs.count - roster.statements.count
@@ -171,15 +174,16 @@ struct HostRemovalProcedure {
             remainingHosts.flatMap { [$0.issuerKeyID] + $0.keyIDs } + own.compactMap { $0?.signingKey.keyID })
     }
 
-    /// The keys claimed by both the removed host and a remaining host. They aren't revoked.
+    /// The IDs of the keys that both the removed host and a remaining host report as their own. These keys aren't revoked.
     var ambiguousKeys: [[UInt8]] { host.keyIDs.filter(remainingHostKeys.contains) }
 
-    /// Returns the key ids that the policy must revoke.
+    /// Returns the IDs of the keys to revoke in the domain's policy: the removed host's certificate authority, and its signing
+    /// keys that no remaining host has.
     func keyIDsToRevoke() throws(CommandError) -> [[UInt8]] {
         let roots = rootsToRetire
         let stayingKeys = remainingHostKeys
-        // Also collect the policy keys that signed the stored policies, because a manager that runs an earlier release doesn't
-        // announce its policy key.
+        // Also collect the keys that signed the stored policies, if a root key that is being retired certified them. A manager
+        // host of an earlier release doesn't announce the key with which it signs policies.
         let signers = try StoredPolicyReader.allPolicies(paths).map(\.certificate).filter {
             roots.contains($0.issuerKeyID)
         }
@@ -191,14 +195,14 @@ struct HostRemovalProcedure {
         return keys
     }
 
-    /// Re-signs the deployment orders whose signatures depend on a revoked key. Returns the workloads whose orders this host
-    /// couldn't re-sign.
+    /// Signs deployments again if their signatures depend on a revoked key. Returns the workloads whose deployments this host
+    /// couldn't sign.
     func reSignDeploymentOrders(revoking revoked: [[UInt8]]) throws -> [String] {
         let roots = rootsToRetire
         let stayingKeys = remainingHostKeys
         let roster = managers.roster
-        // Where possible, also re-sign the deployment orders whose signatures depend on a root key that was removed earlier. The
-        // trust bundle eventually drops such root keys.
+        // Where possible, also sign deployments again if their signatures depend on a root key that was removed earlier. The
+        // domain's list of root keys eventually drops removed keys.
         let ownRoot = try OperatorKey.loadOrCreate(paths)?.certificate.issuerKeyID
         let movesOn = ownRoot.map { roster.isRootActive($0) && !roots.contains($0) } ?? false
         return try OrderAndPolicyResigner.signDeploymentOrdersAgain(paths) { certificate in
@@ -209,10 +213,10 @@ struct HostRemovalProcedure {
         }
     }
 
-    /// Retires the removed host's root keys. The revoked operator and policy keys stay certified, because hosts that haven't
-    /// received the next policy yet must still verify their current policy.
+    /// Retires the removed host's root keys. The host's revoked keys for signing deployments and policies stay certified. A host
+    /// that hasn't received the next policy yet must still be able to verify its current one.
     ///
-    /// - Returns: notes for the operator.
+    /// - Returns: notes for the user.
     func retireRootKeys(revoking revoked: [[UInt8]], keeping guests: [[UInt8]]) throws(CommandError)
         -> [String]
     {

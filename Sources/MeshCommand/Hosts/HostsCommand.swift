@@ -105,7 +105,7 @@ struct HostsPromote: Command {
         let name = name.lowercased()
         let paths = options.directories.paths
         let managers: DomainManagers? = try DomainManagers.requireManager(paths)
-        // Check here which workload names the host may run, because the issuer process knows only the hosts that this manager has
+        // Check here that the host may run all workloads. This host's certificate authority knows only the hosts that this host
         // admitted.
         if let names = managers?.hosts.first(where: { $0.name == name })?.names, !names.isEmpty,
             !names.contains(.everything)

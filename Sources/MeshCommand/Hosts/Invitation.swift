@@ -83,8 +83,8 @@ struct Invitation {
         return answer
     }
 
-    /// Registers the invitation with the issuer, and returns the trust bundle that joining hosts will receive. The join token
-    /// contains that bundle's hash.
+    /// Registers the invitation with this host's certificate authority. Returns the list of root certificates (trust bundle) that
+    /// joining hosts will receive. The join token contains the hash of that list.
     private static func registerWithIssuer(_ invitation: HostAdminRequest, _ paths: MeshPaths)
         throws(CommandError)
         -> TrustBundle
@@ -101,7 +101,7 @@ struct Invitation {
         }
     }
 
-    /// Describes what invited hosts may do besides running programs.
+    /// Returns text for the user on what the invited hosts may do besides running programs, such as deploying or inviting other hosts.
     private func rightsDescription(_ bundle: TrustBundle, _ patterns: [IdentityPattern]) -> String {
         guard patterns.contains(.everything) else { return "" }
         let room = Limits.managersByInvitation - max(bundle.roster.managers.count, 1)

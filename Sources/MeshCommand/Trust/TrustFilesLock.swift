@@ -2,7 +2,7 @@ import Glibc
 import HostSupport
 import Workloads
 
-/// Keeps the issuer from reading the domain's files while they are being changed.
+/// A file lock that keeps this host's certificate authority from reading the domain's trust files while they are being changed.
 enum TrustFilesLock {
     static func withLock<T>(_ paths: MeshPaths, _ body: () throws(CommandError) -> T) throws(CommandError)
         -> T

@@ -5,8 +5,8 @@ import Primitives
 import Workloads
 
 extension HostPlacer {
-    /// Creates assignments for local instances that the host status lacks, such as those started before this placer. Then updates
-    /// the assignments from their instances' states.
+    /// Makes this host's status list every local instance, including instances that started before this scheduler did. Then
+    /// updates each entry from the state of its instance.
     mutating func syncAssignments(with launches: [Slot: LocalInstance]) {
         for (slot, launch) in launches where hostStatus.assignments[slot] == nil {
             hostStatus.assignments[slot] = HostStatus.InstanceAssignment(
@@ -34,7 +34,7 @@ extension HostPlacer {
             if let why = reasonToStopInstance(in: slot, assignment: claim, instance: launch, at: now) {
                 duplicatedSince[slot] = nil
                 unstartedSince[slot] = nil
-                // The assignment stays visible to all hosts until the instance has ended.
+                // Keep listing the instance in this host's status, where all hosts see it, until the instance has ended.
                 hostStatus.assignments[slot]?.standing = .ending
                 hostStatus.assignments[slot]?.statedSigns = nil
                 if launch == nil { hostStatus.assignments[slot] = nil }
@@ -119,8 +119,8 @@ extension HostPlacer {
             else { return nil }
             return "the workload is moving to \(spec.placement.home)"
         }
-        // Drop the assignment of a finished job if this host is no longer eligible to run the job. The job's next version will
-        // run on another host, and must not also start here.
+        // Give up a finished job if this host is no longer eligible to run it. The job's next version will run on another host,
+        // and must not also start here.
         if claim.hasFinishedRun, spec.placement.home.isEmpty, mustHandOverSlot(slot, from: hostStatus.host) {
             return "this host is no longer eligible"
         }
@@ -134,8 +134,8 @@ extension HostPlacer {
         {
             let since = duplicatedSince[slot] ?? now
             duplicatedSince[slot] = since
-            // Keep this instance running while the winning host's instance is still starting, or runs a different version that
-            // hasn't yet proved stable.
+            // The instance also runs on `winner`, the host that gets to keep it. Keep the local duplicate running while the
+            // instance on `winner` is still starting, or runs a different version that hasn't yet proved stable.
             if let other = self.assignment(of: slot, onHost: winner),
                 other.standing == .starting || other.isOnTrial && other.version != claim.version
             {
@@ -199,8 +199,8 @@ extension HostPlacer {
             ? hostStatus.assignments[slot] : knowledge.hosts[host]?.hostStatus.assignments[slot]
     }
 
-    /// Returns the other hosts that have an assignment for the instance slot. A host counts if it is presumed alive, or if the
-    /// slot's job has finished there.
+    /// Returns the other hosts that report having the instance `slot`. A host counts if it is presumed alive and isn't stopping
+    /// the instance, or if the instance is a job whose current version has finished there.
     private func otherAssignedHosts(of slot: Slot) -> [String] {
         (knowledge.claimants[slot] ?? []).filter { host in
             guard let claim = assignment(of: slot, onHost: host) else { return false }
@@ -225,8 +225,9 @@ extension HostPlacer {
         return otherAssignedHosts(of: slot) + (isOwn ? [hostStatus.host] : [])
     }
 
-    /// Returns whether host `one` gets the instance slot when both it and `other` are assigned that slot. A host that keeps the
-    /// slot beats one that is handing it over. On a tie, the lower assignment epoch wins, and then the lower `HostRanking.rendezvousHash`.
+    /// Returns whether host `one` keeps the instance `slot` when both `one` and `other` report having it. A host that must hand
+    /// the instance over loses to one that needn't. On a tie, the earlier assignment (lower `epoch`) wins, and then the lower
+    /// `HostRanking.rendezvousHash`.
     private func hostWinsContestedSlot(_ one: String, over other: String, slot: Slot) -> Bool {
         func slotPrioritySortKey(_ host: String) -> (Int, UInt64, UInt64) {
             (
@@ -237,7 +238,7 @@ extension HostPlacer {
         return slotPrioritySortKey(one) < slotPrioritySortKey(other)
     }
 
-    /// Returns whether `host` must hand the instance slot over to another host.
+    /// Returns whether the instance `slot` must move from `host` to another host, for example because `host` is drained.
     func mustHandOverSlot(_ slot: Slot, from host: String) -> Bool {
         guard let known = host == hostStatus.host ? hostStatus : knowledge.hosts[host]?.hostStatus,
             let spec = specs[slot.workload]
@@ -265,7 +266,7 @@ extension HostStatus.InstanceAssignment {
 }
 
 extension HostPlacer.LocalInstance {
-    /// The state published to other hosts.
+    /// The instance's phase as this host reports it to other hosts. A failing instance is reported as starting.
     fileprivate var reportedStatus: HostStatus.InstanceAssignment.AssignmentPhase {
         switch standing {
         case .ready: .ready

@@ -16,7 +16,7 @@ extension HostPlacer {
             let isCurrent = hostStatus.assignments[slot].map {
                 $0.isServing && $0.version == specs[slot.workload]?.version
             }
-            // Cancel the handover if no other host accepts the slot in time.
+            // Cancel the move if no other host takes the instance in time.
             let hasTimedOut = !isTaken && now - since >= Limits.unstartedDuration
             guard isCurrent != true || hasTimedOut else {
                 if !isTaken { scheduleNextDecision(at: since + Limits.unstartedDuration) }
@@ -37,7 +37,7 @@ extension HostPlacer {
             host.reservations.isEmpty
                 && !host.assignments.values.contains { $0.standing == .leaving || $0.standing == .ending }
         }
-        // Every host computes the same choice, so only one instance in the domain moves.
+        // Every host picks the same instance to move, so only one instance in the whole domain moves.
         guard isQuiet, let (host, slot) = crowded.min(by: { $0.0 < $1.0 }), host == hostStatus.host else {
             return
         }

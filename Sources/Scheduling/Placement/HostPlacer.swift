@@ -38,7 +38,7 @@ package struct HostPlacer: Sendable {
         package var isNewcomer = false
         /// For each workload that this host can't run regardless of capacity, the reason.
         package var obstacles: [WorkloadName: String] = [:]
-        /// The start dependencies that are satisfied by workloads outside this placer's control.
+        /// The start dependencies that are already satisfied by workloads that this scheduler doesn't manage.
         package var metNeeds: Set<StartDependency> = []
         /// Workloads whose newest images aren't here yet.
         package var unprepared: Set<WorkloadName> = []
@@ -51,7 +51,7 @@ package struct HostPlacer: Sendable {
         /// edits to the directory are visible here immediately.
         package var withLiveFiles: Set<WorkloadName> = []
         package var setbacks: [DeploymentProblemReport] = []
-        /// Workloads that are protected by a lease against running twice.
+        /// Workloads that may run only while their host holds an expiring permission (a lease), so that they don't run twice.
         package var leased: Set<WorkloadName> = []
         package var earlier = HostsWithoutOrderEncryption()
 
@@ -75,7 +75,7 @@ package struct HostPlacer: Sendable {
         package var standing: InstancePhase
         /// Whether the instance is ready but its version has not yet proved stable.
         package var isOnTrial = false
-        /// The instance's flags. Nil means the default flags for the instance's phase (`standing`).
+        /// Facts about the instance, such as whether it has started or is healthy. Nil means the defaults for the phase in `standing`.
         package var signs: InstanceStateFlags?
 
         package init(epoch: UInt64, version: UInt64, standing: InstancePhase) {
@@ -87,16 +87,16 @@ package struct HostPlacer: Sendable {
 
     /// An instruction to the runner to start or stop an instance. `decidePlacement` repeats it until the runner reports that it was performed.
     package enum RunnerInstruction: Hashable, Sendable {
-        /// Run the slot with this version of its spec, replacing any other version.
+        /// Run this instance with the given version of its workload's settings, replacing any other version.
         case start(Slot, epoch: UInt64, version: UInt64)
         case end(Slot, why: String)
     }
 
     struct ReservationProgress: Sendable {
         var createdAt: MonotonicTime
-        /// When the slot was first seen to be assigned.
+        /// When this host first saw that some host had taken the instance.
         var assignedAt: MonotonicTime?
-        /// The hosts whose earlier reservations timed out.
+        /// The hosts that were asked to run the instance earlier, but didn't accept in time.
         var timedOutHosts: Set<String> = []
     }
 
@@ -104,22 +104,22 @@ package struct HostPlacer: Sendable {
     var knowledge = HostAndSpecIndex()
     var watch: HeartbeatSchedule
     package var specs: [WorkloadName: SchedulingSpec] { knowledge.specs }
-    /// Each workload's slots that are not assigned to a live host, or are being handed over.
+    /// For each workload, the instances that need a host, because no live host has them or because they are moving to another host.
     var openSlots: [WorkloadName: [Slot]] = [:]
     var ownReservations: [Slot: ReservationProgress] = [:]
     /// Workloads that were applied on this host and that it has yet to place.
     var appliedHere: Set<WorkloadName> = []
-    /// When each local slot was found to be running on another host too.
+    /// For each local instance that also runs on another host, when the duplicate was noticed.
     var duplicatedSince: [Slot: MonotonicTime] = [:]
-    /// When each assigned instance slot was first seen without a running instance.
+    /// For each instance that is assigned to this host but isn't running, when that was first noticed.
     var unstartedSince: [Slot: MonotonicTime] = [:]
-    /// When each local slot became due for a disruptive restart or move.
+    /// For each local instance that is waiting to be stopped for a restart or a move, when the wait began.
     var disruptionPendingSince: [Slot: MonotonicTime] = [:]
     /// Workloads that failed here, and when their backoff expires.
     var failures: [WorkloadName: (refusal: HostStatus.WorkloadRefusal, until: MonotonicTime)] = [:]
-    /// For each slot with volumes, the last spec version that failed on this host and was then given up to another host.
+    /// For each instance that writes to volumes, the last version that failed on this host and was left for another host to try.
     var abandonedVersions: [Slot: UInt64] = [:]
-    /// The epoch of each slot assignment that this host had before it restarted.
+    /// For each instance that this host had before it restarted, the `epoch` of that assignment. A new assignment gets a higher number.
     var previousEpochs: [Slot: UInt64] = [:]
     /// Versions that have failed on some host and succeeded on none.
     var failedVersions: [WorkloadName: UInt64] = [:]
@@ -127,13 +127,13 @@ package struct HostPlacer: Sendable {
     var scalers: [WorkloadName: WorkloadAutoscaler] = [:]
     /// The resource usage of this host's instances.
     package var usages: [Slot: WorkloadAutoscaler.Usage] = [:]
-    /// Slots that must not start yet because their dependencies aren't satisfied.
+    /// Instances that must not start yet because their dependencies aren't satisfied.
     package internal(set) var held: Set<Slot> = []
-    /// Slots that replace a lost instance and have yet to start.
+    /// Instances that replace a lost instance and have yet to start.
     var replacements: Set<Slot> = []
     /// The local host's state as of the last call to `decidePlacement`.
     var facts = LocalHostState()
-    /// The slot being handed over for rebalancing or because of resource pressure.
+    /// The instance that is moving to another host, to even out the load or because this host is short of resources.
     var handover: (slot: Slot, since: MonotonicTime)?
     /// When this host next checks whether to rebalance.
     var nextRebalanceAt: MonotonicTime?
@@ -146,7 +146,7 @@ package struct HostPlacer: Sendable {
     /// When `decidePlacement` must run again if no update arrives first. A heartbeat may postpone it.
     package var nextDeadline: MonotonicTime? { .earlier(wakesAt, knowledge.nextLivenessDeadline) }
 
-    /// Creates the placer of `host`. `begun` is the runner's wall-clock start time, in milliseconds.
+    /// Creates the scheduler for `host`. `begun` is the wall-clock time at which the host's runner process started, in milliseconds.
     package init(host: String, begun: UInt64) {
         hostStatus = HostStatus(host: host, begun: begun)
         watch = HeartbeatSchedule(number: begun)
@@ -162,13 +162,13 @@ package struct HostPlacer: Sendable {
         if isNew { appliedHere.insert(spec.workload) }
     }
 
-    /// Forgets a workload and its assignments without stopping its instances, so that another placer can take them over.
+    /// Forgets a workload without stopping its instances, so that another `HostPlacer` can take the instances over.
     package mutating func forgetWorkloadLeavingInstances(_ name: WorkloadName) {
         knowledge.removeSpec(name)
         hostStatus.assignments = hostStatus.assignments.filter { $0.key.workload != name }
     }
 
-    /// Returns whether the instance slot is assigned to this host, or is still unassigned.
+    /// Returns whether the instance `slot` is assigned to this host, or still needs a host.
     package func isAssignedHereOrUnassigned(_ slot: Slot) -> Bool {
         hostStatus.assignments[slot] != nil || openSlots[slot.workload]?.contains(slot) == true
     }
@@ -200,21 +200,21 @@ package struct HostPlacer: Sendable {
         return knowledge.recordHeartbeat(host, beat: beat, of: run, usages, at: now)
     }
 
-    /// Forgets a host, unless it has restarted since `time`.
+    /// Removes `host` from the hosts that this scheduler knows, unless `host` has restarted after `time`.
     package mutating func removeHost(_ host: String, unlessRestartedAfter time: UInt64) {
         knowledge.removeHost(host, unlessStartedAfter: time)
     }
 
-    /// Advances this host's start time past `time`. Hosts that have removed this host ignore its statuses unless their start time
-    /// is later than `time`.
+    /// Makes the start time that this host reports later than `time`. Other hosts that removed this host at `time` ignore its
+    /// statuses unless the reported start time is later.
     package mutating func advanceReportedStartTime(past time: UInt64) {
         hostStatus.begun = max(hostStatus.begun, time + 1)
     }
 
-    /// Returns the recorded start time of `host` if it is later than `run`, and otherwise nil. A non-nil result means that this
-    /// host ignores statuses from `host` with the start time `run`.
+    /// Returns the start time that is recorded for `host` if that time is later than `run`, the start time that `host` reports.
+    /// Otherwise returns nil. While the recorded time is later, this host ignores the statuses that carry `run`.
     ///
-    /// This happens if the clock of `host` was set back, and `host` has lost its own last status.
+    /// The recorded time can be later if the clock of `host` was set back, and `host` has lost its own last status.
     package func recordedStartTime(of host: String, ifLaterThan run: UInt64) -> UInt64? {
         knowledge.hosts[host].flatMap { $0.hostStatus.begun > run ? $0.hostStatus.begun : nil }
     }
@@ -222,9 +222,9 @@ package struct HostPlacer: Sendable {
     /// Increments the status number, so that other hosts accept the unchanged status again.
     package mutating func incrementStatusSequenceNumber() { hostStatus.number += 1 }
 
-    /// Accepts a forgotten host again.
+    /// Undoes `removeHost`, so that the statuses of `host` are accepted again.
     ///
-    /// - Returns: Whether the host was forgotten.
+    /// - Returns: Whether `host` had been removed.
     @discardableResult
     package mutating func readmitHost(_ host: String) -> Bool { knowledge.clearHostRemoval(host) }
 
@@ -234,8 +234,8 @@ package struct HostPlacer: Sendable {
         if other.begun != hostStatus.begun {
             previousEpochs.merge(other.assignments.mapValues(\.epoch)) { max($0, $1) }
         }
-        // If the clock was set back, a status from this host's previous runner looks newer than the current status. Advance this
-        // host's start time past the start time in that status.
+        // If the clock was set back, a status that this host sent before it restarted looks newer than its current status. So
+        // report a start time that is later than the one in the old status.
         if other.isNewer(than: hostStatus), other.begun >= hostStatus.begun {
             hostStatus.begun = other.begun + 1
         }
@@ -255,7 +255,8 @@ package struct HostPlacer: Sendable {
         let isAlive: Bool
     }
 
-    /// Returns a token for each other host. The order is stable while the set of hosts is unchanged.
+    /// Returns a value for each other host, which changes when that host's status or liveness changes. The order is stable while
+    /// the set of hosts is unchanged.
     package func otherHostFingerprints(at now: MonotonicTime) -> [HostStatusFingerprint] {
         knowledge.hosts.map { host, known in
             HostStatusFingerprint(
@@ -284,7 +285,7 @@ package struct HostPlacer: Sendable {
     /// Whether other hosts are known, but no heartbeat has arrived from any of them.
     package var hasReceivedNoHeartbeats: Bool { knowledge.hasReceivedNoHeartbeats }
 
-    /// The silent hosts whose instances aren't replaced yet. Their failover is deferred because many hosts fell silent at once.
+    /// The hosts that have stopped sending heartbeats, but whose instances aren't replaced yet because many hosts stopped at once.
     package var hostsWithDeferredFailover: [String] { knowledge.held.keys.sorted() }
 
     /// When the set of live hosts last changed.
@@ -365,12 +366,12 @@ extension Limits {
     /// If the scheduler hasn't run for longer than this, it assumes that this host was suspended, rather than that the other
     /// hosts were silent.
     package static let placerSleepDuration = MonotonicTime.Duration.milliseconds(1_750)
-    /// How long a host has to accept a reservation before it is skipped. The next host gets twice as long.
+    /// How long a host has to accept a request to run an instance. After that, the next host is asked, and gets twice as long.
     package static let reservationTimeout = MonotonicTime.Duration.seconds(2)
-    /// How long a reservation is kept after its slot has been assigned, so that all hosts see the assignment before the
-    /// reservation disappears.
+    /// How long a request to run an instance stays published after a host has taken the instance. The delay lets all hosts see
+    /// that the instance is taken before the request disappears.
     package static let reservationLingerDuration = MonotonicTime.Duration.seconds(1)
-    /// How long a duplicate instance keeps running after the winning instance is ready.
+    /// If an instance runs on two hosts, how long the surplus one keeps running after the one that stays is ready.
     package static let duplicateGracePeriod = MonotonicTime.Duration.seconds(1)
     /// How long an assigned instance may remain unstarted before this host gives it up, if another host is eligible.
     package static let unstartedDuration = MonotonicTime.Duration.seconds(10)

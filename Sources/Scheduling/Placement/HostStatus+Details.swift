@@ -13,49 +13,53 @@ extension HostStatus {
         /// The patterns of the workload names that the host's operator key may deploy. Each element is the text of an
         /// `IdentityPattern`.
         package var operates: [String] = []
-        /// The workloads that the host manages on its own. The domain's scheduler doesn't place these workloads.
+        /// The workloads that are deployed to this host alone. The scheduler for the whole domain doesn't place these workloads.
         package var own: Set<WorkloadName> = []
         /// The workloads whose images the host has. Empty on hosts of earlier releases.
         package var imagesOf: Set<WorkloadName> = []
         /// The workloads whose images the host lacks for its CPU architecture, and could get only from a registry.
         package var needsRegistry: Set<WorkloadName> = []
-        /// The namespaces whose applied project files this host has.
+        /// The namespaces for which this host has the project files that were most recently applied.
         package var filesOf: Set<String> = []
         package var runs: [Slot: JobRunRecord] = [:]
-        /// The epochs of the host's volumes, and the copies that it stores of other hosts' volumes.
+        /// The host's records of its own volumes, and of the copies that it stores of other hosts' volumes. Each record has an
+        /// `epoch`, which increases when the volume moves to another host.
         package var volumeRecords: [VolumeRecord] = []
-        /// The lineage (history) of each volume, by `NAMESPACE/NAME`. Nil on hosts of earlier releases, which support neither
-        /// lineages nor mount roles.
+        /// The identity and version history of each volume, by `NAMESPACE/NAME`. Nil on hosts of earlier releases, which support
+        /// neither these histories nor `Mount.StorageRole`.
         package var lineages: [String: VolumeIdentityRecord]?
         /// An ID that distinguishes the machine from others that have had the same host name, or 0 if unknown.
         package var machine: UInt64 = 0
         /// Whether the host can send and store copies of volumes. Hosts of earlier releases can't.
         package var copiesVolumes = false
-        /// The status of the host's instances, sorted by slot. Nil on hosts of earlier releases, which also don't answer other
-        /// hosts' queries.
+        /// The status of the host's instances, sorted by workload and instance number. Nil if the host runs an earlier release;
+        /// such a host also doesn't answer other hosts' queries.
         package var instances: [InstanceStatus]?
-        /// The host's role in the failover lease of each workload with `takeover`.
+        /// For each workload that fails over automatically (`takeover`), the host's state of the expiring permission to run the
+        /// workload, such as whether the host holds it.
         package var leases: [WorkloadName: LeaseStatus] = [:]
         package var pressure: HostResourcePressure?
         /// The ports that the host's gateway publishes. Nil on hosts of earlier releases, which have no gateway and don't update
         /// images.
         package var ports: [GatewayPortStatus]?
-        /// The workloads that this host reserves across a reboot, because the workloads' own files appear to hold data. The list
-        /// is set while the host shuts down and just after it boots. Other hosts wait for `Limits.rebootDuration` before taking
-        /// these workloads over.
+        /// The workloads that this host wants to keep across a reboot, because their own files appear to hold data. Other hosts
+        /// wait for `Limits.rebootDuration` before taking these workloads over. The list is set while the host shuts down and
+        /// just after it boots.
         package var returning: Set<WorkloadName> = []
         /// The host's feature level, which tells other hosts what behaviour they may rely on. 0 up to release 0.3.0.
         package var generation: UInt64 = 0
 
-        /// From this feature level (`generation`) on, a host does three things: it counts majorities among the invited hosts,
-        /// reports whether a program reads its standard input, and supports project groups.
+        /// The lowest feature level (`generation`) at which a host does three things. The host counts majorities only among the
+        /// hosts that were invited to run a workload. The host reports whether a program reads its standard input. And the host
+        /// can snapshot a project's services together even if they share no volume.
         package static let projectsGeneration: UInt64 = 1
         /// The lowest feature level at which a host runs workloads with HTTP ports.
         package static let httpGeneration: UInt64 = 2
         /// The feature level from which a host can list and stop one-off runs.
         package static let runsGeneration: UInt64 = 3
-        /// The lowest feature level at which a host's sidecars mark forwarded outside clients, and read
-        /// `WorkloadConfiguration.needsExtendedHTTPSyntax`.
+        /// The lowest feature level at which a host's sidecars mark the flows that they forward for clients outside the mesh.
+        /// From this level on, the sidecars can also read configs for which `WorkloadConfiguration.needsExtendedHTTPSyntax` is
+        /// true.
         package static let originsGeneration: UInt64 = 4
         package static let currentGeneration: UInt64 = originsGeneration
 
@@ -73,8 +77,8 @@ extension HostStatus {
             volumeRecords.filter { $0.isCopy && $0.volumes.contains(where: volumes.contains) }
         }
 
-        /// Returns the record of a volume that the host stores itself, not as a copy. Returns nil if no deployment order has
-        /// created such a record.
+        /// Returns the host's `VolumeRecord` for one of its own volumes; copies of other hosts' volumes don't count. Returns nil
+        /// if no deployment has created that record.
         package func volumeRecord(of volume: String) -> VolumeRecord? {
             volumeRecords.first { !$0.isCopy && $0.volumes == [volume] }
         }

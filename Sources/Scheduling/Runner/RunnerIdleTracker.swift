@@ -12,13 +12,13 @@ final class RunnerIdleTracker {
     private let paths: MeshPaths
     private let poller: EventPoller
     private let log: (String) -> Void
-    /// Whether heartbeats can be handled without a reconcile pass.
+    /// Whether the runner is idle, and so can handle a heartbeat without checking all its workloads again (a reconcile pass).
     private(set) var isQuiescent = false
-    /// Whether anything but a plain heartbeat has arrived since the last pass.
+    /// Whether anything other than a plain heartbeat has arrived since the runner last reconciled its workloads.
     private(set) var hasEvent = true
     private var changedAt = MonotonicTime(nanoseconds: 0)
     private var reconciledAt = MonotonicTime(nanoseconds: 0)
-    /// The files through which other processes notify the runner, as of the last pass.
+    /// The files through which other processes notify the runner. The list dates from when the runner last reconciled its workloads.
     private var watchedPaths: [String] = []
     private var stamps: [FileModificationStamp] = []
     /// The wall clock minus the monotonic clock, in milliseconds.
@@ -27,7 +27,7 @@ final class RunnerIdleTracker {
     /// The notifier for changes of the watched files, created when the runner first becomes idle. If the kernel can't report
     /// changes, the files are compared about once per heartbeat.
     private var signal: FileChangeWatcher?
-    /// Whether `stamps` are valid until the next change notification.
+    /// Whether the watched files can be assumed to match `stamps` until the kernel reports a change.
     private var areStampsCurrent = false
     private var heldHosts: [String] = []
 
@@ -60,14 +60,14 @@ final class RunnerIdleTracker {
         areStampsCurrent = false
     }
 
-    /// Returns whether the runner only has to send a heartbeat.
+    /// Returns whether the runner can skip reconciling its workloads, and only has to send a heartbeat.
     ///
-    /// - Parameter due: the runner's earliest timer.
+    /// - Parameter due: when the runner's earliest timer fires.
     func canSkipReconcile(_ placing: PlacementContext, before due: MonotonicTime?, at now: MonotonicTime)
         -> Bool
     {
         checkForFileOrClockChanges(at: now)
-        // A pass costs more in a large domain, so heartbeats trigger passes at a limited rate there.
+        // Reconciling the workloads costs more if there are many hosts. In that case, limit how often heartbeats trigger it.
         let isTooSoon: Bool =
             now < reconciledAt + Limits.heartbeatInterval * 3 / 4 && placing.placer.isLargeDomain
         guard isQuiescent || isTooSoon, !hasEvent, !placing.isOutdated, !placing.leases.hasInbox,
@@ -76,7 +76,7 @@ final class RunnerIdleTracker {
         return MonotonicTime?.earlier(due, placing.nextDeadline).map({ now < $0 }) != false
     }
 
-    /// Recomputes the state after a reconcile pass.
+    /// Decides whether the runner is idle, after the runner has reconciled its workloads.
     func updateAfterReconcile(
         _ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext?, isBusy: Bool,
         at now: MonotonicTime
@@ -109,7 +109,7 @@ final class RunnerIdleTracker {
                 paths.alertSettingsFile, paths.siteTroublesFile, paths.domainTroublesFile,
             ] + keys + VolumeLastUseTracker.watchedPaths(paths)
         guard watched != watchedPaths else { return }
-        // Force another reconcile pass, to pick up file changes made before these change stamps were taken.
+        // Make the runner reconcile once more, because a file may have changed just before its modification stamp is recorded here.
         (watchedPaths, stamps, hasEvent) = (watched, watched.map(FileModificationStamp.init), true)
         placing.probe.forceMeasurement(at: now)
         areStampsCurrent = false

@@ -1,23 +1,23 @@
-// Decides which volume data may be overwritten or deleted. That is allowed only if another disk holds a descendant of the data.
-// All other data is set aside.
+// Decides which volume data may be overwritten or deleted. That is allowed only if another disk holds the same data, or a later
+// version that was derived from it. All other data is kept under another name.
 
 import Orders
 import Placement
 
 package enum VolumeCopyRetentionRules {
     package enum StoredCopyAction: Hashable, Sendable {
-        /// The stored copy is an ancestor of the offered snapshot, and may be overwritten.
+        /// The stored copy may be overwritten, for example because the incoming snapshot is a later version of the same data.
         case replace
-        /// The stored copy has writes that the offered snapshot lacks.
+        /// The stored copy has writes that the incoming snapshot lacks, so the copy is kept under another name.
         case setAside
-        /// The offer is rejected: the snapshot comes from a previous home host, or has no lineage (version history) to compare
-        /// with the copy's.
+        /// The incoming snapshot is rejected. Either the volume has since moved away from the host that sent the snapshot, or the
+        /// snapshot has no version history to compare with the stored copy's.
         case refuse
     }
 
-    /// Decides what happens to a stored copy when a new snapshot is offered.
+    /// Decides what happens to this host's copy of some volumes when another host offers a new snapshot of them.
     ///
-    /// - Parameter held: this host's copy of any of the offer's volumes.
+    /// - Parameter held: a copy on this host that contains at least one of the volumes in `offer`.
     package static func action(forOffer offer: VolumeRecord, storedCopy held: VolumeRecord)
         -> StoredCopyAction
     {
@@ -25,15 +25,15 @@ package enum VolumeCopyRetentionRules {
         var verdict = StoredCopyAction.replace
         for (volume, own) in held.lineages where offer.volumes.contains(volume) {
             guard let offered = offer.lineages[volume] else { return .refuse }
-            // Replace the copy even if it descends from the offered snapshot. Each offer has a new version (lineage point), so
-            // the copy can be ahead only if PostgreSQL's log shipping has overtaken the snapshot.
+            // Replace the copy even if it is a later version than the incoming snapshot. Each snapshot is offered as a new
+            // version, so the copy can be ahead only if PostgreSQL's write-ahead log arrived before the snapshot did.
             if !offered.descends(from: own), !own.descends(from: offered) { verdict = .setAside }
         }
         return verdict
     }
 
-    /// Returns whether `record` describes the same data as the stored copy: the same source host, the same epoch, and the same
-    /// version (lineage point) of each volume.
+    /// Returns whether `record` describes the same data as the stored copy `held`. Both must have the same source host, the same
+    /// `epoch` (which increases when a volume changes hosts), and the same version of each volume.
     package static func isSameDataVersion(_ record: VolumeRecord, asStoredCopy held: VolumeRecord) -> Bool {
         record.source == held.source && record.epoch == held.epoch
             && record.lineages.count == held.lineages.count
@@ -42,8 +42,9 @@ package enum VolumeCopyRetentionRules {
             }
     }
 
-    /// Returns a copy's lineages (version histories) after it has received a snapshot. Each volume gets the offered or the stored
-    /// lineage, whichever is later. The stored one can be later because log shipping continues during a transfer.
+    /// Returns the version history of each volume in a copy that has just received a snapshot. Each volume gets the snapshot's
+    /// history or the stored one, whichever is later. The stored history can be later because PostgreSQL's write-ahead log keeps
+    /// arriving while a snapshot is transferred.
     package static func latestLineages(
         offered offer: [String: VolumeLineage], stored held: [String: VolumeLineage]
     )
@@ -51,8 +52,8 @@ package enum VolumeCopyRetentionRules {
     {
         Dictionary(
             uniqueKeysWithValues: offer.map { volume, offered in
-                // Compare the two versions (points) directly. After a long transfer, the offered version is no longer in the
-                // stored lineage's history.
+                // Compare the two versions directly, without searching the stored version history. After a long transfer, that
+                // history no longer lists the snapshot's version.
                 guard let own = held[volume], own.id == offered.id,
                     offered.point.isOlder(than: own.point)
                 else { return (volume, offered) }
@@ -60,11 +61,11 @@ package enum VolumeCopyRetentionRules {
             })
     }
 
-    /// Returns whether local data may be deleted. Deletion is allowed if another host has a descendant (the same or a later
-    /// version) of each volume.
+    /// Returns whether local data may be deleted. Deletion is allowed if another host has each volume in the same version, or in
+    /// a later version that was derived from it.
     ///
-    /// - Parameter others: that host's lineages, as it reported them over a direct connection. A published host status never
-    ///   justifies a deletion.
+    /// - Parameter others: the version histories of the other host's volumes, as that host reported them over a direct
+    ///   connection. The status that a host publishes never justifies a deletion.
     package static func mayDeleteLocalData(
         withLineages own: [String: VolumeLineage], remoteLineages others: [String: VolumeLineage]
     )
@@ -73,8 +74,8 @@ package enum VolumeCopyRetentionRules {
         own.allSatisfy { others[$0.key]?.descends(from: $0.value) == true }
     }
 
-    /// Returns whether `older`, a copy of a previous set of volumes, is redundant. The copy is redundant if each of its volumes
-    /// is in `offer`, is in a newer copy, or belongs to none of `groups`.
+    /// Returns whether the copy `older`, made when the volumes were grouped differently, is redundant. `older` is redundant if
+    /// each of its volumes is in the incoming snapshot `offer`, is in a newer copy, or belongs to none of `groups`.
     package static func isCopySuperseded(
         _ older: VolumeRecord, byOffer offer: VolumeRecord, localCopies copies: [VolumeRecord],
         groups: [VolumeGroup]
@@ -87,8 +88,8 @@ package enum VolumeCopyRetentionRules {
         }
     }
 
-    /// Returns the volumes in `copy` that no service mounts any more, and that have no other copy on this host. The copy of such
-    /// a volume is retained for as long as the home host still has the volume, for example after `mesh down`.
+    /// Returns the volumes in `copy` that no service mounts any more, for example after `mesh down`, and that have no other copy
+    /// on this host. This host keeps its copy of such a volume for as long as the host that sent the copy still has the volume.
     package static func retainedUnmountedVolumes(
         of copy: VolumeRecord, localCopies copies: [VolumeRecord], _ view: VolumePlacementView
     )
@@ -101,13 +102,14 @@ package enum VolumeCopyRetentionRules {
         }
     }
 
-    /// Returns whether a superseded copy may be deleted. Each volume that is still in the group needs a descendant (the same or a
-    /// later version) in `offered`. Each volume that has left the group needs a descendant in another copy or on the home host.
+    /// Returns whether a copy that a newer snapshot supersedes may be deleted. Each of the copy's volumes must exist elsewhere,
+    /// in the same version or one derived from it. For a volume in `offered`, that version must be in `offered`. For any other
+    /// volume, it must be in another copy or on the host that stores the original.
     ///
     /// - Parameters:
-    ///   - offered: the lineages of the group's current volumes.
+    ///   - offered: the version histories of the volumes that are now copied together.
     ///   - copies: all copies on this host.
-    ///   - atHome: fetches the lineages of all volumes on the home host.
+    ///   - atHome: fetches the version histories of all volumes on the host that stores the originals.
     package static func mayDeleteSupersededCopy(
         _ copy: VolumeRecord, offeredLineages offered: [String: VolumeLineage],
         localCopies copies: [VolumeRecord],

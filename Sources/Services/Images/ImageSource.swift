@@ -20,10 +20,10 @@ package struct ImageSource {
     var login: RegistryLogin?
     /// The number of seconds without progress after which a download from a registry is aborted.
     package var timeout = 60
-    /// The other hosts of the domain to fetch from instead of `reference`, if set.
+    /// If set, the image is fetched from the domain's other hosts instead of from `reference`.
     package var domain: PeerImageFetcher?
 
-    /// Whether the image is fetched because a deployment order needs it, rather than because a user asked for it.
+    /// Whether the image is fetched because a deployed workload needs it, rather than because a user asked for the image.
     var isOrdered = false
 
     /// Creates a source for an image in a registry.

@@ -13,8 +13,8 @@ package struct SiteStatus: Equatable {
         var problem = ""
     }
 
-    /// The digest of the host-local sites that Caddy last loaded or failed to load. `domainPlan` is the same for the domain's
-    /// sites, and `store` for the site records (certificates and keys).
+    /// Digests of what the web server Caddy last loaded or failed to load. `ownPlan` covers the sites of this host alone,
+    /// `domainPlan` the sites of the whole domain, and `store` the certificates and keys.
     var ownPlan = ""
     var domainPlan = ""
     var store = ""

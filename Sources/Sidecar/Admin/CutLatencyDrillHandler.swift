@@ -12,7 +12,8 @@ final class CutLatencyDrillHandler {
 
     init(_ driver: SidecarDriver) { self.driver = driver }
 
-    /// Starts a drill. The request body is the number of samples, or empty for the default.
+    /// Starts a drill, which measures how fast this sidecar closes connections that are no longer allowed. The request body is
+    /// the number of samples, or empty for the default.
     func startDrill(_ body: [UInt8], _ answer: @escaping (AdminResponse) -> Void) {
         let text = String(decoding: body, as: UTF8.self)
         guard let samples = text.isEmpty ? 100 : Int(text), (1...Limits.drillSamplesMaximum).contains(samples)

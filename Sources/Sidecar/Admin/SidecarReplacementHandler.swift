@@ -71,8 +71,8 @@ final class SidecarReplacementHandler {
     private func drainAndStop() {
         driver.dials.leaveListenersToNextSidecar()
         driver.ports.stopAccepting()
-        // Announce the departure only for a strongly consistent state replica. An eventually consistent replica restarts under
-        // the same name.
+        // Tell the state store that its replica is leaving only if the store is strongly consistent. An eventually consistent
+        // replica restarts under the same name.
         if driver.replica.isStrong { driver.replica.tellStateProcessToLeave() }
         func isQuiet() -> Bool {
             driver.router.flows.isEmpty && driver.router.closingCount == 0

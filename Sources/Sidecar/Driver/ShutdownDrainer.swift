@@ -26,21 +26,21 @@ private struct DrainState {
     var schedule: ExitDrainSchedule
     /// The backlog at the last check.
     var backlog = DrainBacklog()
-    /// The peer links that still had unacknowledged data at the last check.
+    /// The connections to other sidecars that still had unacknowledged data at the last check.
     var unconfirmedLinks: Set<LinkID> = []
     /// The close reasons of connections that were lost with data still undelivered.
     var losses: [CloseReason] = []
     /// The bytes still queued in the exited program's sockets, and when they were counted.
     var closingBytes: (count: Int, at: MonotonicTime)?
-    /// The deadline for transferring the state store's leadership, or nil until the replica starts leaving.
+    /// The deadline for handing the state store's Raft leadership to another replica. Nil until the local replica is told to leave.
     var leadsUntil: MonotonicTime?
     var handover = HandoverPhase.notStarted
     var reportedAt = MonotonicTime(nanoseconds: 0)
 }
 
 final class ShutdownDrainer {
-    /// How long a drain must last before the sidecar releases its state store and name to the next instance. A shorter drain
-    /// finishes before that instance could start.
+    /// How long the sidecar spends delivering the exited program's data before it releases the state store and the workload's
+    /// name to the next instance. A shorter delivery finishes before the next instance could start.
     private static let handoverDelay = MonotonicTime.Duration.milliseconds(50)
     private static let leaderTimeout = MonotonicTime.Duration.milliseconds(300)
     /// The minimum interval between counts of the program's closed sockets. Each count scans the kernel's whole connection table,
@@ -48,7 +48,7 @@ final class ShutdownDrainer {
     private static let closingBytesInterval = MonotonicTime.Duration.milliseconds(500)
 
     private let driver: SidecarDriver
-    /// The state of the drain, or nil until the program has exited.
+    /// The progress of delivering the program's remaining data, or nil until the program has exited.
     private var drain: DrainState?
 
     /// Whether the sidecar has started telling the workload's clients to use other instances.
@@ -112,8 +112,8 @@ final class ShutdownDrainer {
         driver.sessions.stopListening()
         driver.submitToCore(.programExited)
         driver.router.reportPendingInboundFlowsAsRefused()
-        // If this sidecar is a gateway, leave its published ports open. The ports belong to its launcher, and the next gateway
-        // may be using them.
+        // A gateway (the sidecar that opens a host's published ports) leaves its ports open. The ports belong to the gateway's
+        // launcher, and the next gateway may be using them.
         if !driver.isGateway { driver.ports.closeAll() }
         measureBacklogAndAdvanceDrain()
     }
@@ -143,8 +143,8 @@ final class ShutdownDrainer {
         guard driver.stage != .stopping else { return }
         let now = MonotonicTime.current()
         if drain?.leadsUntil == nil {
-            // The state store's replica can leave its group now, because the user-space stack has passed on the program's last
-            // connections to the store.
+            // The state store's local replica can leave the other replicas now. The user-space TCP/IP stack has already passed on
+            // the program's last connections to the store.
             drain?.leadsUntil = now + Self.leaderTimeout
             driver.replica.tellStateProcessToLeave()
         }
@@ -197,7 +197,8 @@ final class ShutdownDrainer {
         var unconfirmed: Set<LinkID> = []
         for (id, link) in driver.sessions.links {
             let (bytes, hasSignal) = link.pollUnacknowledgedTraffic()
-            // If this sidecar is a gateway, don't wait for its peer connections to empty, because outside clients keep sending.
+            // A gateway keeps receiving data from clients outside the mesh. So a gateway doesn't wait for its connections to
+            // other sidecars to empty, unless it runs with `--beside`.
             guard bytes > 0, !driver.isGateway || driver.isBeside else {
                 backlog.needsGrace = backlog.needsGrace || hasSignal || bytes > 0
                 continue
@@ -290,8 +291,8 @@ final class ShutdownDrainer {
 
     private func reportUndeliveredData(_ text: String) {
         driver.logger.warning("\(text)")
-        // Launchers of earlier releases don't know the `undelivered` message, so send `refused` instead. Such a launcher prints a
-        // `refused` message only on a terminal.
+        // Launchers of earlier releases don't know the `undelivered` message, so send them the text as a `refused` message
+        // instead. Those launchers print the text only if there is a terminal.
         driver.launcher.send(
             driver.launcher.protocolLevel >= LaunchProtocolVersion.draining
                 ? .undelivered(text) : .refused(text))

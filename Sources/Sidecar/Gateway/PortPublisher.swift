@@ -10,7 +10,7 @@ import SystemIO
 import Transport
 import Workloads
 
-/// The state of an outside client's flow, apart from its socket.
+/// The state of a connection from a client outside the mesh, not including the socket.
 private struct OutsideClient {
     let line: PortPublication
     /// Called once, when the client's flow closes.
@@ -38,7 +38,7 @@ final class PortPublisher {
     init(_ driver: SidecarDriver) { self.driver = driver }
 
     /// Whether this sidecar asks the launcher to open and close host ports at run time, so that changing a privileged port needs
-    /// no restart. A launcher of release 0.2.0 instead passes the ports to the HTTPS site server once, at startup.
+    /// no restart. False for the HTTPS server's sidecar if its launcher passed the ports at startup, as release 0.2.0 does.
     private var requestsPorts: Bool {
         driver.isGateway || driver.workload == .sites && publishedSockets.isEmpty
     }
@@ -55,7 +55,8 @@ final class PortPublisher {
         // Most workloads publish nothing, so they don't need the proxy's thread and tables.
         guard portProxy != nil || !rules.entries.isEmpty else { return }
         let lines = rules.entries.map(\.publication)
-        // After the program's exit the rules still apply to open connections, but no port is opened.
+        // After the program has exited, open no more ports, unless this sidecar is a gateway. The access rules still apply to the
+        // open connections.
         let isClosed: Bool = driver.drainer.isDraining && !driver.isGateway
         let unused =
             requestsPorts && !isClosed ? gatewaySockets.reconcileReturningUnusedSockets(with: lines) : []
@@ -120,7 +121,8 @@ final class PortPublisher {
                 }
             })
         if driver.program.processID != nil {
-            // Ports that are published later get the remainder of the program's startup timeout.
+            // The program is already running. So the new proxy retries refused connections only for the rest of the program's
+            // startup timeout.
             let left = UInt64(max(0, (driver.program.startupDeadline - .now()).nanoseconds))
             portProxy.setStartupDeadline(timeout: MonotonicTime.current() + .init(nanoseconds: left))
         }

@@ -15,7 +15,7 @@ protocol StreamTransport: AnyObject {
     func send(_ frame: ControlFrame)
     /// Returns whether the callee's program has accepted the connection.
     func isStreamAccepted(_ stream: StreamID) -> Bool
-    /// Returns the number of bytes that were written to the stream but are still queued in the link.
+    /// Returns the number of bytes that were written to the stream but are still queued in this transport.
     func queuedByteCount(on stream: StreamID) -> Int
     /// Whether the peer's sidecar, once it has received a whole stream, delivers the remaining data even if this sidecar exits.
     var finishesStreams: Bool { get }
@@ -27,8 +27,8 @@ extension PeerLink: StreamTransport {}
 protocol WorkloadFlowHandler: LocalStreamHandler {
     var handle: FlowHandle { get }
 
-    /// Attaches the flow to `stream`, after which the flow's data may be forwarded. `link`, which carries the stream, checks the
-    /// flow's permit (its right to move bytes).
+    /// Attaches the flow to `stream`, after which the flow's data may be forwarded. `link` is the transport that carries the
+    /// stream, and checks that the flow is still allowed to move bytes.
     func attachToStream(_ link: any StreamTransport, _ stream: StreamID)
 
     /// Closes the flow, because this sidecar has decided to or the peer has reset it. The `FlowHandlerOwner` isn't notified. The
@@ -52,14 +52,14 @@ protocol UDPAssociation: WorkloadFlowHandler {
     /// When the last datagram was sent or received.
     var lastUse: MonotonicTime { get }
 
-    /// Closes the association as idle, at both ends.
+    /// Closes both ends of this UDP flow because the flow has been idle.
     func expire()
 }
 
 /// The object that owns flows, and is notified when they end.
 protocol FlowHandlerOwner: AnyObject {
-    /// Called when the flow has ended for a reason other than a `cut` by its owner, such as a close by either workload or an idle
-    /// timeout.
+    /// Called when a flow has ended, for example because either workload closed it or it was idle for too long. Not called if the
+    /// owner itself closed the flow with `cut`.
     func flowEnded(_ flow: any WorkloadFlowHandler, _ reason: CloseReason)
 
     /// Starts a `LingeringSocket` that delivers a flow's remaining data. Called before the flow's end is reported, or during `cut`.

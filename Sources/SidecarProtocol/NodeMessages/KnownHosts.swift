@@ -22,7 +22,8 @@ package struct KnownHosts: Sendable {
         known.lastSeen = max(known.lastSeen, seen.lastSeen)
         let before = known
         if !seen.endpoints.isEmpty { known.endpoints = seen.endpoints }
-        // Replace the key IDs only if `seen` includes a version. A version shows that `seen` describes the host completely.
+        // Replace the stored key IDs only if `seen` includes the host's mesh version. Only then is `seen` a complete description
+        // of the host.
         if !seen.version.isEmpty {
             known.version = seen.version
             known.keyIDs = seen.keyIDs
@@ -47,7 +48,7 @@ package struct KnownHosts: Sendable {
         hosts[name]?.clockAhead = ahead.magnitude < 2_000 ? 0 : (ahead &+ ahead.signum() * 500) / 1_000
     }
 
-    /// Removes the hosts whose issuers have these key IDs. Returns whether any was removed.
+    /// Removes each host whose certificate authority (issuer) has one of these key IDs. Returns whether any host was removed.
     package mutating func removeHosts(issuers keyIDs: Set<[UInt8]>) -> Bool {
         let count = hosts.count
         hosts = hosts.filter { !keyIDs.contains($0.value.issuerKeyID) }

@@ -12,8 +12,8 @@ package struct FlowOpenRequest: Hashable, Sendable {
     /// Whether the caller's sidecar will pass the connection's socket descriptor to the callee's sidecar, instead of forwarding
     /// the connection's bytes.
     package var lendsSocket: Bool
-    /// The address of the outside client whose traffic the flow carries, if any. The callee's program sees this address only if a
-    /// gateway reported it.
+    /// The client's address, if the flow carries traffic for a client outside the mesh. The callee's program sees this address
+    /// only if the caller is a gateway (the sidecar that opens a host's published ports).
     package var client: Endpoint?
 
     package init(port: ServicePort, sourcePort: UInt16, lendsSocket: Bool = false, client: Endpoint? = nil) {
@@ -43,7 +43,8 @@ package enum CallerDeclaredPorts: Hashable, Sendable {
     case ports([UInt16])
 }
 
-/// A callee's per-port access decisions for one caller. They are sent after each CALLS frame, and whenever they change.
+/// A callee's decisions on which of its ports one caller may use. The callee sends the decisions whenever they change, and after
+/// each CALLS frame, in which the caller lists the ports that it wants.
 package struct PortAccessDecisions: Hashable, Sendable {
     package enum AccessDecision: UInt8, Hashable, Sendable {
         case deny = 0
@@ -55,14 +56,16 @@ package struct PortAccessDecisions: Hashable, Sendable {
     package struct Port: Hashable, Sendable {
         package var port: ServicePort
         package var verdict: AccessDecision
-        /// The deciding rule as it appears in records, such as `accepts[0] default/client` or `no rule`.
+        /// The access rule that allowed or denied the port, worded as in flow records: for example `accepts[0] default/client` or
+        /// `no rule`.
         package var rule: String
-        /// The meaning depends on `verdict`. For `allow`: the program hasn't opened the port yet, so callers prefer other
-        /// instances. For `down`: the instance is being replaced.
+        /// If `verdict` is `allow`, true means that the program hasn't opened the port yet, so callers prefer other instances. If
+        /// `verdict` is `down`, true means that the instance is being replaced.
         package var isStarting: Bool
         /// The port's HTTP protocol, or nil if its requests aren't inspected.
         package var http: HTTPProtocol?
-        /// Whether the callee applies its rules for outside clients to every flow whose OPEN frame has a client address.
+        /// Whether the callee treats every flow whose OPEN frame has a client address as coming from outside the mesh, and
+        /// applies its access rules for such clients.
         package var knowsOrigins: Bool = false
         package var balancesByConnection: Bool = false
 
@@ -83,7 +86,7 @@ package struct PortAccessDecisions: Hashable, Sendable {
     package var ports: [Port]
     /// The instance's load, or nil if the peer is of an earlier version.
     package var load: InstanceLoad?
-    /// The number of the caller's port query that these verdicts answer, if any.
+    /// If these decisions answer a caller's query for the listening ports, the number that identifies the query.
     package var question: UInt64?
 
     package init(
@@ -106,15 +109,17 @@ package enum ControlFrame: Hashable, Sendable {
     /// The callee refused the stream, or either side aborted it. The stream is closed, and its workload sees a reset.
     case reset(StreamID, CloseReason)
     case calls(CallerDeclaredPorts)
-    /// Like `calls`, but asks which ports the callee's program is listening on right now. The number identifies the query.
+    /// Like the `calls` frame, lists the ports that the caller wants, but also asks on which ports the callee's program is
+    /// listening right now. The number identifies the query.
     case ask(CallerDeclaredPorts, UInt64)
     indirect case verdicts(PortAccessDecisions)
-    /// The sender's policy head: the epoch and hash of its policy. If the head matches the receiver's, the leases (expiring
-    /// permissions) of all flows in the session are renewed.
+    /// The version counter and hash of the sender's access policy. If they match the receiver's policy, the receiver renews the
+    /// expiring permissions of all flows in the session.
     case head(PolicyEpochAndHash)
-    /// A policy distribution message: a request, a part of a policy, or a beacon.
+    /// A message that distributes the domain's policy: a request, a part of a policy, or the signed policy heartbeat (beacon).
     indirect case policy(PolicyMessage)
-    /// The sequence number of the sender's trust bundle, which shows whether a root rotation has reached it.
+    /// The sequence number of the sender's list of root certificates (trust bundle). The number shows whether the sender has
+    /// learned of a change of root keys.
     case bundle(UInt64)
     /// The stream's subsequent datagrams use this port of the callee's workload, instead of the one originally addressed.
     case port(StreamID, UInt16)
@@ -123,7 +128,7 @@ package enum ControlFrame: Hashable, Sendable {
     case account(StreamID, PassedSocketReport)
     /// Tells callers whether the sending sidecar can accept any more passed socket descriptors.
     case borrows(Bool)
-    /// Describes the sender's instance, which has its own virtual address.
+    /// The addressing and DNS information of the sender's instance, for an instance that has a virtual IP address of its own.
     indirect case instance(InstanceAddressAndDNSInfo)
     /// Announces that the sending sidecar keeps delivering a stream's data to its program after the stream's END frame, even if
     /// the session closes. The other sidecar therefore needn't wait for that program to read the data.
@@ -284,8 +289,8 @@ extension CallerDeclaredPorts {
         item.asUnsigned ?? item.asArray?.last?.asArray?.first?.asUnsigned
     }
 
-    /// Decodes the ports, ignoring invalid items and items beyond the limit. An unknown format is read as all ports. That default
-    /// is safe, because the callee's reply only tells the calling workload what it may do.
+    /// Decodes the ports, ignoring invalid items and items beyond the limit. An unknown format is read as all ports. That is
+    /// safe, because the list grants nothing: the callee only replies with what the caller may do.
     fileprivate init(_ item: CBOR) {
         let numbers = item.asArray?.prefix(Limits.statedPortsMaximum).compactMap(\.asUnsigned)
         self = numbers.map { .ports($0.compactMap(UInt16.init(exactly:))) } ?? .anyPort
@@ -293,7 +298,7 @@ extension CallerDeclaredPorts {
 }
 
 extension PolicyEpochAndHash {
-    /// The head as a CBOR array of its epoch and hash.
+    /// The policy's version as a CBOR array: `[epoch, hash]`.
     var item: CBOR { .array([.unsigned(epoch), .bytes(hash)]) }
 
     init(frame item: CBOR) throws(CBORError) {
@@ -303,8 +308,8 @@ extension PolicyEpochAndHash {
 }
 
 extension PortAccessDecisions {
-    /// Encodes the verdicts as a CBOR array: `[policy head, decision epoch, ports, load, query number]`. The last two fields are
-    /// optional.
+    /// Encodes the decisions as a CBOR array: `[policy version, version of the authorization inputs, ports, load, query number]`.
+    /// The last two fields are optional.
     fileprivate var item: CBOR {
         let load = load.map { [$0.item] } ?? (question == nil ? [] : [.null])
         let question = question.map { [CBOR.unsigned($0)] } ?? []
@@ -335,8 +340,8 @@ extension PortAccessDecisions.Port {
             .unsigned(UInt64(verdict.rawValue)), .text(rule.truncatedRuleText),
         ]
         if isStarting || http != nil { row.append(.bool(isStarting)) }
-        // Earlier releases would balance any HTTP port by request. So if the port is balanced by connection, hide its protocol
-        // from those releases by putting it in a later field.
+        // Earlier releases load-balance each request separately on any port that they know to be HTTP. So if a port is balanced
+        // by connection, put its HTTP protocol in a later field, which those releases don't read.
         if let name = http.map({ CBOR.text($0.rawValue) }) {
             row +=
                 balancesByConnection
@@ -345,7 +350,8 @@ extension PortAccessDecisions.Port {
         return .array(row)
     }
 
-    /// Decodes a port's verdict. Returns nil for a protocol added by a newer version, which no local workload can call.
+    /// Decodes the access decision for one port. Returns nil if the port's transport protocol was added by a newer version,
+    /// because no local workload can call such a port.
     fileprivate init?(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "port")
         let port: UInt16 = try fields.integer(0)

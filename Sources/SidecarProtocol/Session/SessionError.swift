@@ -5,7 +5,7 @@ import Primitives
 package enum SessionError: Error, Equatable, Sendable {
     /// The first bytes aren't a preamble of mesh/1.
     case malformedPreamble
-    /// The preamble's tag doesn't match any of this side's keys.
+    /// The authentication tag in the connection's first bytes doesn't match any of this side's keys.
     case wrongPreambleTag
     /// The first handshake message is a replay of one that was already answered.
     case repeatedFirstFlight
@@ -25,7 +25,8 @@ package enum SessionError: Error, Equatable, Sendable {
     case handshakeTimeout
     /// A record or handshake message has an invalid length.
     case recordLength(Int)
-    /// A record failed authentication: it was modified, or records were lost, repeated or reordered.
+    /// An encrypted record of the session failed authentication. Either the record was modified, or records were lost, repeated
+    /// or reordered.
     case record(NoiseError)
     case truncatedFrame
     case unknownFrame(type: UInt8)
@@ -33,12 +34,12 @@ package enum SessionError: Error, Equatable, Sendable {
     /// A frame refers to a stream that the peer never opened or may not open, or that doesn't accept such a frame.
     case unexpectedStream(StreamID)
     case creditExceeded(StreamID)
-    /// A rekey frame arrived out of sequence, or wasn't the last frame of its record as required.
+    /// A frame that changes the session's keys arrived out of sequence, or wasn't the last frame in its encrypted record.
     case unexpectedRekey
     case silence
     /// A message from a node can't be decoded.
     case malformedMessage(CBORError)
-    /// A node has exceeded the rate limit on a session's encrypted records.
+    /// Another host's node process has sent encrypted records faster than the session's rate limit allows.
     case tooManyRecords
     /// A session between nodes has reached its maximum age, and must be replaced.
     case over

@@ -11,22 +11,25 @@ import Primitives
 
 /// The protocol level of a launcher or a sidecar. Each addition that matters to the other side raises it by one.
 package enum LaunchProtocolVersion {
-    /// The protocol level that adds saved descriptors (`LauncherMessage.kept`), held connection attempts (`.dials`), and the
-    /// sidecar's corresponding messages.
+    /// The protocol version that lets the launcher save descriptors for the next sidecar (`LauncherMessage.kept`), and lets the
+    /// sidecar delay connection attempts (`.dials`). Also adds the sidecar's corresponding messages.
     package static let keeping: UInt64 = 1
-    /// The level that adds `LauncherMessage.leave` and `.port`, and the sidecar's corresponding messages.
+    /// The protocol version that adds the notice before a program is stopped (`LauncherMessage.leave`), host ports opened on
+    /// request (`.port`), and the sidecar's corresponding messages.
     package static let leaving: UInt64 = 2
-    /// The protocol level that lets the sidecar pass or drop held packets: `LauncherMessage.packets`, and the sidecar's reply to
-    /// that message.
+    /// The protocol version that lets the sidecar pass or drop packets that the kernel holds back. Adds
+    /// `LauncherMessage.packets`, and the sidecar's reply to that message.
     package static let judging: UInt64 = 3
-    /// The protocol level that adds `SidecarMessage.handsOver`, with which a gateway sidecar asks the launcher to start its successor.
+    /// The protocol version that adds `SidecarMessage.handsOver`. With that message, the sidecar that serves a host's published
+    /// ports asks the launcher to start its replacement.
     package static let handingOver: UInt64 = 4
-    /// The level that adds `SidecarMessage.draining` and `.undelivered`, and `LauncherMessage.stopDraining`.
+    /// The protocol version that adds the messages about delivering an exited program's remaining data: `SidecarMessage.draining`
+    /// and `.undelivered`, and `LauncherMessage.stopDraining`.
     package static let draining: UInt64 = 5
-    /// The level that adds `SidecarMessage.startHTTP`, including for gateways.
+    /// The protocol version from which any sidecar, including a gateway, may ask for an HTTP process with `SidecarMessage.startHTTP`.
     package static let balancing: UInt64 = 6
-    /// From this protocol level on, the workload's network has routes for the substitute IPv6 client addresses
-    /// (`SubstituteClientAddressPool.baseV6`).
+    /// From this protocol version on, the workload's network has routes for the IPv6 addresses that stand in for clients' real
+    /// addresses (`SubstituteClientAddressPool.baseV6`).
     package static let substitutingIPv6: UInt64 = 7
     package static let own = substitutingIPv6
 
@@ -48,12 +51,12 @@ package enum LauncherMessage: Hashable, Sendable {
     case workload(processID: Int32)
     /// The workload has exited with this wait status, or never ran. The sidecar must close its flows and records, and exit.
     case finish(waitStatus: Int32)
-    /// The launcher's protocol level, in reply to the sidecar's `speaks`.
+    /// The launcher's `LaunchProtocolVersion`. Sent in reply to `SidecarMessage.speaks`, which carries the sidecar's version.
     case speaks(UInt64)
     /// Carries a descriptor that a previous sidecar saved under this name. All such messages precede `network`.
     case kept(String)
-    /// Carries a descriptor that reports the workload's connection attempts and datagrams that found no listener. The kernel
-    /// holds these packets in the sidecar's network namespace (M) until the sidecar releases them.
+    /// Carries a descriptor from which the sidecar reads the workload's connection attempts and datagrams that found no listener.
+    /// The kernel holds these packets in the sidecar's network namespace until the sidecar releases them.
     case dials
     /// Carries a descriptor that reports held packets: pings, multicast, and connections to the workload's own address that found
     /// no listener. The kernel holds these packets in the workload's network namespace (W) until the sidecar passes or drops
@@ -83,7 +86,7 @@ package enum SidecarMessage: Hashable, Sendable {
     /// Asks the launcher to start the user-space stack, replacing a running one. The sidecar itself may not execute programs. Two
     /// descriptors are attached: the stack's end of the channel, and the stack's log.
     case startStack
-    /// Asks the launcher to terminate the user-space stack unconditionally.
+    /// Asks the launcher to terminate the process of the user-space TCP/IP stack unconditionally.
     case endStack
     /// Asks the launcher to start the process that runs scripts, replacing a running one. Two descriptors are attached: the new
     /// process's end of the channel, and its log.
@@ -109,21 +112,22 @@ package enum SidecarMessage: Hashable, Sendable {
     case release(String)
     /// Releases the connection attempt or datagram with this number, which the kernel has been holding (see `LauncherMessage.dials`).
     case goOn(UInt32)
-    /// Passes or drops a packet that is held in the workload's network namespace (W).
+    /// Passes or drops the packet with this number, which the kernel is holding in the workload's network namespace.
     case verdict(UInt32, passes: Bool)
     /// The reply to `LauncherMessage.leave`: the workloads that call this instance have been notified that it is stopping.
     case left
-    /// Asks the launcher for the host socket of this `publish` entry. Used when the launcher runs a sidecar without a program.
+    /// Asks the launcher for the socket of the host port that this `publish` entry names. Used by a sidecar that the launcher
+    /// runs without a program.
     case openPort(PortPublication)
-    /// The sidecar now needs only the sockets of these `publish` entries.
+    /// Tells the launcher that the sidecar still needs the host ports of these `publish` entries, and no others.
     case keepPorts([PortPublication])
-    /// A client of `mesh forward` wasn't served.
+    /// The sidecar couldn't serve a client that connected to a port opened by `mesh forward`.
     case clientRefused
     /// This gateway sidecar has stopped accepting clients, and will exit when its last client disconnects. The launcher should
     /// start the next sidecar now, alongside this one.
     case handsOver
-    /// Sent every second after `LauncherMessage.finish`. The sidecar still has this many bytes to deliver, but holds nothing that
-    /// a new launch of the workload would need.
+    /// The sidecar still has this many of the exited program's bytes to deliver, but holds nothing that a new launch of the
+    /// workload would need. Sent every second after `LauncherMessage.finish`.
     case draining(bytes: UInt64)
     /// Some of the program's last bytes weren't delivered. The launcher prints the text.
     case undelivered(String)
@@ -190,7 +194,7 @@ package struct SidecarNetworkSetup: Hashable, Sendable {
 /// How the user-space stack's process is started: `mesh-sidecar userland-stack DATAPATH ADDRESS`.
 package enum StackProcessConstants {
     package static let library = "libslirp.so.0"
-    /// The stack's exit code if it can't load the library (EX_UNAVAILABLE).
+    /// The exit code of the user-space TCP/IP stack's process if it can't load libslirp (EX_UNAVAILABLE).
     package static let missingLibraryCode: Int32 = 69
     package static let subcommand = "userland-stack"
     package static let channelDescriptor: Int32 = 3

@@ -62,8 +62,8 @@ package struct PlacementSettings: Hashable, Sendable {
     @Boxed package var update = Schedule()
     /// The sites: the names at which every host serves the workload to browsers.
     package var sites: [WebsiteConfiguration] = []
-    /// The time at which the workload first claimed each of its published ports and each address of its sites (HTTPS names). The
-    /// key is `PortOrSiteClaim.key`.
+    /// For each of the workload's published ports and HTTPS site addresses, the time at which the workload first claimed it.
+    /// Keyed by `PortOrSiteClaim.key`.
     package var claims: [UInt64: UInt64] = [:]
 
     package init() {}

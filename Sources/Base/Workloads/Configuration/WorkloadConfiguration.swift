@@ -41,7 +41,7 @@ package struct ServicePort: Hashable, Sendable, Comparable, CustomStringConverti
 
 package struct WorkloadConfiguration: Hashable, Sendable {
     package enum User: Hashable, Sendable {
-        /// Behaves as `root` when started by root, and otherwise as `keep`.
+        /// The same as the case `root` if the root user starts the workload. Otherwise the same as the case `keep`.
         case automatic
         case keep
         case root
@@ -55,11 +55,11 @@ package struct WorkloadConfiguration: Hashable, Sendable {
         case witness
     }
 
-    /// How new flows are handled while their records can't be stored.
+    /// How the sidecar handles new connections while it can't store its log of connections (the flow records).
     package enum FlowRecordFailurePolicy: String, Hashable, Sendable {
         /// New flows are allowed. Lost records are counted, and the records show a gap.
         case optional
-        /// Flows are refused.
+        /// New connections are refused while they can't be recorded.
         case required
     }
 
@@ -224,11 +224,11 @@ extension WorkloadConfiguration {
         static let sockets: UInt64 = 13
         static let listen: UInt64 = 14
         static let advertise: UInt64 = 15
-        /// This key and the following ones are written only if their values aren't the default.
+        /// The fields with this CBOR key and the keys below are encoded only if their values differ from the default.
         static let records: UInt64 = 16
         static let telemetry: UInt64 = 17
         static let state: UInt64 = 20
-        /// The `egress` entries other than a single host and port.
+        /// The CBOR key for the `egress` entries that aren't just a single host and port.
         static let egressRanges: UInt64 = 21
         static let publish: UInt64 = 22
         static let log: UInt64 = 24

@@ -11,7 +11,7 @@ package struct DrillWorkloadPair: Sendable {
         package let instance: InstanceID
         package let credential: Credential
         @Boxed package private(set) var configuration: WorkloadConfiguration
-        /// The configuration without the permission for the canary flows.
+        /// A variant of `configuration` that no longer allows the drill's test connections.
         @Boxed package private(set) var withdrawn: WorkloadConfiguration
     }
 
@@ -26,7 +26,7 @@ package struct DrillWorkloadPair: Sendable {
     package static let seedByteCount = 9 * 32
     private static let lifetime = MonotonicTime.Duration.seconds(600)
 
-    /// Creates the canaries' keys and certificates from `seed`, which must contain exactly `seedByteCount` random bytes.
+    /// Creates the keys and certificates of the two test workloads from `seed`, which must be exactly `seedByteCount` random bytes.
     package init(seed: [UInt8], at now: WallTime) throws(CertificateError) {
         precondition(seed.count == DrillWorkloadPair.seedByteCount)
         func seedBlockOf32Bytes(_ index: Int) -> [UInt8] { Array(seed[(index * 32)..<(index * 32 + 32)]) }

@@ -38,7 +38,7 @@ package struct PeerWorkloadStatus: Sendable {
 
     /// Whether this workload's `calls` setting lists the peer.
     package let isCalled: Bool
-    /// The connection state, as in `GET /status`.
+    /// The state of the connection to the peer, such as `connected`, worded as in the sidecar's `GET /status` response.
     package let state: String
     /// The endpoints of all announced instances.
     package let endpoints: [Endpoint]
@@ -57,7 +57,7 @@ package struct PeerWorkloadStatus: Sendable {
 }
 
 extension SidecarCore {
-    /// Returns this sidecar's view of a workload, or nil for its own workload.
+    /// Returns what this sidecar knows about the workload `name`, or nil if `name` is this sidecar's own workload.
     package func peerWorkloadStatus(of name: WorkloadName, at now: Now) -> PeerWorkloadStatus? {
         guard name != configuration.workload else { return nil }
         var asked = self

@@ -30,7 +30,8 @@ extension SidecarCore {
         case start
         /// Set the HTTP process's routing table with this number, or remove the table if the value is nil.
         case route(Int, RequestRoutingTable?)
-        /// Pass the bytes of the program's connection to the HTTP process, to be balanced with routing table number `route`.
+        /// Pass the bytes of the program's connection to the sidecar's HTTP process. That process spreads the requests over the
+        /// callee's instances, using the routing table numbered `route`.
         case connection(FlowHandle, route: Int)
     }
 
@@ -71,13 +72,14 @@ extension SidecarCore {
         }
     }
 
-    /// Returns the balanced connection that the upstream flow `id` serves, or nil if the flow isn't an upstream.
+    /// Returns the program's connection whose HTTP requests the flow `id` carries to one callee instance. Returns nil if the load
+    /// balancer didn't open that flow.
     package mutating func balancedConnection(servedByUpstream id: FlowHandle) -> FlowHandle? {
         flows[id]?.route.connection
     }
 
-    /// Diverts a flow that is about to start on `link` to the HTTP process, if its requests can be balanced. Returns whether the
-    /// flow was handed over or queued until the process starts.
+    /// Hands a flow to the sidecar's HTTP process if the flow's requests can be load-balanced. `link` is the session that the
+    /// flow was about to use. Returns whether the flow was handed over, or was queued until the HTTP process starts.
     mutating func divertFlowToHTTPBalancer(_ id: FlowHandle, _ flow: Flow, on link: LinkID) -> Bool {
         guard balancing.state != .unavailable, flow.route.connection == nil,
             let verdict = reportedPortVerdict(for: flow.port, onSession: link), verdict.http != nil,
@@ -129,8 +131,8 @@ extension SidecarCore {
         routeOutboundFlow(id, flow)
     }
 
-    /// Returns the peer connection to the callee instance that the HTTP process has chosen, or nil if that instance can't take
-    /// the flow.
+    /// Returns the session with the callee instance that the HTTP load balancer chose for `flow`. Returns nil if no instance was
+    /// chosen, or if the chosen instance can't take the flow.
     mutating func linkChosenByHTTPBalancer(for flow: Flow) -> LinkID? {
         guard let link = flow.route.preferred, !flow.refusals.contains(link),
             calleeSessionIDs(of: flow.workload, in: flow.route.subset).contains(link),
@@ -139,8 +141,8 @@ extension SidecarCore {
         return link
     }
 
-    /// Closes a balanced connection if one of its upstream flows has lost its authorization, because the connection may still
-    /// buffer bytes from that flow.
+    /// Closes the program's load-balanced connection if one of the flows that carry its requests is no longer authorized. The
+    /// connection may still have buffered bytes from that flow.
     mutating func cutConnectionIfUpstreamUnauthorized(
         _ connection: FlowHandle, closeReason reason: CloseReason
     ) {
@@ -161,7 +163,7 @@ extension SidecarCore {
     mutating func sendChangedRoutesToBalancer(after input: Input) {
         guard !balancing.routes.isEmpty else { return }
         switch input {
-        // These inputs arrive for every connection, and change no instance's availability.
+        // Skip the routing update for these inputs. They arrive for every connection, and don't change which instances are available.
         case .workloadDialled, .clientCame, .inboundOpen, .streamOpened, .delivered, .flowEnded, .balancing,
             .replicate:
             return

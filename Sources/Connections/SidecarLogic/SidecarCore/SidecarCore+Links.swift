@@ -1,4 +1,5 @@
-// Session management: exchanging policy heads (version identifiers), renewing leases, and exchanging per-port verdicts.
+// Manages the sessions with other sidecars. The two sides exchange their policy versions, renew the expiring permissions of their
+// flows, and tell each other which ports may be called.
 
 import Identity
 import Primitives
@@ -54,7 +55,7 @@ extension SidecarCore {
         if let rival, isUpgradeFromRelayedPath(path, replacing: rival) {
             retireDuplicateSession(rival, among: id, and: rival)
         } else if let rival, isDuplicateSessionPresumedDead(rival), links[rival]?.replicaPermit != nil {
-            // The old session carries state replication. Keep that session open, so that replication continues until the new
+            // The old session replicates the state store. Keep the old session open, so that replication continues until the new
             // session is authorized.
             retireDuplicateSession(rival, among: id, and: rival)
         } else if let rival, isDuplicateSessionPresumedDead(rival) {
@@ -76,15 +77,15 @@ extension SidecarCore {
         }?.key
     }
 
-    /// Returns whether the older of two sessions with the same instance is presumed dead. That is the case if the session doesn't
-    /// respond, or is too old to result from both sides dialling at once.
+    /// Returns whether `rival`, the older of two sessions with the same instance, is presumed dead. `rival` is presumed dead if
+    /// it doesn't respond, or if it is too old to come from both sides connecting at the same time.
     private func isDuplicateSessionPresumedDead(_ rival: LinkID) -> Bool {
         guard let rival = links[rival] else { return false }
         return rival.liveness.isUnresponsive || now.monotonic - rival.establishedAt > Limits.simultaneousDial
     }
 
-    /// Returns the session to retire after simultaneous dials. The old session wins if it has a better path; otherwise the
-    /// session initiated by the lower static key wins.
+    /// Returns which of two sessions to stop using after both sides connected at the same time. The old session is kept if its
+    /// network path is better. Otherwise the session whose initiator has the lower static public key is kept.
     private func sessionToRetire(between new: LinkID, and old: LinkID) -> LinkID {
         guard let first = links[old]?.session, let second = links[new]?.session, let credential else {
             return new
@@ -171,19 +172,21 @@ extension SidecarCore {
         guard let link = links[id] else { return }
         let name = dialledInstance(of: id)?.name ?? link.peer?.workload
         let failures = consecutiveDialFailures(for: id)
-        // A vanished peer is redialled while it is announced, so log only the 1st, 2nd, 4th, 8th … failure.
+        // The sidecar keeps dialling a vanished peer for as long as discovery lists that peer. So log only the 1st, 2nd, 4th, 8th
+        // … failure.
         if failures & (failures &+ 1) == 0 {
             let times = failures == 0 ? "" : " (\(failures + 1) consecutive failures)"
             log(
                 .info,
                 "session with \(name?.description ?? "a peer") closed: \(reason.name) \(detail)\(times)")
         }
-        // Record the error only if the callee has no session. Otherwise the failed dial was just an attempt to find a better path.
+        // Record the error only if there is no session with the called workload. Otherwise the failed connection was just an
+        // attempt to find a better network path.
         if let dialled = dialledInstance(of: id)?.name, callees[dialled]?.sessions.isEmpty == true {
             callees[dialled]?.problem = detail.isEmpty ? reason.name : detail
         }
-        // If the peer refused this workload's certificate, restore the earlier count of failed dials, which the completed
-        // handshake has reset.
+        // The completed handshake reset the count of failed connection attempts. Restore that count if the peer then refused this
+        // workload's certificate.
         let isRefused: Bool = [.revocation, .untrusted].contains(reason) || link.peer?.head == nil
         if isRefused, let name, let instance = link.session?.certificate.instance {
             callees[name]?.providers[instance]?.failures = link.earlierFailures
@@ -236,13 +239,13 @@ extension SidecarCore {
             refreshListeners(of: name)
             connectToCalleeInstances(of: name)
         }
-        // Move each flow that has sent no data yet to another instance, or queue it for the next session.
+        // The flows in `offered` haven't sent any data yet. Move each to another instance, or queue it until there is a new session.
         for flow in offered { retryOnAnotherInstance(flow, reason, notifyPeer: false) }
         if let name = dialled?.name ?? link.peer?.workload { resumeDNSQueriesAndFlows(waitingFor: name) }
         reauthorizeReplicas()
     }
 
-    // MARK: Policy heads and session leases
+    // MARK: Exchanging policy versions and renewing sessions' permissions
 
     mutating func sendPolicyVersions(on id: LinkID) {
         guard links[id]?.peer != nil, !policyHeads.isEmpty else { return }
@@ -282,7 +285,7 @@ extension SidecarCore {
         case .policy(let message): handlePolicyMessage(message, from: .link(id))
         case .instance(let statement): handleInstanceAddressInfo(statement, on: id)
         case .bundle(let number): links[id]?.peerBundle = number
-        // Ignore these frames. The connection layer below the core handles them itself, as it does datagrams.
+        // Ignore these frames. Like datagrams, they are handled by the connection's I/O code, outside `SidecarCore`.
         case .port, .socket, .account, .borrows, .finishesStreams: break
         case .calls(let interest): handleCallerPortRequest(interest, queryNumber: nil, on: id)
         case .ask(let interest, let question):
@@ -299,7 +302,7 @@ extension SidecarCore {
         }
     }
 
-    // MARK: Sending port verdicts to callers
+    // MARK: Telling callers which ports they may use
 
     private mutating func handleCallerPortRequest(
         _ interest: CallerDeclaredPorts, queryNumber question: UInt64?, on id: LinkID
@@ -312,7 +315,7 @@ extension SidecarCore {
         }
         requestPortScan()
         probeDownAndStartingPorts()
-        // If the caller sent a port query, delay the verdicts, because a query must be answered from a fresh port scan.
+        // If the caller asked which ports are listening, delay the reply, because the reply must be based on a fresh port scan.
         if question == nil { sendPortVerdicts(on: id) } else { effects.append(.sayWhenSeen(id)) }
     }
 
@@ -372,7 +375,7 @@ extension SidecarCore {
         for id in links.keys.sorted() { sendPortVerdicts(on: id) }
     }
 
-    // MARK: Receiving port verdicts from callees
+    // MARK: Learning from callees which ports may be used
 
     private mutating func handleCalleePortVerdicts(_ verdicts: PortAccessDecisions, on id: LinkID) {
         guard let link = links[id], let name = link.peer?.workload, let callee = callees[name],
@@ -383,8 +386,8 @@ extension SidecarCore {
         if verdicts.question != nil { links[id]?.supportsPortQueries = true }
         handleLoadReport(verdicts.load, on: id)
         let open = mostPermissivePortVerdicts(of: name).filter { $0.verdict != .deny }.map(\.port)
-        // Write flow records for denied ports here only if the I/O layer can't report refused connections. If it can, the record
-        // is written when the program tries to connect to the port.
+        // Record the denied ports here only if the I/O layer can't report refused connections. Otherwise a denial is recorded
+        // later, when the program tries to connect to the port.
         for port in verdicts.ports
         where port.verdict == .deny && callee.interest.includesPort(port.port) && !open.contains(port.port)
             && !seesRefusedDials
@@ -402,12 +405,14 @@ extension SidecarCore {
         }
         handlePortQueryReply(queryNumber: verdicts.question, from: id, callee: name)
         resumeDialsToReadyInstances()
-        // Dial further instances if this instance allows no port, because such an instance doesn't count toward the session limit.
+        // If this instance lets the workload use none of its ports, connect to more instances. Such an instance doesn't count
+        // toward the limit on sessions.
         if instanceAllowsNoPorts(onSession: id) { connectToCalleeInstances(of: name) }
         resumeDNSQueriesAndFlows(waitingFor: name)
     }
 
-    /// Writes a flow record for a denied port, at most once per port, session and decision epoch (version of the authorization inputs).
+    /// Writes a flow record for a denied port, at most once per port and session. A port is recorded again after `epoch`, the
+    /// version of the authorization inputs, has changed.
     private mutating func writeDeniedPortRecordOnce(
         _ port: ServicePort, rule: String, on id: LinkID, direction: FlowDirection,
         decisionEpoch epoch: UInt64

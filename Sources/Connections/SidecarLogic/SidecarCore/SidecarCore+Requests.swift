@@ -27,8 +27,8 @@ extension SidecarCore {
         guard let flow = flows[id], let link = flow.link, var peer = links[link]?.peer?.subject else {
             return nil
         }
-        // Clear the fields that differ between instances, which no rule matches on. All instances of one version then share the
-        // same request permissions.
+        // Clear the caller's per-instance fields, which no access rule looks at. All instances of one version of the caller then
+        // share the same request permissions.
         (peer.instance, peer.serial, peer.guestTokenID, peer.issuerKeyID) = (nil, nil, nil, [])
         return (
             RequestConnectionInfo(peer: peer, isMarkedOutside: flow.isMarkedOutside, port: flow.port),

@@ -76,7 +76,7 @@ package final class ConcurrentHostQueryClient {
         return answers
     }
 
-    /// Queries the hosts that have no open call but are considered alive. Does so at most once every 2 s.
+    /// Sends the query again to each host that is considered alive but has no query in progress. Does so at most once every 2 s.
     package func retryQueriesToLiveHosts(makeQuery query: (String) -> HostToHostQuery) {
         guard calls.count < hosts.count, MonotonicTime.millisecondsExcludingSuspend() >= retriesAt else {
             return

@@ -9,8 +9,8 @@ struct StreamRelay {
     private let endsSink: Bool
     private var waiting: ArraySlice<UInt8> = []
     private var hasEnded = false
-    /// The standard input that has been peeked at and passed to the program, but not yet consumed. Nil once the program has read
-    /// from it, and in relays of other streams.
+    /// The reader whose bytes were copied to the program without being consumed from standard input. Nil once the program has
+    /// read those bytes, and if this relay doesn't carry standard input.
     private var offer: NonConsumingStdinReader?
     private var watch: FirstPipeReadDetector?
     /// The error of the write that ended the relay, if any.
@@ -33,8 +33,8 @@ struct StreamRelay {
 
     private var awaitsRead: Bool { offer?.offered ?? 0 > 0 }
 
-    /// The poll entry that waits for input on the source. It is disabled after the relay has ended, while bytes are pending, and
-    /// while offered input is unread.
+    /// The poll entry that waits for input on the source. The entry is disabled after the relay has ended, while bytes wait to be
+    /// written, and while the program hasn't read the bytes that were peeked from standard input.
     var readPollSource: Poll.Source {
         .input(hasEnded || !waiting.isEmpty || awaitsRead ? -1 : source)
     }
@@ -43,8 +43,8 @@ struct StreamRelay {
     /// program's first read.
     var writePollSource: Poll.Source { .output(!waiting.isEmpty || awaitsRead && watch != nil ? sink : -1) }
 
-    /// Consumes the offered input if the program has read from it. Also call this when the program exits, because a partial read
-    /// doesn't make the pipe writable.
+    /// Consumes the bytes that were peeked from standard input, if the program has read any of them. Also call this when the
+    /// program exits, because a partial read doesn't make the pipe writable.
     mutating func consumeStdinIfProgramReadIt() {
         if awaitsRead, watch?.restorePipeSizeIfProgramHasRead(bytesWritten: offer?.offered ?? 0) == true {
             consumePeekedStdin()

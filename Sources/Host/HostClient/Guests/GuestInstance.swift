@@ -10,22 +10,24 @@ package struct GuestInstance {
     package let id: InstanceID
     package let guest: KnownGuest
 
-    /// Returns the guests that this host's node knows, or an empty list if the node can't be queried.
+    /// Returns the guests (containers that joined without being hosts) that this host's node process knows. Returns an empty list
+    /// if that process can't be queried.
     package static func knownGuests(_ paths: MeshPaths, includingStranded: Bool = false) -> [KnownGuest] {
-        // Query only if some host is known to accept guests, because a node of an earlier release would let the query time out.
+        // Send the query only if some host is known to let containers join as guests. A node process of an earlier release would
+        // let the query time out.
         guard KnownHosts.savedHostsOrEmpty(paths).values.contains(where: \.acceptsGuests) else { return [] }
         return (try? NodeQueryConnection.guests(paths, includingStranded: includingStranded).guests) ?? []
     }
 
     package static func allKnownInstances(paths: MeshPaths) -> [GuestInstance] {
-        // Skip the query to the node if the domain has no guest tokens.
+        // Skip the query if the domain has no guest tokens, the secrets with which containers join without being hosts.
         guard FileStatus(paths.sharedGuestTokensFile) != nil else { return [] }
         return knownGuests(paths).flatMap { guest in
             guest.instances.map { GuestInstance(workload: $0.workload, id: $0.id, guest: guest) }
         }.sorted { ($0.workload, $0.guest.name) < ($1.workload, $1.guest.name) }
     }
 
-    /// Returns the guest instances that match `text`.
+    /// Returns the instances that match `text` and run in a guest (a container that joined without being a host).
     ///
     /// - Parameter text: `NAME`, `NAMESPACE/NAME`, or a prefix of an instance's ID with at least four digits.
     package static func instances(matching text: String, in paths: MeshPaths) -> [GuestInstance] {
@@ -61,13 +63,13 @@ extension [GuestInstance] {
         return table.text
     }
 
-    /// The `guests` member of a JSON report; empty if there are no guests.
+    /// The `guests` member of a JSON report, which lists these instances. Returns no member if there are no instances.
     package var jsonMembers: [JSON.Member] {
         isEmpty ? [] : [JSON.Member(key: "guests", value: .list(map(\.json)))]
     }
 
-    /// Returns an error that names the guests in which these instances run, and says to act there instead. Returns nil if there
-    /// are no instances.
+    /// Returns an error that says that these instances run in guests (containers that joined without being hosts), which hosts
+    /// can't query. The error tells the user to do `what` in the container instead. Returns nil if there are no instances.
     package func runsInGuestError(for what: String = "run this command") -> CommandError? {
         guard !isEmpty else { return nil }
         let workloads: String = Set(map(\.workload.description)).sorted().joined(separator: ", ")
@@ -80,14 +82,15 @@ extension [GuestInstance] {
             fix: "\(what) in the guest's sidecar container, with docker exec or kubectl exec")
     }
 
-    /// Returns the message of `runsInGuestError` as a line of text, or an empty string if there are no instances.
+    /// Returns a line of text that tells the user to do `what` in the containers that run these instances; see
+    /// `runsInGuestError`. Returns an empty string if there are no instances.
     package func runsInGuestMessage(_ what: String) -> String {
         runsInGuestError(for: what).map { Table.sanitized("\($0.what); \($0.fix)") + "\n" } ?? ""
     }
 }
 
 extension GuestTokenStore {
-    /// The guest tokens that this host's node has saved for its current domain.
+    /// Returns the tokens with which containers may join this host's current domain as guests, as saved by the host's node process.
     package static func savedTokens(_ paths: MeshPaths) throws(CommandError) -> [SharedGuestToken] {
         let file: String = paths.sharedGuestTokensFile
         guard FileStatus(file) != nil else { return [] }

@@ -59,7 +59,8 @@ package struct ComposePlan {
             var own = ComposeKeyInspector()
             own.inspectEntries(entry.value.entries, allowedKeys: ComposeKey.service, at: location)
             own.replaceDefaultFindings(with: service.findings)
-            // For a `pre_start` step, keep only the errors, because the step's other findings are reported with its parent service.
+            // If this service was generated from another service's `pre_start` step, keep only its errors. The other diagnostics
+            // are reported with the service that has the step.
             if project.steps.contains(entry.key) { own.removeFindings { !$0.isRefusal } }
             inspection.append(own.findings)
             offers += service.offers + [service.siteSuggestion].compactMap { $0 }
@@ -81,8 +82,8 @@ package struct ComposePlan {
         mergeSharedNetworkServices()
     }
 
-    /// Preserves the services' labels, and reports that the labels take effect. The project uses mesh's Docker API, which exposes
-    /// the labels.
+    /// Keeps the services' labels, and reports the `labels` keys as taking effect. Called if the project uses mesh's Docker API,
+    /// through which programs can read the labels.
     private mutating func keepLabelsForDockerAPI(of services: [ComposeValue.Entry]) {
         let hasTraefik = workloads.contains(where: \.followsTraefikLabels)
         if hasTraefik { caddyfile = "" }

@@ -4,13 +4,13 @@ import Identity
 import Workloads
 
 struct KubernetesServiceConverter {
-    /// A workload that may be called, with its Pod's labels.
+    /// A workload to which a Kubernetes Service may route, with the Pod's labels by which Services select it.
     struct BackendWorkload {
         var object: ManifestObject
         var member: NetworkPolicyWorkload
         /// The Pod's own DNS name: a per-instance name such as `web-0`, or its `hostname`.
         var hostName: String?
-        /// The name of the Service under which the host name resolves.
+        /// The name of the Kubernetes Service under which `hostName` resolves in DNS.
         var subdomain: String?
         /// Maps each port that a Service exposes to the program's target port.
         var dialled: [ServicePort: UInt16] = [:]
@@ -347,7 +347,8 @@ struct KubernetesServiceConverter {
         return open
     }
 
-    /// Returns the client networks that both the policies and the Service allow, or nil if all clients are allowed.
+    /// Returns the client networks that both the network policies (`allowed`) and the Service's `loadBalancerSourceRanges` allow.
+    /// Returns nil if all clients are allowed.
     private static func allowedClients(
         _ allowed: [IPNetwork]?, _ service: ManifestObject
     ) throws(FileLineDiagnostic) -> [IPNetwork]? {
@@ -363,7 +364,7 @@ struct KubernetesServiceConverter {
 }
 
 extension KubernetesServiceConverter.BackendWorkload {
-    /// Maps a Service's `port` to the program's port `own`.
+    /// Records that connections to the Kubernetes Service's `port` go to `own`, the port on which the program listens.
     fileprivate mutating func mapPort(_ port: ServicePort, to own: UInt16) {
         dialled[port] = own
         if own != port.port {

@@ -33,7 +33,7 @@ package enum ManifestKind: String, Sendable, CaseIterable {
 
     enum VersionSupport: Equatable {
         case current
-        /// An earlier API version with the same fields.
+        /// The object has an earlier API version, whose fields are the same as those of the version `current`.
         case earlier(current: String)
         case unknown(current: String)
     }

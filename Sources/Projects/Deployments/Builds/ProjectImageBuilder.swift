@@ -127,7 +127,8 @@ struct ProjectImageBuilder {
         for (word, text) in texts.sorted(by: { $0.key < $1.key }) {
             guard let name = try? ContainerImageName(parsing: text) else { continue }
             try buildIfNeeded(name)
-            // Don't use the stored image as the base if it has the name being built, because the image would be built on top of itself.
+            // If the base image has the same name as the image being built, don't take the base from mesh's image store. The
+            // image would otherwise be built on top of itself.
             let isTaken = name != own && (buildsImage(name) || !pulls && !order.pulls)
             if isTaken, !buildsImage(name) { try refreshBase(name) }
             bases[word] = (name, isTaken ? store.image(name) : nil)

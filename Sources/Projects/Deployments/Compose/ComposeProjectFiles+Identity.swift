@@ -8,7 +8,7 @@ import Workloads
 
 extension ComposeProjectFiles {
     struct IdentifiedProject {
-        /// The project's files, with symbolic links resolved if the project's identity requires that.
+        /// The project's files. Symbolic links in their paths are resolved if the project is identified by its resolved path.
         let files: ComposeProjectFiles
         let project: KnownProject
         let hasExplicitName: Bool
@@ -16,8 +16,8 @@ extension ComposeProjectFiles {
 
     /// Determines which project these files belong to.
     ///
-    /// - Parameter name: reads the project's name from the given files. `followsVariables` is whether to use the environment
-    ///   variables that earlier releases ignored.
+    /// - Parameter name: a closure that reads the project's name from the given files. If its argument `followsVariables` is
+    ///   false, the closure must choose the env files as releases up to 0.4 did.
     func identifyProject(
         _ options: ComposeCommandLineOptions, _ paths: MeshPaths,
         name: (ComposeProjectFiles, _ followsVariables: Bool) throws -> ComposeProject.ResolvedProjectName

@@ -31,8 +31,8 @@ package struct PlanExecutor {
     /// plan: installing files, joining the domain, importing from docker, inviting hosts, and transferring standalone workloads
     /// to the domain.
     private static let preparationsMaximum: Int = 8
-    /// How long to retry a refusal that may be caused by an outdated host status. A restored or moved volume is reported within a
-    /// second.
+    /// How long to keep retrying a command that the planner may have rejected because of a host's outdated status. A host reports
+    /// a restored or moved volume within a second.
     private static let statusMilliseconds: Int = 3_000
 
     package var outcomes = WorkloadOutcomes()
@@ -40,7 +40,7 @@ package struct PlanExecutor {
     package var deadline: Int?
     /// The plan that was executed most recently.
     package private(set) var plan: ChangePlan?
-    /// Lines for standard error, besides the plan's notes.
+    /// Messages to print on standard error, in addition to those in `plan.notes`.
     package private(set) var remarks: [String] = []
     private let directories: MeshDirectories
     private let source: (any ProjectFileProvider)?
@@ -113,7 +113,8 @@ package struct PlanExecutor {
         }
     }
 
-    /// Returns the command's output: the outcomes, with the plan's notes and the remarks as warnings.
+    /// Returns the command's output, which reports the results of the operations. The lines in `plan.notes` and `remarks` are
+    /// added as warnings.
     package func output(json: Bool) -> CommandOutput {
         var answer: CommandOutput = outcomes.output(json: json)
         answer.warning += ((plan?.notes ?? []) + remarks).map { Table.sanitized($0) + "\n" }.joined()
@@ -223,7 +224,8 @@ package struct PlanExecutor {
             fix: "see mesh logs \(need.workload)")
     }
 
-    /// Returns the cached `DomainHosts` for a scope, starting the runner if it isn't running.
+    /// Returns the object that queries and deploys to the hosts in `scope`, which is this host or the whole domain. The first
+    /// call for a scope creates the object, and starts the runner process if necessary.
     private mutating func cachedDomainHosts(for scope: DeploymentOrderScope) throws -> DomainHosts {
         if let hosts = scopes[scope] { return hosts }
         let runner: RunnerClient = try scopes.values.first?.runner ?? RunnerClient.connectOrStart(directories)

@@ -44,8 +44,8 @@ struct NameOwnershipCheck {
             names.contains($0.workload)
         }
         guard taken.isEmpty else { throw nameInUseRefusal(for: taken, domain.view.hosts) }
-        // Look for a workload that must never run twice. Ignore those already deployed on this host, because this command doesn't
-        // start them.
+        // Look for a workload that must never run twice. Ignore workloads that are already deployed on this host, because this
+        // command doesn't start them.
         guard let first = specs.first(where: { $0.needsHome && facts.own.orders[$0.workload] == nil }),
             !draft.queryBool(.knowsDomain)
         else { return }

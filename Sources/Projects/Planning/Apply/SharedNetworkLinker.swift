@@ -12,16 +12,17 @@ import Primitives
 import Workloads
 
 package struct SharedNetworkLinker {
-    /// The workloads to which a configuration can be linked: those that are in at least one network.
+    /// The workloads that belong to at least one compose network. Access rules are added only for these workloads.
     private let members: [WorkloadSpec]
 
     package init(_ specs: [WorkloadSpec]) {
         members = specs.filter { !$0.networks.isEmpty }.sorted { $0.workload < $1.workload }
     }
 
-    /// Adds to `configuration` the rules for calling and accepting the members that share one of `networks`.
+    /// Adds access rules to `configuration`, so that its workload may call and be called by each workload in `members` that
+    /// shares one of `networks`.
     ///
-    /// - Returns: the members that may call the workload, each with a shared network.
+    /// - Returns: the workloads in `members` that may call this workload, each with a network that the two share.
     @discardableResult
     package func addSharedNetworkAccessRules(
         _ configuration: inout WorkloadConfiguration, in networks: [ComposeNetworkMembership]
@@ -50,8 +51,8 @@ package struct SharedNetworkLinker {
             if !configuration.calls.contains(where: { $0.target == member.workload }) {
                 configuration.calls.append(.init(target: member.workload, port: nil))
             }
-            // Skip the aliases of services in the same project, because adding those names would restart this service at its next
-            // apply.
+            // If the other service is in the same project, don't add its DNS aliases. The added names would restart this service
+            // the next time that it is applied.
             for alias in isSibling ? [] : shared.flatMap(\.aliases)
             where taken.insert(MeshDNSNames.replacingUnderscores(alias.lowercased())).inserted {
                 let name: NameAlias? = try? ConfigurationGrammar.parseNameAlias(
@@ -67,8 +68,8 @@ package struct SharedNetworkLinker {
         return callers
     }
 
-    /// Adds network rules between `workloads` and the deployed services of their project that the command doesn't change, such as
-    /// services of another profile or file.
+    /// Lets `workloads` and their project's other deployed services call each other if they share a network. The other services
+    /// are those that the command doesn't change, such as services of another compose profile or file.
     ///
     /// - Parameter removed: the services that the command removes.
     static func allowCallsWithDeployedServices(
@@ -89,7 +90,7 @@ package struct SharedNetworkLinker {
         try links.planNetworkRuleUpdates(for: siblings.members.map(\.workload), draft)
     }
 
-    /// Plans new deployment orders that add the missing network links to `neighbours`.
+    /// Plans an update of each deployed workload in `neighbours` that lacks access rules for the workloads that share its networks.
     func planNetworkRuleUpdates(for neighbours: [WorkloadName], _ draft: ChangePlanBuilder)
         throws(PlanRefusal)
     {
@@ -108,7 +109,7 @@ package struct SharedNetworkLinker {
             guard isStopped || canReplaceDeploymentOrder(spec, in: scope, draft),
                 scope == .host || draft.facts.mayDeployDomainWide(name)
             else {
-                // Print no note for a job of the same project, because a finished job needs no network rules.
+                // Don't tell the user to apply a job of the same project again, because a finished job needs no access rules.
                 if isSibling, spec.job.isDeclared { continue }
                 draft.plan.notes.append(
                     "note: \(name) joins this project's network when it is next applied: mesh apply "

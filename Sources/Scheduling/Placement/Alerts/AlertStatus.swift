@@ -1,17 +1,18 @@
-// The file in which a runner stores its alert ledger and reports the status of alerts to `mesh`. It contains no secret.
+// The file in which a runner stores its log of incidents and sent alerts, and reports the status of alerts to the `mesh` command.
+// The file contains no secret.
 
 import Primitives
 import Workloads
 
 package struct AlertStatus: Hashable, Sendable {
     package var ledger = AlertIncidentLog()
-    /// The revision of this host's last `SignedAlertSettingsRecord`.
+    /// The revision number under which this host last shared its alert settings with other hosts; see `SignedAlertSettingsRecord`.
     package var revision: UInt64 = 0
     /// The time at which the alert settings that the runner uses were applied.
     package var settingsTime = WallTime(seconds: 0)
-    /// The live managers that have the current alert settings.
+    /// The hosts that can send alerts: the manager hosts that are alive and have the current alert settings.
     package var senders: [String] = []
-    /// The live managers that lack the current alert settings.
+    /// The manager hosts that are alive but don't have the current alert settings yet.
     package var behind: [String] = []
     /// The current problems of all hosts, as far as this host knows.
     package var troubles: [AlertCondition] = []

@@ -65,7 +65,7 @@ struct HostAlertDetector {
         -> [AlertCondition]
     {
         var (found, reading) = ([AlertCondition](), ResourcePressureMonitor.Reading(of: paths))
-        // An open disk alert is resolved only once free space exceeds the reserve by a margin.
+        // If a disk alert is already raised, keep it until the free space is a fifth above the threshold that raised it.
         let margin = others.contains { $0.kind == .disk } ? reading.diskReserve / 5 : 0
         if reading.diskFree < reading.diskReserve + margin {
             let text =
@@ -113,8 +113,8 @@ struct HostAlertDetector {
     {
         var (found, now) = ([AlertCondition](), WallTime.current())
         guard let issuer = PlacementContext.issuerCertificate(paths) else { return [] }
-        // Raise the alert only if instances are assigned to this host. A node that has just been started first renews its issuer
-        // certificate.
+        // Raise the alert only if instances are assigned to this host. If the host's node process has just been started, that
+        // process first renews the certificate of the host's certificate authority.
         if CertificateLifetime(of: issuer).isRenewalOverdue(at: now),
             placings.contains(where: { !$0.placer.hostStatus.assignments.isEmpty })
         {

@@ -7,7 +7,7 @@ import Workloads
 package struct JobTimetable: Sendable {
     private struct Entry: Sendable {
         var schedule: Schedule
-        /// Every run that was scheduled up to this time was started or skipped.
+        /// The time up to which the schedule has been handled: every run that was due by then was started or skipped.
         var last: WallTime
         var next: WallTime?
     }
@@ -73,10 +73,11 @@ package struct JobTimetable: Sendable {
 // MARK: - Starting scheduled runs
 
 extension InstanceSupervisor {
-    /// The maximum number of extra instances (overlapping runs or predecessors) of one workload.
+    /// The maximum number of extra instances of one workload: scheduled runs that overlap, and old versions that are being replaced.
     private static let extrasMaximum: UInt32 = 16
 
-    /// Returns a free slot for an extra instance, above all numbers that a placer assigns.
+    /// Returns an unused instance number for an extra instance, such as an overlapping run, or nil if none is free. The number is
+    /// above all those that the scheduler assigns.
     func freeSlotForOverlappingInstance(for name: WorkloadName) -> Slot? {
         let first = UInt32(Limits.instancesMaximum)
         return (first..<first + InstanceSupervisor.extrasMaximum).map { Slot(name, $0) }.first {

@@ -34,14 +34,15 @@ package struct AgentRequestLimiter {
         }
     }
 
-    /// The maximum number of connections: all slots, plus 128 for connections that haven't sent their request yet or are being refused.
+    /// The maximum number of connections: the sum of the limits for all kinds of request, plus 128 for connections that haven't
+    /// sent their request yet or are being refused.
     static let connectionsMaximum: Int = RequestKind.allCases.reduce(128) { $0 + $1.maximum }
 
     private let file: Int32 = mesh_memory_file("request slots")
 
     package init() {}
 
-    /// Acquires a slot until this process exits. Throws if all slots of that kind are taken.
+    /// Counts this process against the limit on concurrent requests of `kind`, until the process exits. Throws if the limit is reached.
     func acquireSlotUntilExit(for kind: RequestKind) throws(CommandError) {
         let first: Int = RequestKind.allCases.prefix { $0 != kind }.reduce(0) { $0 + $1.maximum }
         for place in first..<first + kind.maximum {

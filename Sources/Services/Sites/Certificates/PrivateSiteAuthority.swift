@@ -15,8 +15,8 @@ package enum PrivateSiteAuthority {
     private static let request = ["req", "-x509", "-new", "-config", "/dev/null"]
     private static let generationShift: UInt64 = 52
 
-    /// Creates a root certificate. A replacement root starts a new generation. If two roots have the same generation, the older
-    /// root wins, because clients may already trust it.
+    /// Creates a root certificate. A root that replaces another gets the next generation number, and so outranks the replaced
+    /// root. Of two roots with the same number, the older one is used, because clients may already trust it.
     ///
     /// - Parameter former: the root that the new root replaces.
     package static func makeRoot(replacing former: SharedSiteCredentialRecord? = nil, _ paths: MeshPaths)

@@ -83,7 +83,7 @@ extension FileFingerprint {
     /// `path` is a file, its key is the empty string.
     ///
     /// - Parameter isCheckout: whether `path` is in a checkout of the project. Large files are then hashed too, because their
-    ///   modification times differ from those on the volume's home host.
+    ///   modification times differ from those on the host that stores the volume.
     static func scanTree(in path: String, known: [String: FileFingerprint], isCheckout: Bool = false)
         -> [String:
         FileFingerprint]?

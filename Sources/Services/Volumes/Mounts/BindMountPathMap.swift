@@ -52,8 +52,8 @@ package struct BindMountPathMap {
             FilePath.resolvingSymlinks($0.value) == FilePath.resolvingSymlinks(path)
         }.map(\.key)
         if let ofProject {
-            // Prefer a volume whose recorded directory is `path`. The default volume name, `ofProject`, may belong to a bind
-            // mount in another of the project's directories.
+            // Prefer a volume whose recorded directory is `path`. `ofProject` is just the default name for that path, and a bind
+            // mount in another of the project's directories may have that name.
             let own: String? = found.filter { $0.hasPrefix(ofProject) }.max()
             if own != nil || all[ofProject] != nil { return own ?? ofProject }
         }

@@ -23,12 +23,13 @@ package final class SnapshotStore {
         /// A copy of another host's volumes that is being turned into local volumes. The copy is never updated again.
         case taken
         case backup
-        /// An index without file contents, for volumes that are being moved to another host (see `VolumeMoveSnapshotter`). The index
-        /// is stored in the runtime directory.
+        /// A snapshot that lists the files but doesn't store their contents, for volumes that are being moved to another host
+        /// (see `VolumeMoveSnapshotter`). The list is stored in the runtime directory.
         case live
-        /// The PostgreSQL write-ahead log received since a copy's snapshot; see `StoredPostgresLog`.
+        /// The PostgreSQL write-ahead log that this host has received since the snapshot in its copy of a volume; see
+        /// `StoredPostgresLog`.
         case log
-        /// The lock that serializes access to a backup destination; see `Restic`.
+        /// A store that serves as a lock, so that a backup destination is accessed by one process at a time; see `Restic`.
         case repository
     }
 

@@ -44,7 +44,8 @@ final class HTTP1ConnectionStateMachine {
     /// The incomplete response head, which is buffered so that mesh can still send its own response instead.
     private var responseHead = ByteBuffer()
     private var hasCallerEnded: Bool = false
-    /// The terminating chunk that may still follow a bodiless response. See `HTTP1ResponseReader.mayHaveLateChunk`.
+    /// The final empty chunk that the program may still send after a chunked 204 or 304 response, although such a response has no
+    /// body. See `HTTP1ResponseReader.mayHaveLateChunk`.
     private var lateChunk: ArraySlice<UInt8> = []
 
     init(_ grant: HTTPRequestPermissions) { self.grant = grant }

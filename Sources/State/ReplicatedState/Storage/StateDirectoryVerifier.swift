@@ -14,7 +14,7 @@ package struct StateVerificationReport: Hashable, Sendable {
 
     package var group: StateGroupID?
     package var files: [File] = []
-    /// The names of unrelated files, and of files that were set aside as damaged.
+    /// The names of unrelated files, and of damaged files that are kept under another name.
     package var others: [String] = []
     package var wasClosedInOrder = false
     /// The reason why the log doesn't open; nil if it opens.
@@ -22,7 +22,7 @@ package struct StateVerificationReport: Hashable, Sendable {
     package var opening: StateLogOpenResult?
 }
 
-/// A log's records, and the snapshot before them.
+/// The contents of a state store's log: a snapshot, and the records that were written after the snapshot.
 package struct StateLogContents: Sendable {
     package struct LogRecord: Hashable, Sendable {
         package var sequence: UInt64
@@ -156,7 +156,8 @@ package struct StateDirectoryVerifier {
         }
     }
 
-    /// Checks a segment's tail, and returns a description of any fault. Zeros and old data in a recycled segment aren't faults.
+    /// Checks the bytes after the last valid record of a log file, and returns a description of any fault. Zeros, and old data in
+    /// a reused file, aren't faults.
     private func tailFaultDescription(after reader: FrameReader, missingSequence missing: UInt64) -> String? {
         var scan = LogTailScanner(
             file: reader.file, seed: reader.seed, from: reader.offset, to: reader.end, missing: missing)

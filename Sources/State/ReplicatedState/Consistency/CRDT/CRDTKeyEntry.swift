@@ -30,13 +30,13 @@ struct CRDTKeyEntry: Sendable {
         /// A stream's entries by their ids.
         var entries = CRDTCellCollection<ByteString>()
         var expiry: CRDTCell<KeyExpiry>?
-        /// The expiry time at which the local keyspace removed the key; nil unless the key has expired locally. The replica that
-        /// set this expiry is responsible for replicating the deletion.
+        /// The expiry time that made this replica hide the key from its clients, or nil if the key hasn't expired here. The
+        /// replica that set the expiry time is responsible for replicating the key's deletion.
         var hiddenAt: KeyExpiry?
     }
 
     private final class Box: @unchecked Sendable {
-        // Mutated only while a single entry refers to the box; see `modifyContents`.
+        // Mutated only while a single `CRDTKeyEntry` refers to this object (copy on write); see `modifyContents`.
         var contents: Contents
         init(_ contents: Contents) { self.contents = contents }
     }
@@ -64,7 +64,7 @@ struct CRDTKeyEntry: Sendable {
         return box ?? Box(contents)
     }
 
-    /// Returns whether both entries share the same box, or hold plain values that the same change wrote.
+    /// Returns whether both entries refer to the same copy-on-write storage, or hold inline values that the same change wrote.
     func isSameVersion(as other: CRDTKeyEntry) -> Bool {
         if let box { return box === other.box }
         return plainRegister != nil && plainRegister?.dot == other.plainRegister?.dot && other.box == nil
@@ -94,7 +94,8 @@ extension CRDTKeyEntry.Contents {
             && expiry == nil
     }
 
-    /// Whether the entry holds invisible data, which can be discarded once every replica has seen it.
+    /// Whether the entry holds data that clients can't see, such as a deleted value. Such data can be discarded once every
+    /// replica has seen it.
     var hasInvisibleData: Bool {
         (string.map { !$0.isVisible } ?? false) || hash.hollow > 0 || scores.hollow > 0
             || (expiry != nil && kind == nil)
@@ -112,7 +113,8 @@ extension CRDTKeyEntry.Contents {
         kind == nil ? .never : expiry?.winningValue(replicas: replicas)?.value ?? .never
     }
 
-    /// Returns the current state of all the key's increment sums, for an operation that removes them.
+    /// Returns the current total of each replica's increments to this key's counters. An operation that removes the counters uses
+    /// these totals to state which increments it has seen.
     func observedIncrementSums(_ replicas: ReplicaIndexTable) -> [ObservedCounterTotal] {
         (string?.currentSumStates(replicas: replicas) ?? []) + hash.currentIncrementSums(replicas)
             + scores.currentIncrementSums(replicas)

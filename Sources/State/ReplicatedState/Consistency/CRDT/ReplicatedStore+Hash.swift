@@ -60,7 +60,8 @@ extension ReplicatedStore {
             hashReplicaAndCounter(of: total.start, into: &hash)
             hash.combine(total.last)
             hash.combine(Value.subtractIncrements(total.total, total.floorTotal))
-            // Distinguish a fully removed sum from a sum of zero, because they show different values.
+            // Hash a replica's increments differently if they were all removed than if they add up to zero, because clients see
+            // different values in the two cases.
             if total.isFullyRemoved { hash.combine(1) }
             sum &+= hash.value
         }

@@ -30,8 +30,8 @@ final class StreamConsumerGroup {
         /// The time of the last delivery, in milliseconds since 1970.
         var time: Int64
         var count: Int64
-        /// The delivered entry's content hash (`Entry.fingerprint`), or 0 if only the group's start determines whether the entry
-        /// is still to be delivered.
+        /// The content hash of the delivered entry (`Entry.fingerprint`). If the hash is 0, the consumer group's start position
+        /// alone determines whether the entry is still to be delivered.
         var fingerprint: UInt64
     }
 
@@ -106,7 +106,8 @@ final class StreamConsumerGroup {
         consumers.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }
 
-    /// Returns all records of the group or, if `removing` is true, the records that remove them.
+    /// Returns the consumer group's whole state as a list of updates. If `removing` is true, returns the updates that delete that
+    /// state instead.
     func allRecords(asRemovals removing: Bool = false) -> [ConsumerGroupRecord] {
         var all: [ConsumerGroupRecord] = starts.map { .start($0.id, read: removing ? nil : $0.read) }
         if let progress { all.append(.progress(removing ? nil : progress)) }
@@ -134,7 +135,8 @@ final class StreamConsumerGroup {
         }
     }
 
-    /// Runs `body`, which changes the records of entry `id`, and then updates the pending lists to match.
+    /// Runs `body`, which changes the delivery or acknowledgement of entry `id`. Then updates the group's and the consumers'
+    /// lists of pending entries to match.
     private func updatePendingLists(forEntry id: EntryID, around body: () -> Void) {
         let before = delivery(of: id)?.consumer
         body()
