@@ -20,23 +20,26 @@ extension TopicTable {
         struct GuestConnection: Sendable {
             var guest: KnownGuest
             var topics = TopicBloomFilter()
-            /// The tombstone that the guest has left for each of its announced instances, to be published if the guest disappears.
+            /// For each instance that the connected container has announced, an exit notice (tombstone) that the container
+            /// supplied in advance. This host publishes the notices if the container disappears.
             var deposits: [InstanceID: [UInt8]] = [:]
         }
 
         var links: [NeighbourConnectionID: GuestConnection] = [:]
-        /// The closed guest connections, ordered by the time at which their deposited tombstones are to be published.
+        /// The closed connections of guests (containers that joined without being hosts). Each has the time at which this host is
+        /// to publish the exit notices of that guest's instances, and the list is ordered by that time.
         var ended: [(link: GuestConnection, due: MonotonicTime)] = []
-        /// This host's guests as last reported to its neighbours, by issuer key ID.
+        /// The containers that this host last reported to neighbouring hosts as connected to it, by the ID of each container's CA key.
         var listed: [[UInt8]: KnownGuest] = [:]
-        /// The guests of neighbouring hosts that were lost, keyed by issuer key ID. Each guest is retained until it has had time
-        /// to find another host.
+        /// The containers that were connected to a neighbouring host when that host was lost, by the ID of each container's CA
+        /// key. Each entry is retained until the container has had time to find another host.
         var stranded: [[UInt8]: (guest: KnownGuest, until: MonotonicTime)] = [:]
-        /// The earliest time at which this host may publish the tombstones (exit notices) that guests have left with it.
+        /// Containers that connect to this host leave exit notices for their instances in advance. This host publishes none of
+        /// those notices before this time.
         private(set) var depositsHeldUntil = MonotonicTime(nanoseconds: 0)
 
-        /// Delays publishing guests' tombstones (exit notices) after this host has lost an IP address. Guests that were connected
-        /// to that address are still running, but notice the loss and reconnect only after a timeout.
+        /// Called after this host has lost an IP address, to delay announcing that the instances of disconnected containers have
+        /// exited. Containers that used the address are still running, but notice the loss and reconnect only after a timeout.
         mutating func delayTombstonesAfterLosingIPAddress(at now: MonotonicTime) {
             depositsHeldUntil = now + Limits.guestMoveDuration
         }
@@ -51,7 +54,7 @@ extension TopicTable {
 
         var topics: TopicBloomFilter { links.values.reduce(TopicBloomFilter()) { $0.union($1.topics) } }
 
-        /// Returns the matching guest connections in a fixed order, so that the effects are deterministic.
+        /// Returns the connections that satisfy `isWanted`. The result is sorted, so that the caller's actions are deterministic.
         func connections(where isWanted: (GuestConnection) -> Bool) -> [NeighbourConnectionID] {
             links.compactMap { isWanted($0.value) ? $0.key : nil }.sorted { $0.number < $1.number }
         }
@@ -63,7 +66,8 @@ extension TopicTable {
         guard !isGuest, case .host(let own)? = ownHost?.subject,
             var guest = KnownGuest(issuer, host: own, since: now.wall)
         else { return effects.append(.dismiss(link, because: "this node doesn't accept guests")) }
-        // Send the list of hosts before checking the guest limit, because a rejected guest needs the list to find another host.
+        // Send the list of hosts before checking the limit on connected containers, because a rejected container needs the list
+        // to find another host.
         sentChains[link] = []
         sendHostAnnouncements(to: link, at: now, effects: &effects)
         let hasRoom: Bool = guests.links.count < capacity.guests
@@ -112,8 +116,8 @@ extension TopicTable {
                 state.deposits[announcement.instance] != nil,
                 isCertificateValidForGuest(hash: announcement.certificateHash, guest: state.guest)
             else { return }
-            // Record here that the instance is reached through this connection, because the announcement may already be stored
-            // from the guest's previous connection.
+            // Record now that this connection leads to the instance. This is a separate step because the announcement may already
+            // be stored, from the same container's previous connection.
             recordNextHop(toInstanceIn: announcement, via: link)
             processNodeMessage(message, from: link, at: now, effects: &effects)
         case .tombstone(let bytes):
@@ -124,8 +128,8 @@ extension TopicTable {
             deriveGuestInstancesFromTombstones(of: link, effects: &effects)
             processNodeMessage(message, from: link, at: now, effects: &effects)
         case .trust:
-            // The guest has a new trust bundle. Send all announcements again, because the guest may have rejected some under root
-            // certificates that it didn't know yet.
+            // The connected container has a new list of root certificates. Send all announcements again, because the container
+            // may have rejected some whose root it didn't know yet.
             sentChains[link] = []
             guests.links[link]?.topics = TopicBloomFilter()
             sendHostAnnouncements(to: link, at: now, effects: &effects)
@@ -136,8 +140,8 @@ extension TopicTable {
         }
     }
 
-    /// Returns whether the guest's issuer signed the certificate, and the certificate's instance ID isn't announced under any
-    /// other issuer.
+    /// Returns whether the certificate was signed by the CA key of the container `guest`, and the certificate's instance ID isn't
+    /// announced under any other CA key.
     private func isCertificateValidForGuest(hash certificateHash: [UInt8], guest: KnownGuest) -> Bool {
         guard let chain = store?.certificateChain(leafHash: certificateHash),
             chain.leaf.issuerKeyID == guest.issuerKeyID
@@ -167,7 +171,8 @@ extension TopicTable {
 
     // MARK: Forwarding updates to guests
 
-    /// Sends a workload's announcement to the guests that listen to it, and a host's announcement to all guests.
+    /// Forwards an announcement to the guests (containers that joined without being hosts) other than `sender`. A workload's
+    /// announcement goes to the guests that subscribe to its topic, and a host's announcement goes to all guests.
     mutating func notifyGuests(
         of announcement: Announcement, except sender: NeighbourConnectionID?, at now: Now,
         effects: inout [Effect]
@@ -218,8 +223,8 @@ extension TopicTable {
 }
 
 extension Limits {
-    /// How long a guest has to reconnect before its workloads are considered terminated.
+    /// How long a container that joined without being a host has to reconnect before its workloads are considered terminated.
     static let guestReturnDelay: MonotonicTime.Duration = .seconds(2)
-    /// The time that a guest needs to detect an unresponsive host and connect to another.
+    /// The time that a container connected to an unresponsive host needs to detect the failure and connect to another host.
     static let guestMoveDuration: MonotonicTime.Duration = Limits.silenceTimeout + .seconds(15)
 }

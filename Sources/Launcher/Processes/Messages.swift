@@ -5,10 +5,11 @@ import Workloads
 
 /// A message to the launcher from the builder, the short-lived process that creates the network namespaces.
 enum BuilderToLauncherMessage: Equatable {
-    /// The network namespaces are ready. The message carries descriptors for the workload's namespace, the mesh-side namespace
-    /// (only with the `veth` datapath) and the TAP device (if any).
+    /// The network namespaces are ready. The message carries up to three descriptors: the workload's namespace, the namespace at
+    /// mesh's end of the veth pair (only with the `veth` datapath), and the TAP device (if any).
     case network(SidecarNetworkSetup)
-    /// Carries a netlink socket of the mesh-side network namespace, used to queue the workload's connection attempts there.
+    /// Carries a netlink socket that is used to queue the workload's connection attempts. The socket belongs to the network
+    /// namespace in which mesh listens for those connections.
     case dials
     /// Carries a netlink socket of the workload's network namespace, used to queue packets there.
     case packets
@@ -32,11 +33,11 @@ enum InitToLauncherMessage: Equatable {
 enum LauncherToInitCommand: Equatable {
     /// Forward a signal that the launcher received. `value` is set if the signal was sent with sigqueue(3).
     case forward(signal: Int32, value: Int64?)
-    /// The terminal has hung up, and only the launcher received the signal, because it is the session leader.
+    /// The terminal has hung up. Only the launcher received the signal, because the launcher leads the terminal's session.
     case hangUp(signal: Int32)
     /// Serve a client that is authorized to start programs in the workload. The message carries the client's connection.
     case serve
-    /// Update the workload's mounts, because the launcher has recreated files that the workload mounts.
+    /// Tells init to update the workload's mounts, because the launcher has recreated some of the mounted files.
     case followHost
 }
 

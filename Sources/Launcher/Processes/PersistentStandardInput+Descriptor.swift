@@ -4,8 +4,8 @@ import SystemIO
 import Workloads
 
 extension PersistentStandardInput {
-    /// Opens the terminal or pipe that the deployment order requests as the program's stdin. The launcher holds the other end
-    /// open until it exits, and never writes to it.
+    /// Opens a terminal or pipe as the program's stdin, if the workload was deployed with a request for one. The launcher holds
+    /// the other end open until the launcher exits, and never writes to that end.
     ///
     /// - Parameter program: the program's name, or empty in a single-program workload.
     /// - Returns: nil if no such input is requested.

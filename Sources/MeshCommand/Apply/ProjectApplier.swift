@@ -17,7 +17,7 @@ import Workloads
 
 final class ProjectApplier: ProjectFileProvider {
     private let project: ParsedProjectFiles
-    /// The applied files with their mount roles assigned, as used for the most recent plan.
+    /// The input files of the most recent plan, after deciding how mesh treats each of their mounts.
     private var applied: ApplyInputFiles
     /// The selected workloads of the last plan.
     private var workloads: [WorkloadToApply] = []

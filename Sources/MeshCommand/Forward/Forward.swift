@@ -32,7 +32,7 @@ struct Forward: ParsableCommand {
         help: ArgumentHelp("Connect as this workload: NAME or NAMESPACE/NAME.", valueName: "name"))
     var identity: String?
 
-    /// Each entry is the address and port number to display for one port, separated by a space. ssh forwards that endpoint to the port.
+    /// For each port, the endpoint to show to the user, as `ADDRESS PORT`. ssh forwards that endpoint to the actual port.
     @Option(help: .private) var shown: [String] = []
 
     @OptionGroup var options: ReportOptions
@@ -124,9 +124,9 @@ struct Forward: ParsableCommand {
 
     // MARK: Monitoring the forwarder
 
-    /// Reports refused connections until a signal arrives or the launched process exits.
+    /// Prints the connections that mesh refuses, until a signal arrives or the launcher process exits.
     ///
-    /// - Returns: the signal, or nil if the launched process exited by itself.
+    /// - Returns: the signal, or nil if the launcher exited by itself.
     private static func reportRefusalsUntilSignalOrExit(
         launcher launch: ChildLauncherProcess, status standing: inout ForwardStatus, ports: [ForwardedPort],
         signalDescriptor signals: Int32
@@ -157,8 +157,8 @@ struct Forward: ParsableCommand {
             looks -= 1
             var updates = standing.takeUnreportedRefusalsText()
             if !updates.isEmpty { isTold = true }
-            // If no refusal was recorded, probe to find out why the connection closed. A connection that is closed because its
-            // permit (authorization) was revoked isn't recorded as a refusal.
+            // If no refusal was recorded, probe to find out why the connection closed. mesh records no refusal when it closes an
+            // open connection that is no longer allowed.
             if looks == looksMaximum / 2, !isTold, let reason = standing.unreachableError(ports) {
                 updates = "mesh: \(reason)\n"
                 isTold = true

@@ -54,7 +54,8 @@ struct PolicyBeacon: ParsableCommand {
                 link = try NodePolicyUploader(paths)
                 isTaken = try link?.sendFreshnessBeacon(beacon) ?? false
             }
-            // If no node accepted the beacon, keep looping. The node may have exited, and the node that replaces it needs beacons too.
+            // Keep looping even if no `mesh-node` process accepted the signed policy heartbeat. That process may have exited, and
+            // its replacement needs heartbeats too.
             if isTaken { sent += 1 }
             try printProgress(sentCount: sent, wasAcceptedByNode: isTaken)
             if let count, sent >= count { return }
@@ -62,7 +63,8 @@ struct PolicyBeacon: ParsableCommand {
         }
     }
 
-    /// Throws if the current policy doesn't list `key` under `freshness`, because its beacons would have no effect.
+    /// Throws if the current policy doesn't list `key` under `freshness`, because policy heartbeats signed with that key would
+    /// have no effect.
     private func requireKeyInPolicy(_ key: SigningPublicKey, _ paths: MeshPaths) throws(CommandError) {
         guard let policy = try StoredPolicyReader.currentPolicy(paths) else { return }
         guard policy.document.freshnessKeys.contains(key) else {

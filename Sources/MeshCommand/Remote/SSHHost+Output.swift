@@ -19,9 +19,9 @@ extension SSHHost {
         CommandError("cannot start ssh: \(errorText(errno))", fix: "check its permissions")
     }
 
-    /// Runs a hidden subcommand on the remote host, with the data that `write` sends to the pipe as its input.
+    /// Runs a hidden `mesh` subcommand on the remote host. `write` receives a pipe to the subcommand's standard input.
     ///
-    /// - Returns: the exit code and the output. Nil if the host has release 0.3.0, in which case nothing was sent.
+    /// - Returns: the exit code and the output. Nil if the host runs mesh 0.3.0, in which case no input was sent.
     func runInternalSubcommandRemotely(
         _ subcommand: String, endsWithConnection: Bool = false, write: (_ pipe: Int32) -> Void
     )

@@ -7,16 +7,17 @@ import Workloads
 
 package struct SharedHomeHostGroup {
     package private(set) var members: [WorkloadName] = []
-    /// The members' volumes, as `NAMESPACE/NAME`.
+    /// The volumes of the group's services, as `NAMESPACE/NAME`.
     package private(set) var volumes: [String] = []
     private(set) var conditions: [PlacementSettings.HostConstraint] = []
-    /// The origin hosts of the group's mounts that can't move. Each such mount pins the group to its origin host.
+    /// The hosts that the group is tied to by mounts that can't move. Each such mount ties the group to the host on which the
+    /// mount's data started.
     private(set) var fixedHosts: Set<String> = []
     private var hasRedirectedMounts: Bool = false
-    /// The home hosts on which the members currently have these volumes.
+    /// The hosts that currently store these volumes for the group's services.
     var currentHomes: Set<String> = []
-    /// The home host of each service that uses these volumes but isn't a member. Such a service keeps its home host, because its
-    /// deployment order isn't being changed.
+    /// Maps each service outside the group that uses the same volumes to the host that stores its volumes. That host stays the
+    /// same, because the service isn't being redeployed.
     var others: [WorkloadName: String] = [:]
 
     package init(_ specs: [WorkloadSpec]) {
@@ -33,7 +34,7 @@ package struct SharedHomeHostGroup {
         conditions.allSatisfy(host.meetsPlacementConstraint)
     }
 
-    /// Returns whether the host could become the group's first home host.
+    /// Returns whether `host` could be chosen as the first host to store the group's volumes.
     func isEligibleAsInitialHomeHost(_ host: HostStatusAndLiveness) -> Bool {
         host.isAlive && host.hostStatus.duty == .open && meetsAllPlacementConstraints(host.hostStatus)
             && members.allSatisfy(host.mayRun)

@@ -17,8 +17,8 @@ package struct SharedSnapshotGroupPlanner {
     /// - Parameter hosts: the domain's hosts; empty on a standalone host.
     package init(among hosts: [HostStatusAndLiveness]) { self.hosts = hosts }
 
-    /// Returns the snapshot group key that each workload should have. Omits namespaces with encrypted deployment orders that this
-    /// host can't read.
+    /// Returns the group key that each workload should have; workloads with the same nonempty key are snapshotted together. Omits
+    /// any namespace that has an encrypted deployment that this host can't read.
     package func groupKeys(for specs: [WorkloadSpec]) -> [WorkloadName: String] {
         let sealed = Set(specs.filter(\.isOutline).map(\.workload.namespace))
         let readable: [WorkloadSpec] = specs.filter { !sealed.contains($0.workload.namespace) }
@@ -30,17 +30,17 @@ package struct SharedSnapshotGroupPlanner {
         return keys
     }
 
-    /// Returns the workloads that share a group key with a workload that has a different home host. Each service has its own
-    /// deployment order, so a change of the home host may have reached only some services. An agent then completes the change, or
-    /// removes the key.
+    /// Returns the workloads of each snapshot group whose members disagree about which host stores their volumes. Each service is
+    /// deployed separately, so a move to another host may have reached only some members. An agent process then completes the
+    /// move, or removes the key that forms the group.
     package static func specsInGroupsWithSeveralHomes(in specs: [WorkloadSpec]) -> [WorkloadSpec] {
         let keyed: [WorkloadSpec] = specs.filter { !$0.placement.data.group.isEmpty }
         return Dictionary(grouping: keyed) { [$0.workload.namespace, $0.placement.data.group] }.values
             .filter { Set($0.map(\.placement.home)).count > 1 }.joined().sorted { $0.workload < $1.workload }
     }
 
-    /// Returns the largest sets of services that have the same home host and can form a snapshot group without any service having
-    /// fewer hosts for its volume copies.
+    /// Returns the largest sets of services that can be snapshotted together. The services of a set store their volumes on the
+    /// same host, and grouping them must not leave any service with fewer hosts for copies of its volumes.
     package func largestPossibleSnapshotGroups(among specs: [WorkloadSpec]) -> [(
         key: String, members: [WorkloadSpec]
     )] {
@@ -60,9 +60,9 @@ package struct SharedSnapshotGroupPlanner {
             where !destinations.contains(found) {
                 destinations.append(found)
             }
-            // The key includes `takesOver`, because joining a group with automatic failover would restart a program that was
-            // started without a lease. Group keys aren't encrypted, so a backup destination is represented by its index, not by
-            // its password.
+            // The key includes `takesOver` (automatic failover). A program that was started without a failover lease would be
+            // restarted if it joined a group that has one. The backup destination is represented by its index, not by its
+            // password, because the resulting key isn't encrypted.
             func snapshotGroupKey(of part: VolumeGroup) -> String {
                 let number: Int? = SharedSnapshotGroupPlanner.backupDestination(of: part).flatMap(
                     destinations.firstIndex)
@@ -80,8 +80,8 @@ package struct SharedSnapshotGroupPlanner {
         return found
     }
 
-    /// Returns the backup repository and key ID of a part (services that share volumes). Parts are grouped only if they have the
-    /// same repository and key, so that each service's backups can still be opened with the key that the user chose for that
+    /// Returns the backup repository and backup key ID of a set of services that share volumes. Such sets are snapshotted
+    /// together only if both values match, so that each service's backups still open with the key that the user chose for that
     /// service.
     private static func backupDestination(of part: VolumeGroup) -> [String]? {
         part.backups.first.map { [$0.repository, $0.usedKeyID] }
@@ -111,19 +111,22 @@ package struct SharedSnapshotGroupPlanner {
 }
 
 extension VolumeGroup {
-    /// The project that the group belongs to: its namespace. In the default namespace, each file is a separate project.
+    /// The project that these services belong to, which is their namespace. In the default namespace, each source file counts as
+    /// a separate project.
     var project: String {
         let file: Substring = members[0].spec.source.split(separator: "/").last ?? ""
         return namespace == "default" ? "\(namespace)/\(file)" : namespace
     }
 
-    /// Whether the group's data has copies or backups, and should be restored to the same point in time as the rest of its project.
+    /// Whether these services should be snapshotted together with the rest of their project, so that all are restored to the same
+    /// point in time. This applies only to services whose data has copies or backups.
     var sharesProjectSnapshots: Bool {
         members.contains { $0.spec.placement.data.isProtected } && !dataVolumes.isEmpty
             && !members.contains { $0.spec.placement.data.isIndependent || $0.spec.isStatefulSetMember }
     }
 
-    /// Returns the other services of the project whose data may be restored to a different point in time.
+    /// Returns the project's other services that should be snapshotted together with this group, but aren't. Their data may be
+    /// restored to a different point in time.
     package func servicesNotSharingSnapshots(among groups: [VolumeGroup]) -> [String] {
         guard sharesProjectSnapshots else { return [] }
         return groups.filter {
@@ -143,8 +146,9 @@ extension WorkloadSpec {
 }
 
 extension VolumePlacementView {
-    /// Returns the subgroups that fail over separately when the group's home host, or that host's data, is lost. The group splits
-    /// into parts (services that share volumes) only if copies exist, but no copy holds all of the group's data.
+    /// Returns the sets of services that fail over separately when the host that stores the group's volumes, or its data, is
+    /// lost. The group splits only if copies exist, but no copy holds all of the group's data. Services that share volumes stay
+    /// together.
     package func subgroupsFailingOverSeparately(of group: VolumeGroup) -> [VolumeGroup] {
         guard group.hasSeveralParts, !group.home.isEmpty else { return [group] }
         let atHome: [String: VolumeIdentityRecord] = status(of: group.home)?.details.lineages ?? [:]
@@ -152,8 +156,8 @@ extension VolumePlacementView {
             return [group]
         }
         let statuses: [HostStatus] = hosts.map(\.hostStatus) + list.formerStatuses
-        // Also count a volume that has a copy and is blocked from starting on its home host. The home host's volume records are
-        // lost if its disk is lost.
+        // Also count a volume that has a copy, if programs are blocked from starting on the original. The host with the original
+        // may no longer list the volume, because that host's volume records are lost with its disk.
         let needed: [String] = group.volumes.filter { volume in
             statuses.contains { $0.details.volumeRecord(of: volume) != nil }
                 || atHome[volume]?.hold != nil
@@ -170,8 +174,8 @@ extension VolumePlacementView {
         }
         let others: [HostStatus] = hosts.map(\.hostStatus).filter { $0.host != group.home }
         guard !others.contains(where: { hostHasCopyOrNewerEpoch(needed, $0) }) else { return [group] }
-        // Include the home host if it is alive. A home host that was restored from an older disk can hold copies from before it
-        // became the home.
+        // Include the host that stores the volumes, if it is alive. If that host was restored from an older disk, it can have
+        // copies from before the volumes moved there.
         let holders: [HostStatus] = hosts.filter { $0.isAlive || $0.hostStatus.host != group.home }
             .map(\.hostStatus)
         let hasPartialCopy: Bool = holders.contains {

@@ -15,27 +15,28 @@ import Workloads
 
 package struct VolumeJob: Hashable, Sendable {
     package enum Kind: Hashable, Sendable {
-        /// The home host's lease has expired. The host with the newest data turns its copy into volumes, and a new deployment
-        /// order makes that host the home host.
+        /// Automatic failover: the host that stores the volumes has let its lease expire. The host with the newest data turns its
+        /// copy into live volumes, and the services are redeployed there.
         case takeOver(by: String)
-        /// Rewrite the deployment order so that `home` is the home host. This is needed if `HomeConflictResolver` has chosen
-        /// `home`, or if the order's epoch is older than the epoch of the data on `home` or the epoch that the lease's voters
-        /// have promised.
+        /// Redeploy the services so that `home` is the host that stores their volumes. This is needed if `HomeConflictResolver`
+        /// has chosen `home`, or if the deployment's epoch (a counter of moves between hosts) is outdated. The epoch is outdated
+        /// if the data on `home` has a later one, or if the hosts that vote on failover have promised a later one.
         case repair(home: String)
-        /// Give these services new group keys, which determine the services that share snapshots (see `SharedSnapshotGroupPlanner`).
+        /// Give these services new group keys. Services with the same key are snapshotted together (see `SharedSnapshotGroupPlanner`).
         case regroup([WorkloadName: String])
-        /// Examine the home host's volumes, because they don't yet have a lineage (identity and version history) or the
-        /// deployment order's epoch.
+        /// Examine the volumes on the host that stores them. This is needed if a volume has no recorded identity and history yet,
+        /// or doesn't yet have the deployment's epoch (a counter of moves between hosts).
         case examine
-        /// Send a snapshot to these hosts in turn, skipping hosts that don't accept it, until the data exists `count` times.
+        /// Send a snapshot to the hosts in `among`, one after another, until the data exists `count` times. Skip hosts that don't
+        /// accept the snapshot.
         case renewCopies(count: Int, among: [String])
         case sendLog(to: String, server: Int32)
-        /// Remove the last snapshot and the copies of a group that no longer requests copies.
+        /// The services no longer request copies of their volumes, so remove the copies and the last snapshot.
         case dropCopies
-        /// Delete these volumes or keep them under another name (set them aside), because the group now runs on another host.
+        /// The services now run on another host, so delete these local volumes or keep them under another name.
         case retire([String])
-        /// Keep these volumes under another name (set them aside). Each value is the volume's lineage ID. The volumes were
-        /// restored on this host, but their services have continued with the home host's data.
+        /// Keep these volumes under another name. The volumes were restored on this host, but their services have continued with
+        /// the data on their usual host. Each value is the ID of the restored data.
         case abandonRestore([String: UInt64])
         case backUp(revision: String)
     }
@@ -56,12 +57,13 @@ package struct VolumeJob: Hashable, Sendable {
         pause = if case .renewCopies = kind { .seconds(seconds) } else { .seconds(0) }
     }
 
-    /// Returns whether the job matches the group's current volumes, home host and epoch.
+    /// Returns whether `group` still has the volumes, the storing host and the move counter (epoch) for which this job was created.
     package func matchesVolumesHomeAndEpoch(of group: VolumeGroup) -> Bool {
         group.volumes == volumes && group.home == home && group.epoch == epoch
     }
 
-    /// The shortest interval between two runs of this job. Jobs that renew copies may run often, if they cost little.
+    /// The shortest interval between two runs of this job. A job that updates a volume's copies on other hosts has a shorter
+    /// interval, so that it can run often if it costs little.
     package var interval: MonotonicTime.Duration {
         if case .renewCopies = kind { .seconds(9) } else { VolumeController.renewalInterval }
     }
@@ -85,15 +87,16 @@ package struct VolumeController {
         package var present: Set<String> = []
         /// The volumes that running programs are writing to.
         package var written: Set<String> = []
-        /// The workloads for which this host has an operator's key.
+        /// The workloads for which this host has a key to sign deployments.
         package var operated: Set<WorkloadName> = []
-        /// `moved` holds the groups whose last snapshot was sent to a new home host, and `staleSnapshots` the groups whose last
-        /// snapshot is ten minutes old. Each group is identified by its volumes.
+        /// Each element lists the volumes of one group of services. `moved` has the groups whose last snapshot was sent to the
+        /// host that they move to. `staleSnapshots` has the groups whose last snapshot is ten minutes old.
         package var moved: Set<[String]> = []
         package var staleSnapshots: Set<[String]> = []
         /// The process ID of the PostgreSQL server that writes to each group's volumes, keyed by those volumes.
         package var servers: [[String]: Int32] = [:]
-        /// The groups with a backup due, keyed by their volumes. Each value is a revision string that changes with the backup settings.
+        /// The backups that are due, keyed by the list of volumes to back up. Each value is a string that changes when the backup
+        /// settings change.
         package var dueBackups: [[String]: String] = [:]
 
         package init() {}
@@ -105,18 +108,19 @@ package struct VolumeController {
 
     /// The interval between copies: a little less than a minute, so that a copy is rarely older than a minute.
     package static let renewalInterval = MonotonicTime.Duration.seconds(58)
-    /// The length of each host's turn, in seconds. Hosts that could write the same deployment order take turns instead of acting
-    /// at once.
+    /// Hosts that could make the same change to a deployment act one after another instead of at once. This is the delay from one
+    /// host to the next, in seconds.
     private static let turnSeconds: UInt64 = 4
-    /// How long a new home host waits for the service's first start before it examines volumes that were created from a copy.
-    /// Examination gives the volumes the new epoch. That is harmful if a later deployment order keeps the service on its previous
-    /// home host: the unused volumes would rank as newer than that host's writes.
+    /// After volumes are created from a copy on a new host, how long that host waits for the service's first start before
+    /// examining them. Examination marks the volumes with the new epoch (a counter of moves between hosts). That is harmful if a
+    /// later deployment keeps the service on its previous host: the unused volumes would count as newer than the writes made
+    /// there.
     private static let firstStartDuration = MonotonicTime.Duration.seconds(8)
 
-    /// The time at which each delayed job first became due. A job is delayed if it changes a group's home host or snapshot group
-    /// keys, or examines newly adopted volumes.
+    /// The time at which each delayed job first became due. A job is delayed if it changes which host stores some volumes,
+    /// changes which services are snapshotted together, or examines volumes whose new data no service has started on yet.
     private var dueSince: [VolumeJob: MonotonicTime] = [:]
-    /// Whether a takeover may be imminent, so that the agent should decide more often.
+    /// Whether an automatic failover may be imminent. If so, the agent process should call `jobsToRunNow` more often.
     package private(set) var isTakeoverPending = false
 
     /// Whether any job is due, but is still waiting for its delay to end.
@@ -219,9 +223,9 @@ package struct VolumeController {
             ? nil : .regroup(changes)
     }
 
-    /// Returns whether the services of `rest` have moved to another host and taken the volumes of `group` along. Each service has
-    /// its own deployment order. A change of the home host may therefore be interrupted between two services, or be partly undone
-    /// by a stale order.
+    /// Returns whether the services of `rest` have moved to another host and taken the volumes of `group` along. This can happen
+    /// because each service is deployed separately: a move may be interrupted between two services, or be partly undone by an
+    /// outdated deployment.
     private static func hasMovedToOtherHost(
         _ rest: VolumeGroup, _ group: VolumeGroup, _ view: VolumePlacementView
     )
@@ -238,8 +242,8 @@ package struct VolumeController {
             return record.chosenOver.map { $0 >= group.epoch }
                 ?? (record.lineage?.point.epoch ?? 0 > group.epoch)
         }
-        // Compare lineage IDs, which identify a volume's data, because earlier releases created unrelated volumes of the same
-        // name. Such volumes stay separate until a user decides.
+        // Compare the IDs of the volumes' data, not just the names, because earlier releases created unrelated volumes of the
+        // same name. Such volumes stay separate until a user decides.
         return group.volumes.contains { volume in
             guard rest.volumes.contains(volume) || wasVolumeMovedWithServices(volume),
                 let id = there.details.lineages?[volume]?.lineage?.id
@@ -251,7 +255,8 @@ package struct VolumeController {
         }
     }
 
-    /// Returns how long a job must have been due before this host runs it. The delays make the operator hosts act one after another.
+    /// Returns how long a job must have been due before this host runs it. The delay differs by host, so that the hosts that may
+    /// sign deployments act one after another.
     private static func delayUntilThisHostsTurn(for kind: VolumeJob.Kind, _ view: VolumePlacementView)
         -> MonotonicTime.Duration
     {
@@ -260,18 +265,18 @@ package struct VolumeController {
         if case .takeOver(let successor) = kind {
             operators = operators.filter { $0 == successor } + operators.filter { $0 != successor }
         } else {
-            // Delay even the first operator host by one turn, because a host status may arrive before the deployment order that
-            // explains the status.
+            // Make even the first host in the list wait one turn. Another host's status report may arrive before the deployment
+            // that explains the report.
             operators.insert("", at: 0)
         }
         var turns: Int = operators.firstIndex(of: view.list.host) ?? operators.count
-        // Delay the removal of a snapshot group's key. The key identifies any member that still has a stale deployment order, and
-        // that order must be repaired first.
+        // Wait longer before removing services from a snapshot group. The group's key is what identifies a member whose
+        // deployment is still outdated, and that deployment must be repaired first.
         if case .regroup(let keys) = kind, keys.values.contains("") { turns += operators.count + 2 }
         return .seconds(UInt64(turns) * turnSeconds)
     }
 
-    // MARK: Jobs on the home host
+    // MARK: Jobs on the host that stores the volumes
 
     private static func hasDataAwaitingFirstStart(_ group: VolumeGroup, _ local: LocalVolumeState) -> Bool {
         group.members.contains { member in
@@ -288,8 +293,8 @@ package struct VolumeController {
         let isUnexamined: Bool =
             here.contains { (local.epoch(of: $0) ?? 0) < group.epoch || local.epoch(of: $0) == nil }
             || group.dataVolumes.contains { here.contains($0) && local.lineages[$0]?.isMade != true }
-        // A home host with a blocked volume neither sends nor drops copies. Examine the volumes only if all the group's services
-        // are stopped; the runner retries services that should be running.
+        // If programs are blocked from starting on one of the volumes, neither send nor delete copies. Examine the volumes only
+        // if all the group's services are stopped, because the runner process already retries services that should be running.
         guard !isHeld else { return group.members.allSatisfy(\.isStopped) ? [.examine] : [] }
         guard !here.isEmpty, let own = view.status(of: group.home) else { return [] }
         var jobs: [VolumeJob.Kind] = isUnexamined ? [.examine] : []
@@ -302,7 +307,8 @@ package struct VolumeController {
         if let server = local.servers[group.volumes] {
             jobs += group.postgresLogRecipientHosts(in: view.hosts).map { .sendLog(to: $0, server: server) }
         }
-        // Delay the first copy until the service has started, because a copy of a database that is still initializing wouldn't start.
+        // Don't send the volumes' first copy to another host until the service has started. A database couldn't start from a copy
+        // that was taken while it was still initializing.
         let isCopied: Bool = view.hosts.contains {
             !$0.hostStatus.details.volumeCopies(containingAnyOf: here).isEmpty
         }
@@ -327,19 +333,19 @@ package struct VolumeController {
             let home = view.status(of: group.home),
             volumes.allSatisfy({ (home.details.volumeRecord(of: $0)?.epoch ?? 0) >= group.epoch })
         else { return [] }
-        // Retain the volumes until the lease's voters accept the new deployment order. Until then, the order may be rewritten to
-        // make this host the home host again.
+        // Retain the volumes until the hosts that vote on failover accept the new deployment. Until then, the deployment may be
+        // rewritten to move the services back to this host.
         guard HomeConflictResolver.areLeasesConsistent(of: [group], view) else { return [] }
-        // After a move, retain this host's old volumes as the second copy of the data, until some host has a copy from the
-        // current epoch.
+        // After the services move away, retain this host's old volumes as the second copy of the data, until some host has a copy
+        // that was made since the move.
         let isCopied: Bool = view.hosts.contains {
             $0.hostStatus.details.volumeCopies(containingAnyOf: volumes).contains { $0.epoch >= group.epoch }
         }
         return group.copies == 1 || !local.moved.contains(group.volumes) || isCopied ? [.retire(volumes)] : []
     }
 
-    /// Returns a job that sets aside (renames) restored volumes if the restore was interrupted before it sent its deployment
-    /// order. At the next failover, those volumes would otherwise rank as newer than the copies.
+    /// Returns a job that renames restored volumes if the restore was interrupted before it redeployed their services. Otherwise
+    /// the next failover would treat the restored volumes as newer than the copies of the data in use.
     private static func cleanupJobsForInterruptedRestore(
         in group: VolumeGroup, _ view: VolumePlacementView, _ local: LocalVolumeState
     )
@@ -360,8 +366,8 @@ package struct VolumeController {
         return restored.isEmpty ? [] : [.abandonRestore(restored)]
     }
 
-    /// Returns the group's volumes whose data on this host has a lower epoch (home host counter) than the group. This includes
-    /// volumes whose `VolumeRecord` was lost with its disk.
+    /// Returns the group's volumes whose data on this host is outdated: the data's epoch (a counter of moves between hosts) is
+    /// lower than the group's. This includes volumes whose `VolumeRecord` was lost with its disk.
     package static func localVolumesOlderThanGroupEpoch(of group: VolumeGroup, _ local: LocalVolumeState)
         -> [String]
     {

@@ -26,10 +26,10 @@ package struct VolumeGroup {
     package var home: String { members[0].spec.placement.home }
     /// The members' volumes, as `NAMESPACE/NAME`.
     package var volumes: [String] { Set(members.flatMap(\.spec.volumes)).sorted() }
-    /// The group's data volumes: the volumes that have a lineage (recorded history).
+    /// The group's volumes that hold users' data. mesh records the version history of these volumes.
     package var dataVolumes: [String] { Set(members.flatMap(\.spec.dataVolumes)).sorted() }
     package var mounts: [Mount] { members.flatMap(\.spec.mounts) }
-    /// A mount that can't move, and so keeps the group on its home host.
+    /// A mount that can't move to another host, and so keeps the group's services where they are. Nil if there is none.
     package var fixedMount: Mount? { mounts.first(where: \.pinsWorkloadToHost) }
     package var namespace: String { members[0].spec.workload.namespace }
     package var workloads: [String] { members.map(\.spec.workload.description) }
@@ -42,13 +42,14 @@ package struct VolumeGroup {
     }
     package var epoch: UInt64 { members.map(\.spec.placement.data.epoch).max() ?? 0 }
 
-    /// The group divided into the sets of members that share volumes.
+    /// The group's services, divided into subgroups that are connected by shared volumes.
     package var parts: [VolumeGroup] { VolumeGroup.volumeSharingSubgroups(of: members) }
     package var hasSeveralParts: Bool { members.count > 1 && key != nil && parts.count > 1 }
-    /// The key that joins several parts of a project into this group, or nil if there is none. See `SharedSnapshotGroupPlanner`.
+    /// The key that makes a project's services share snapshots even if they share no volume, or nil if there is none. See
+    /// `SharedSnapshotGroupPlanner`.
     var key: String? { members.map(\.spec.placement.data.group).first { !$0.isEmpty } }
 
-    /// The volume names and group keys that connect the members.
+    /// The values that link the services into one group: their volume names, and the keys that make them share snapshots.
     var ties: Set<String> { Set(members.flatMap { VolumeGroup.volumeNamesAndGroupKey(of: $0.spec) }) }
 
     package static func groups(of members: [Member]) -> [VolumeGroup] {
@@ -112,9 +113,9 @@ package struct VolumeGroup {
             \.value)
     }
 
-    /// Returns the hosts that could store a copy of the group's volumes, best first. Hosts that already have a copy come first,
-    /// then hosts with the fewest instances. With takeover (automatic failover), hosts that can start the group come before hosts
-    /// that can't.
+    /// Returns the hosts that could store a copy of the group's volumes, best first. A host that can't start the services ranks
+    /// last, unless it already has a copy and automatic failover is off. Beyond that, hosts with a copy come first, then hosts
+    /// with the fewest instances.
     package func copyCandidateHosts(in hosts: [HostStatusAndLiveness]) -> [String] {
         let volumes = volumes
         func storesCopyOfGroup(_ hostStatus: HostStatus) -> Bool {
@@ -148,10 +149,10 @@ package struct VolumeGroup {
         return holders.sorted { $0.time > $1.time }.prefix(copies - 1).map(\.host)
     }
 
-    /// Returns the only host that has used all the volumes in the latest epoch, if that host is alive and that epoch is later
-    /// than the deployment order's. This happens if a previous home host changed the deployment order during a partition, before
-    /// learning of the new home host. If a restore on the home host has since superseded that data, returns the home host
-    /// instead.
+    /// Returns the host whose data is newer than the deployment says, or nil. That host must be alive, and be the only one that
+    /// has used all the volumes in the latest epoch (a counter of moves between hosts). This happens if the services' former host
+    /// changed the deployment during a partition, before learning of the move. If a restore on the deployment's own host, `home`,
+    /// has since superseded that data, returns `home` instead, provided that it is alive.
     package func hostWithDataNewerThanOrder(in hosts: [HostStatusAndLiveness]) -> String? {
         let epochs = hosts.map { host in
             (
@@ -168,8 +169,8 @@ package struct VolumeGroup {
         return own.isAlive ? home : nil
     }
 
-    /// Returns whether the host's data is newer than the data of `epoch`. The check uses the volumes' lineages (histories),
-    /// because a restore on the home host doesn't change the deployment order's epoch.
+    /// Returns whether the data on `host` is newer than the data of `epoch` (a counter of moves between hosts). The check uses
+    /// each volume's own history, because restoring a volume in place doesn't change the epoch in the deployment.
     private func hasDataNewer(thanEpoch epoch: UInt64, on host: HostStatus) -> Bool {
         !dataVolumes.isEmpty && !host.hasBlockedVolume(among: dataVolumes)
             && dataVolumes.allSatisfy { host.nextWriteEpoch(of: $0) ?? 0 > epoch }

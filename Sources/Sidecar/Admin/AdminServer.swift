@@ -33,7 +33,7 @@ final class AdminServer {
 
     func close() { socket?.close() }
 
-    /// Closes and forgets the socket, because its path now belongs to the next sidecar.
+    /// Closes and forgets the admin socket, because the sidecar that replaces this one now owns the socket's path.
     func closeAndForgetSocket() {
         socket?.close()
         socket = nil
@@ -188,7 +188,8 @@ final class AdminServer {
         return .text(200, "cut")
     }
 
-    /// Applies the runner's decision on whether callers may discover the program.
+    /// Marks the program as ready or unready, which decides whether callers may discover it. The request comes from the runner,
+    /// the process that supervises the host's workloads.
     private func setReadiness(_ body: [UInt8]) -> AdminResponse {
         let word = String(decoding: body, as: UTF8.self)
         guard ["ready", "unready"].contains(word) else {

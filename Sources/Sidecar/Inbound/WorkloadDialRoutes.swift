@@ -19,7 +19,8 @@ struct WorkloadDialRoute {
         kind.location == .workload && source.port == destination.port ? Endpoint(source.address, 0) : source
     }
 
-    /// Returns a route from the peer's virtual IP, in the mesh-side namespace, to the workload's own address.
+    /// Returns a route to the workload's own address, with the caller's virtual IP as the source. The route starts in the network
+    /// namespace at mesh's end of the veth pair.
     static func viaMeshNamespace(to address: IPAddress, from source: Endpoint, port: UInt16)
         -> WorkloadDialRoute
     {
@@ -45,12 +46,12 @@ struct WorkloadDialRoute {
 struct WorkloadDialRoutes {
     /// The primary routes: to the workload's own address, then to 127.0.0.1 for programs that listen only there.
     var first: [WorkloadDialRoute]
-    /// Returns the fallback routes, for programs that listen only on IPv6. They are computed lazily, because nearly every program
-    /// accepts one of `first`.
+    /// Returns the fallback routes, for programs that listen only on IPv6. These routes are computed lazily, because one of the
+    /// routes in `first` works for nearly every program.
     var rest: () -> [WorkloadDialRoute] = { [] }
 
-    /// The virtual IP at which the workload reaches the calling peer, with that peer's source port. Nil for an outside client,
-    /// and if the workload has no address of its own.
+    /// The caller as the workload addresses it: the caller's virtual IP and source port. Nil if the caller is outside the mesh,
+    /// or if the workload has no address of its own.
     var caller: Endpoint?
 
     init(_ first: [WorkloadDialRoute]) { self.first = first }
@@ -75,10 +76,10 @@ struct WorkloadDialRoutes {
     /// Creates the routes to the workload's `port`.
     ///
     /// - Parameters:
-    ///   - own: the workload's address, or nil before its first certificate.
+    ///   - own: the workload's address, or nil until the workload has its first certificate.
     ///   - source: the caller's virtual IP and port.
-    ///   - localSource: the caller's alias in the upper ("local") half of the virtual address range. This is the source for the
-    ///     route to 127.0.0.1, and for all routes with `slirp`.
+    ///   - localSource: a second address for the caller, in the upper ("local") half of the virtual address range. The route to
+    ///     127.0.0.1 uses this address as its source. With the `slirp` datapath, all routes do.
     ///   - ipv6: returns the IPv6 equivalent of an address, or nil without IPv6.
     init(
         to port: UInt16, own: IPAddress?, from source: Endpoint, or localSource: Endpoint, isVeth: Bool,

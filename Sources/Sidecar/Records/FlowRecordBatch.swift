@@ -45,7 +45,7 @@ struct FlowRecordBatch {
         signer.recordLineWritten(at: now.monotonic)
     }
 
-    /// Adds a line stating that the records of exited instances were deleted.
+    /// Adds a line stating that the flow records (connection logs) of instances that have exited were deleted.
     mutating func add(_ removal: RemovedFlowRecordsSummary) {
         signIfSignerRequests()
         let time = now.wall
@@ -74,7 +74,7 @@ struct FlowRecordBatch {
         signer.recordLineWritten(at: now.monotonic)
     }
 
-    /// Signs the lines so far if the sidecar is exiting, the file is full, or a signature is due.
+    /// Adds a line that signs the preceding lines if the sidecar is exiting, the file is full, or a signature is due.
     mutating func addSignatureIfNeeded(isSidecarExiting isLast: Bool, isFileFull isFull: Bool) {
         if isLast { return addSignatureLine(reason: .end) }
         if isFull { return addSignatureLine(reason: .rotation) }

@@ -8,7 +8,7 @@ extension Announcement {
         extensions[Announcement.instanceKey] = tag.map { InstanceAddressAndDNSInfo($0).encoded }
     }
 
-    /// The instance's tag, or nil if the instance uses its workload's shared address.
+    /// The value that sidecars hash to compute this instance's own address. Nil if the instance uses its workload's shared address.
     package var tag: InstanceAddressHashInput? {
         extensions[Announcement.instanceKey].flatMap { InstanceAddressAndDNSInfo(parsing: $0) }?.tag
     }

@@ -1,5 +1,6 @@
-// The guest tokens that a manager has created. Other hosts know them as `SharedGuestToken`s. Guests themselves are never
-// stored: a guest renews its certificate by joining again with the same key.
+// The guest tokens that a manager host has created. With such a token, a container joins the domain as a guest, without being a
+// host. Other hosts know the tokens as `SharedGuestToken`s. Guests themselves are never stored: a guest renews its certificate by
+// joining again with the same key.
 //
 // On disk: `[1, [[hash of the proof, [pattern…], created, expires, cancelled, bundle]…]]`.
 
@@ -9,12 +10,12 @@ import Primitives
 package struct GuestTokenRegistry: Equatable, Sendable {
     package struct Token: Hashable, Sendable {
         let proofHash: [UInt8]
-        /// The patterns of the workloads that guests with this token may run.
+        /// A container that joins with this token may run the workloads whose names match these patterns.
         package let names: [IdentityPattern]
         package let created: WallTime
         package let expires: WallTime
         package var isCancelled: Bool = false
-        /// The trust bundle whose hash is in the token.
+        /// The encoded list of the domain's root certificates. The token contains a hash of this list.
         package let bundle: [UInt8]
 
         package var id: [UInt8] { Token.tokenID(forProofHash: proofHash) }
@@ -31,13 +32,14 @@ package struct GuestTokenRegistry: Equatable, Sendable {
         }
     }
 
-    /// The tokens, oldest first. Inactive tokens are retained while there is room, so that their guests can be told why they are
-    /// refused.
+    /// The tokens, oldest first. Cancelled and expired tokens are retained while there is room, so that a container that uses one
+    /// can be told why it is refused.
     package private(set) var tokens: [Token] = []
 
     package init() {}
 
-    /// Throws if `names` is empty or matches mesh's own workloads, which would let a guest take part in scheduling.
+    /// Throws if `names` is empty or matches mesh's own workloads. Matching those workloads would let a container that isn't a
+    /// host take part in scheduling.
     package static func validateWorkloadPatterns(_ names: [IdentityPattern]) throws(JoinRefusal) {
         guard !names.isEmpty else { throw .noGuestNames }
         for pattern in names
@@ -66,7 +68,7 @@ package struct GuestTokenRegistry: Equatable, Sendable {
         for index in tokens.indices where isCancelled(tokens[index].id) { tokens[index].isCancelled = true }
     }
 
-    /// Returns the guest token that `proof` belongs to, or nil if it isn't one of this manager's guest tokens.
+    /// Returns the token whose stored hash is the SHA-256 of `proof`, or nil if this registry has no such token.
     package func token(matchingProof proof: [UInt8]) -> Token? {
         let hash: [UInt8] = SHA256.hash(proof)
         return tokens.first { $0.proofHash == hash }
@@ -74,7 +76,8 @@ package struct GuestTokenRegistry: Equatable, Sendable {
 }
 
 extension GuestTokenRegistry.Token {
-    /// Returns the contents of a guest's issuer certificate, to be signed by a root. Throws if the token is cancelled or expired.
+    /// Returns the unsigned certificate with which a container that joins with this token certifies its own workloads. A root key
+    /// must then sign the certificate. Throws if the token is cancelled or expired.
     package func guestCertificateContents(
         for request: IssuerCertificateRequest, domain: String,
         lifetime life: MonotonicTime.Duration = Limits.guestLifetime,
@@ -92,8 +95,8 @@ extension GuestTokenRegistry.Token {
         return contents
     }
 
-    /// Returns the guest's name: its hostname with a suffix derived from its key, because containers often share a hostname. A
-    /// renewal keeps the name.
+    /// Returns the name for a container that joins the domain: the hostname plus a suffix derived from the container's key,
+    /// because containers often share a hostname. The name stays the same when the certificate is renewed.
     private static func guestName(for request: IssuerCertificateRequest) -> String {
         let suffix: String = "-" + request.issuerKey.keyID.prefix(4).hex
         return request.host.hasSuffix(suffix)
@@ -129,7 +132,7 @@ extension GuestTokenRegistry {
         tokens = try file.array(0, atMost: Limits.guestTokensMaximum).map(Token.init)
     }
 
-    /// Encodes the node's file of guest token secrets: `[1, [secret…]]`.
+    /// Encodes the file in which the node process stores the secrets of the tokens that let containers join: `[1, [secret…]]`.
     package static func encoded(secrets: [InvitationSecret]) -> [UInt8] {
         CBOR.array([.unsigned(1), .byteStrings(secrets.map(\.bytes))]).encoded()
     }
@@ -144,11 +147,11 @@ extension GuestTokenRegistry {
 }
 
 extension Limits {
-    /// The maximum number of guest tokens per manager.
+    /// Each manager host stores at most this many guest tokens, which let containers join without being hosts.
     package static let guestTokensMaximum: Int = 256
     package static let guestRegisterBytes: Int = 8 << 20
     package static let guestTokenLife: MonotonicTime.Duration = .seconds(365 * 86_400)
-    /// The lifetime of a guest's issuer certificate. After a guest's token is cancelled, hosts on earlier releases may keep
-    /// accepting the guest for this long.
+    /// The lifetime of the CA certificate of a guest (a container that joined without being a host). After the guest's token is
+    /// cancelled, hosts on earlier releases may keep accepting the guest for this long.
     package static let guestLifetime: MonotonicTime.Duration = .seconds(86_400)
 }

@@ -87,7 +87,8 @@ package struct InstanceStatistics: Sendable {
     package mutating func recordFailure(_ flow: FlowHandle, _ reason: String, at now: MonotonicTime) -> Bool {
         failures += 1
         failed &+= 1
-        // During an exclusion, only the trial flow's failure extends it, because other flows give no new information.
+        // While the instance is excluded from load balancing, one trial connection tests whether it has recovered. Only that
+        // connection's failure extends the exclusion, because other failures give no new information.
         if let pause, pause.trial != flow { return false }
         guard pause != nil || failures >= Limits.instanceFailuresMaximum else { return false }
         let count = (pause?.count ?? 0) + 1

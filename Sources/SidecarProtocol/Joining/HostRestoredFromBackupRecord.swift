@@ -34,8 +34,8 @@ package struct HostRestoredFromBackupRecord: Hashable, Sendable {
 }
 
 extension MeshPaths {
-    /// The file that records that this machine became the host through a restore from the host's backup.
+    /// The file that marks this machine as having taken over a host's identity by restoring that host's backup.
     package var restoredFile: String { state + "/restored" }
-    /// The file that records that this host was later restored from its backup on another machine.
+    /// The file that marks this machine as replaced: another machine has since restored this host's backup.
     package var replacedFile: String { state + "/replaced" }
 }

@@ -12,7 +12,7 @@ package struct PolicyProblem: Hashable, Sendable, CustomStringConvertible {
         case emptyList(String)
         /// The rule's time window is empty, because its end isn't after its start.
         case emptyWindow
-        /// The time window or lock had already expired when the policy was issued.
+        /// A rule's time window, or a temporary block of an identity (a lock), had already expired when the policy was issued.
         case alreadyOver
         /// The rule duplicates the earlier rule at this index.
         case duplicate(of: Int)
@@ -171,7 +171,8 @@ extension PolicyRule.WorkloadMatcher {
             PolicyRule.isSuperset(versions, of: other.versions)
         else { return false }
         if executables == nil { return true }
-        // If the narrower rule accepts a self-reported executable digest, the wider rule must accept one too.
+        // `other` may accept an executable digest that only the workload's own sidecar reports. In that case, this matcher covers
+        // `other` only if it accepts such digests too.
         return PolicyRule.isSuperset(executables, of: other.executables)
             && (believesOwnWord || !other.believesOwnWord)
     }

@@ -19,23 +19,24 @@ import Primitives
 
 package struct PolicyStore: Sendable {
     package enum PolicyAcceptResult: Hashable, Sendable {
-        /// The policy is now the one with the highest epoch. Others may remain in force alongside it.
+        /// The new policy is now the stored policy with the highest version number (epoch). Other policies may remain in force too.
         case adopted
-        /// The policy is in force beside those already held.
+        /// The new policy was stored but didn't become the current one. Both policies are in force.
         case conflict
-        /// The policy is already stored, or is superseded by a stored one.
+        /// Nothing was stored, because the store already has the received policy, or has a policy that supersedes it.
         case known
     }
 
     package let domain: TrustDomainID
     /// The stored policies, by descending epoch. Policies of the same epoch are in order of arrival.
     package private(set) var policies: [SignedPolicy] = []
-    /// The heads of received policies that were already superseded by a stored one.
+    /// The version number and hash of each policy that, when it arrived, was already superseded by a stored policy.
     private var outdated: [PolicyEpochAndHash] = []
-    /// The policies that were replaced by a policy with a different signing key: at most one for each key, with the newest last.
+    /// Former policies whose replacement was signed with a different key. The list has at most one policy for each signing key,
+    /// with the newest last.
     package private(set) var replaced: [SignedPolicy] = []
     private let keepsReplaced: Bool
-    /// The number of times that a new policy has invalidated a stored one by revoking its key.
+    /// The number of times that a new policy has invalidated a stored policy by revoking the stored policy's signing key.
     private(set) var endings = 0
 
     /// Creates an empty store.
@@ -49,26 +50,27 @@ package struct PolicyStore: Sendable {
 
     package var current: SignedPolicy? { policies.first }
 
-    /// The policy with the highest epoch whose signing key isn't revoked.
+    /// The policy with the highest version number (epoch), among the stored policies whose signing key isn't revoked.
     package var highestValidPolicy: SignedPolicy? { policies.validPolicies.first }
 
-    /// The concurrent policies that are stored alongside the current one.
+    /// All stored policies except the current one. These remain stored because the current policy hasn't replaced them.
     package var concurrentPolicies: ArraySlice<SignedPolicy> { policies.dropFirst() }
 
     package var firstConcurrentPolicy: SignedPolicy? { concurrentPolicies.first }
 
-    /// The head (epoch and hash) of the current policy, or the initial head with epoch 0 if there is none.
+    /// The version number (epoch) and hash of the current policy. Without a policy, this is a placeholder with version 0.
     package var head: PolicyEpochAndHash { current?.head ?? .initial(of: domain) }
 
-    /// The heads of all held policies; several if they are concurrent.
+    /// The version number and hash of each stored policy, or just `head` if none is stored. There are several if policies were
+    /// signed concurrently.
     package var heads: [PolicyEpochAndHash] { policies.isEmpty ? [head] : policies.map(\.head) }
 
     package var hasConflict: Bool { firstConcurrentPolicy != nil }
 
     package func policy(of head: PolicyEpochAndHash) -> SignedPolicy? { policies.first { $0.head == head } }
 
-    /// Returns whether the policy with this version (head) should be fetched, because it could replace the stored policies or be
-    /// held alongside them.
+    /// Returns whether to fetch the policy with the version number and hash in `head`. A policy is worth fetching if it could
+    /// replace the stored policies or be stored alongside them.
     package func needsPolicy(_ head: PolicyEpochAndHash) -> Bool {
         if head.epoch == 0 || heads.contains(head) { return false }
         if head.epoch > self.head.epoch { return true }
@@ -123,8 +125,8 @@ package struct PolicyStore: Sendable {
         policies.removeAll { held in leaving.contains { $0.head == held.head } }
         policies.insert(policy, at: policies.firstIndex { $0.document.epoch < epoch } ?? policies.count)
         for held in leaving where policy.keyIDRevokingSigner(of: held) == nil { retainReplacedPolicy(held) }
-        // Discard all replaced policies if the new one has no merge ledger. Releases without ledgers remove locks and revocations
-        // without a trace.
+        // Discard all replaced policies if the new policy has no ledger (its count of changes to locks and revocations). Releases
+        // without ledgers remove locks and revocations without a trace.
         replaced.removeAll { !policy.document.hasLedger || $0.hasSameSigningKey(as: policy) }
     }
 
@@ -163,14 +165,15 @@ package struct PolicyStore: Sendable {
     /// Returns whether `next`, which has a higher epoch, replaces the stored policy `earlier`.
     private func doesPolicy(_ next: SignedPolicy, replace earlier: SignedPolicy) -> Bool {
         if next.includesAllChanges(of: earlier) { return true }
-        // A policy from a release without ledgers replaces the stored policy that has the highest epoch.
+        // A policy from a release that doesn't track changes in a ledger replaces the stored policy with the highest version
+        // number, provided that no other stored policy has that number.
         return !next.document.hasLedger
             && policies.count { $0.document.epoch >= earlier.document.epoch } == 1
     }
 }
 
 extension SignedPolicy {
-    /// Returns whether this policy, of a higher epoch, can replace `earlier` without losing anything.
+    /// Returns whether this policy can replace `earlier` without losing anything. `earlier` must have a lower version number.
     fileprivate func includesAllChanges(of earlier: SignedPolicy) -> Bool {
         if keyIDRevokingSigner(of: earlier) != nil { return true }
         if document.hasLedger { return document.canReplaceWithoutLosingChanges(of: earlier) }

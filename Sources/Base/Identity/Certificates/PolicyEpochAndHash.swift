@@ -1,6 +1,6 @@
 import Primitives
 
-/// Identifies the newest signed policy that a sidecar holds, by its epoch and hash.
+/// Identifies the newest signed policy that a sidecar has, by the policy's version number (epoch) and hash.
 package struct PolicyEpochAndHash: Hashable, Sendable, CustomStringConvertible {
     package let epoch: UInt64
     /// The policy's 32-byte hash.
@@ -18,7 +18,7 @@ package struct PolicyEpochAndHash: Hashable, Sendable, CustomStringConvertible {
         hash = domain.bytes
     }
 
-    /// Returns the head that applies before any policy is signed: epoch 0, with the domain's id as the hash.
+    /// Returns the placeholder that applies before any policy is signed: version 0, with the domain's id as the hash.
     package static func initial(of domain: TrustDomainID) -> PolicyEpochAndHash {
         PolicyEpochAndHash(domain: domain)
     }

@@ -34,8 +34,8 @@ package struct TrustBundle: Hashable, Sendable {
             trustDomain: trustDomain, sequence: 1, firstID: nil, roster: ManagerRoster(founding: roots))
     }
 
-    /// Returns the next version of this bundle, with `roots` as its founding roots (those trusted without an admission
-    /// statement). The roots of managers that were admitted later remain.
+    /// Returns the next version of this bundle, with `roots` replacing the founding root certificates. A founding root is trusted
+    /// without a signed statement that admits it. The roots of manager hosts that were admitted later remain.
     package func nextBundle(replacingFoundingRootsWith roots: [Certificate]) throws(CertificateError)
         -> TrustBundle
     {
@@ -44,8 +44,9 @@ package struct TrustBundle: Hashable, Sendable {
         return try TrustBundle(trustDomain: trustDomain, sequence: sequence + 1, firstID: id, roster: next)
     }
 
-    /// Returns the bundle with the valid statements applied, or this bundle if none is valid. The sequence number increases by
-    /// one per statement, so that hosts that have received the same statements have the same number.
+    /// Applies signed statements that change the set of manager hosts, and returns the new bundle, or this bundle if no statement
+    /// is valid. The sequence number increases by one per valid statement, so that hosts with the same statements have the same
+    /// number.
     package func applyingManagerStatements(
         _ statements: [ManagerChangeStatement],
         acceptsTakeover accepts: (ManagerChangeStatement, ManagerRoster) -> Bool = { _, _ in false }
@@ -57,7 +58,7 @@ package struct TrustBundle: Hashable, Sendable {
             trustDomain: trustDomain, sequence: sequence + UInt64(count), firstID: id, roster: next)
     }
 
-    /// Whether the domain was created on a host, rather than with an offline root.
+    /// Whether the trust domain was created on a host, rather than from a root key that is stored offline.
     package var isLocal: Bool { trustDomain.hasPrefix("local-") }
 
     private init(
@@ -66,8 +67,8 @@ package struct TrustBundle: Hashable, Sendable {
         var written = VersionedCBORFields()
         written.known[CBORFieldKey.trustDomain] = .text(trustDomain)
         written.known[CBORFieldKey.sequence] = .unsigned(sequence)
-        // List at most eight roots in the `roots` field, because earlier releases read no more than that. Current releases take
-        // all roots from the `roster` field.
+        // Write at most eight root certificates to the `roots` field, because earlier releases read no more than that. Current
+        // releases read the full list from the `roster` field instead.
         let roots =
             roster.item == nil ? roster.roots : Array(roster.roots.prefix(Limits.trustBundleRootsMaximum))
         written.known[CBORFieldKey.roots] = .byteStrings(roots.map(\.encoded))
@@ -178,8 +179,8 @@ package struct VerifiedIdentity: Hashable, Sendable {
 }
 
 extension TrustBundle {
-    /// Returns the root that signed the certificate. Returns nil if no root of the bundle did, or if the root's removal voids the
-    /// certificate.
+    /// Returns the root certificate that signed `certificate`. Returns nil if no root in the bundle did, or if that root was
+    /// removed and `certificate` didn't stay valid after the removal.
     package func signingRoot(of certificate: Certificate) -> Certificate? {
         guard !isVoidedByRootRemoval(certificate) else { return nil }
         return roots.first { certificate.isSigned(by: $0.signingKey) }
@@ -197,7 +198,8 @@ extension TrustBundle {
             || roster.isRemovedRootNearEviction(certificate.issuerKeyID)
     }
 
-    /// Returns whether the certificate's root was removed, and the removal doesn't list the certificate's key as still valid.
+    /// Returns whether `certificate` is invalid because the root that signed it was removed. The certificate stays valid if the
+    /// removal lists the certificate's key as an exception.
     package func isVoidedByRootRemoval(_ certificate: Certificate) -> Bool {
         roster.isRootRemoved(certificate.issuerKeyID)
             && !roster.isKeyKeptValid(

@@ -50,8 +50,8 @@ package struct ConfigurationKey: Sendable {
         case fixed
         /// The next start applies the value, and a reload ignores it.
         case atNextStart
-        /// The value tells the runner how to manage the workload. A change takes effect through `mesh apply`; `mesh-launch`
-        /// ignores the value.
+        /// The value is for the runner, the process that starts and restarts workloads. A change takes effect through `mesh
+        /// apply`; `mesh-launch` ignores the value.
         case ofKeeping
     }
 

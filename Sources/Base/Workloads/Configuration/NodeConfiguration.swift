@@ -35,7 +35,7 @@ package struct NodeConfiguration: Hashable, Sendable {
     }
 
     package enum DiscoveryMethod: String, CaseIterable, Sendable {
-        /// Hosts are dialled at the addresses that they have announced.
+        /// This host connects to other hosts at the addresses that those hosts have announced.
         case hosts
         /// Hosts on the same local network discover each other by multicast.
         case lan

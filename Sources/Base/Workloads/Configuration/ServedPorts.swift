@@ -31,8 +31,8 @@ extension WorkloadConfiguration {
                 + (portsBalancedByConnection.contains(port) ? [("balance", .text("connection"))] : []))
     }
 
-    /// Whether the workload's own name resolves to its other instances, as for `mesh run`. If the workload serves ports, its name
-    /// resolves to the querying instance instead.
+    /// Whether a lookup of the workload's own name finds the workload's other instances, as it does for `mesh run`. In a workload
+    /// that serves ports, that name resolves to the instance that asks.
     package var callsOwnInstances: Bool {
         accepts.isEmpty && serves.isEmpty && calls.contains { $0.target == workload }
     }

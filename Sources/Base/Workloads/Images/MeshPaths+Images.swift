@@ -56,19 +56,19 @@ extension MeshPaths {
         "\(imageChangesDirectory)/kept/\(workload.namespace)/\(workload.name)"
     }
 
-    /// The name prefix that marks a directory of image changes whose instance has left this host.
+    /// When an instance has left this host, the directory with its changes to the image's files is marked with this name prefix.
     package static let leftChangesPrefix = "left."
 
-    /// The hidden `mesh` subcommand that cleans up after instances that have left this host. The subcommand sets aside (keeps
-    /// under another name) the volumes that their images declare.
+    /// The hidden `mesh` subcommand that cleans up after instances that have left this host. If an instance's image declares
+    /// volumes, the subcommand keeps those volumes under another name.
     package static let orphanedChangesSubcommand = "sweep-left-changes"
 
     /// The hidden `mesh` subcommand that runs before a shutdown, and marks workloads that seem to have written data outside their
     /// volumes.
     package static let ownFilesSubcommand: String = "mark-own-files"
 
-    /// Returns the path of a marker file for data outside volumes. While the file exists, the workload's first instance waits for
-    /// this host to reboot instead of moving to another host.
+    /// Returns the path of a file that marks the workload as having data outside its volumes. While the file exists, the
+    /// workload's first instance waits for this host to reboot instead of moving to another host.
     package func dataOutsideVolumesMarkerFile(of workload: WorkloadName) -> String {
         managedWritableLayersDirectory(of: workload) + "/0/has-data"
     }
@@ -83,21 +83,21 @@ extension MeshPaths {
     /// The environment variable with a launch's instance number, set if a runner manages several instances.
     package static let instanceNumberName = "MESH_INSTANCE_NUMBER"
 
-    /// The environment variable with the host's name. It is set if each host runs one instance, because those instances have the
-    /// same number.
+    /// The environment variable with the host's name. The variable is set if the workload runs one instance on each host, because
+    /// those instances all have the same instance number.
     package static let instanceHostName = "MESH_INSTANCE_HOST"
 
-    /// The environment variable with the digests of the images that a launch must run, if its deployment order pins them.
+    /// The environment variable with the digests of the images that the launcher must run. Set if the deployment pins its images.
     package static let orderedImageName = "MESH_IMAGE_ORDERED"
 
-    /// The environment variable that makes a launch run exactly the image that its deployment order pins. Orders of earlier
-    /// releases also allow a different image with the same name.
+    /// The environment variable that makes the launcher run exactly the image whose digest the deployment specifies. Deployments
+    /// by earlier releases also allow a different image with the same name.
     package static let exactImageName = "MESH_IMAGE_EXACT"
 
-    /// The environment variable whose change resets an instance's files to those of its image.
+    /// When the value of this environment variable changes, the instance's files are reset to those of its image.
     package static let filesGenerationName: String = "MESH_FILES_GENERATION"
 
-    /// The environment variable with which a runner makes an image's program run as process 1.
+    /// The environment variable that tells the launcher to run an image's program as PID 1. The host's runner process sets it.
     package static let processOneName = "MESH_PROCESS_ONE"
 
     package var volumesDirectory: String { state + "/volumes" }
@@ -110,14 +110,15 @@ extension MeshPaths {
     /// The directory of the volumes' lineage (history) records. It is outside the volumes' directory, which may be on a missing disk.
     package var lineageDirectory: String { state + "/lineage" }
     package var originsDirectory: String { state + "/origins" }
-    /// The file with a random number that distinguishes this machine from others that have had its name.
+    /// The file with a random number that distinguishes this machine from other machines that have had the same host name.
     package var machineIDFile: String { state + "/machine" }
 
-    /// Returns the marker file that is locked while the launch's programs are in a long pause for a snapshot.
+    /// Returns the path of a marker file that is locked while the launcher's programs are paused for a long time, so that a
+    /// volume snapshot can be taken.
     package func pauseMarkerFile(ofLauncher launch: Int32) -> String { "\(runtime)/paused.\(launch)" }
 
-    /// Returns the path of a marker file for a generated volume (see `GeneratedVolumeNaming`). The marker exists while the volume's
-    /// directory holds a frozen copy of files that an earlier release embedded in a deployment order.
+    /// Returns the path of a marker file for a volume that mesh generates (see `GeneratedVolumeNaming`). An earlier release may
+    /// have embedded files in the deployment. The marker exists while the volume's directory holds a frozen copy of such files.
     ///
     /// - Parameter volume: the volume, as `NAMESPACE/NAME`.
     package func frozenGeneratedVolumeMarkerFile(of volume: String) -> String {

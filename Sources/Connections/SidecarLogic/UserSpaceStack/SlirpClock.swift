@@ -14,7 +14,7 @@ package enum SlirpClock {
     /// Returns libslirp's time, in nanoseconds, at `elapsed` after the start of the process.
     package static func slirpNanoseconds(afterElapsed elapsed: MonotonicTime.Duration) -> UInt64 {
         let slow = elapsed.nanoseconds / 5 * 4
-        // Start at a nonzero time, because libslirp treats 0 as "never".
+        // Add `first` so that the clock doesn't start at 0, which libslirp treats as "never".
         return first + slow + slow / (count - leap) * leap
     }
 

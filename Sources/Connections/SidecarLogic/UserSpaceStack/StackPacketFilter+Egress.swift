@@ -26,7 +26,8 @@ struct EgressFlowState: Sendable {
     var numbers = TCPSequenceState()
     /// Whether the flow's permission was revoked. The flow then passes no data, and remains only until libslirp closes its socket.
     var isRevoked = false
-    /// If the remote host replies from a different port, as in TFTP, the port to which the workload sent its original request.
+    /// The remote port to which the workload sent its original request. Set if the remote host replies from a different port, as
+    /// in TFTP.
     var askedPort: UInt16?
 }
 
@@ -41,8 +42,8 @@ extension StackPacketFilter {
         let allowance = EgressAllowListKey(endpoint: endpoint, flowProtocol: flowProtocol)
         switch EgressAddressClass(endpoint.address) {
         case .never: return false
-        // A private, shared or link-local address must be listed literally in the config, and such a permission has no expiry. So
-        // accept an expiry for such an address only to end an existing permission.
+        // A private, shared or link-local address is allowed only if the config lists it literally, and such an entry has no
+        // expiry. So reject a new entry with an expiry for such an address. An expiry may only end an existing entry.
         case .inward where until != nil && allowances[allowance] == nil: return false
         case .inward, .outward: break
         }

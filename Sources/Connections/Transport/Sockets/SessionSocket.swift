@@ -9,7 +9,7 @@ import Primitives
 import SidecarProtocol
 import SystemIO
 
-/// The owner of the session on a `SessionSocket`.
+/// Receives the events of a `SessionSocket`. The handler owns the encrypted sidecar-to-sidecar session on that socket.
 protocol SessionSocketHandler: AnyObject {
     /// Handles received bytes. They are valid only during this call, because their storage is reused for the next read.
     func socketDidRead(_ bytes: inout ByteBuffer)
@@ -41,7 +41,8 @@ final class SessionSocket: SocketHandler {
     private var isFinished = false
 
     let isLocal: Bool
-    /// The descriptors to send with the next bytes. `borrowed`, below, holds the received descriptors that haven't been taken yet.
+    /// `lent` holds the file descriptors to send with the next bytes. `borrowed` holds the file descriptors that were received
+    /// and haven't been taken yet.
     private var lent: [Int32] = []
     private var borrowed: [Int32] = []
     /// Whether sending is paused because the kernel temporarily refuses to pass more file descriptors. The socket still has room

@@ -196,7 +196,7 @@ extension PodReader {
     // MARK: Instance count
 
     mutating func readReplicaCount(_ value: ComposeValue) throws(FileLineDiagnostic) {
-        // Ignore `replicas` for an instance with an ordinal, because each such instance is a separate workload.
+        // Ignore `replicas` for a numbered member of a set, such as a StatefulSet's Pod, because each member is a separate workload.
         guard ordinal == nil else { return }
         let text = try value.requireString("replicas")
         configuration.placement.count = try value.withSourceLocation { () throws(ConfigurationError) in

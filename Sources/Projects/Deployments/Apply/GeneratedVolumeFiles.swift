@@ -13,7 +13,7 @@ package struct GeneratedVolumeFiles {
     /// The compose secrets and configs, keyed by volume as `NAMESPACE/NAME`.
     private var managed: [String: ComposeWorkload.SecretOrConfigFile] = [:]
     private var ofManifests: [String: [String: [UInt8]]] = [:]
-    /// A cache that maps each file owner, given in the image's ids, to the user and group ids on the host.
+    /// A cache that maps a file's owner, as seen inside the image, to the corresponding user and group ids on the host.
     private var owners: [String: (user: UInt32, group: UInt32)] = [:]
 
     package init(_ workloads: [WorkloadToApply], manifests: LoadedManifests?) {

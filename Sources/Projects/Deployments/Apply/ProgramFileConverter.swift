@@ -12,7 +12,7 @@ import Workloads
 
 package struct ProgramFileConverter {
     package let path: String
-    /// The symbolic link by which the user named the file, or nil if the user's name for it isn't a symbolic link.
+    /// The symbolic link through which the user specified the file, or nil if the user didn't specify a link.
     package var name: String?
     /// The directory that contains the file.
     package let directory: String

@@ -21,9 +21,11 @@ struct PortPublishingPlanner {
         case direct
     }
 
-    /// A port relay listens on consecutive ports inside its own network, one for each published port. This is the first of those ports.
+    /// The first port on which a port relay (a workload that opens another workload's published ports) listens inside its own
+    /// network. The relay uses consecutive ports from here, one for each published port.
     private static let firstPort: UInt16 = 10_001
-    /// The most ports that one workload may publish through the gateway, so that it can't fill the gateway's port list.
+    /// The most ports that one workload may publish through the gateway, the sidecar that opens a host's ports to outside
+    /// clients. The limit keeps one workload from filling the gateway's port list.
     private static let gatewayPortsMaximum = Limits.configurationListMaximum / 4
 
     let scope: DeploymentOrderScope
@@ -45,7 +47,7 @@ struct PortPublishingPlanner {
         }
         let lines = workload.configuration.publish.filter { $0.callee == nil }
         let name = workload.spec.workload
-        // If the spec was already deployed on this host alone, its ports are in `published` rather than in its config.
+        // A workload that was already deployed to just this host has its ports in `spec.published`, rather than in its config.
         let published = lines.isEmpty ? workload.spec.published : lines
         guard !published.isEmpty else { return [workload] }
         let way =
@@ -63,8 +65,8 @@ struct PortPublishingPlanner {
             ? [inner] : [inner, makePortRelayWorkload(for: workload, ports: published)]
     }
 
-    /// Chooses how to open the published ports. Prefers the host's gateway, unless switching to it would stop or restart a
-    /// workload that publishes its ports as an earlier release did.
+    /// Chooses how to open the published ports. Prefers the gateway, the host's shared sidecar for such ports. A workload that
+    /// publishes its ports as an earlier release did keeps that method if switching would stop or restart the workload.
     private func choosePortPublishingMethod(
         for workload: WorkloadToApply, ports lines: [PortPublication], replacing former: WorkloadSpec?
     ) -> PublishingMethod {
@@ -79,8 +81,8 @@ struct PortPublishingPlanner {
         if former?.published.isEmpty == false { return .gateway }
         let name = workload.spec.workload
         guard isSingle else {
-            // Keep the port relay if the policy allows calls from the port relay but not from the gateway, because sidecars of
-            // earlier releases check the policy against the gateway's own name.
+            // Keep using a separate relay workload for the ports if the policy allows calls from that relay but not from the
+            // host's gateway. Sidecars of earlier releases treat the gateway itself as the caller when they check the policy.
             return policyAllows(name.portRelay, name, lines) && !policyAllows(.gateway, name, lines)
                 ? .portRelay : .gateway
         }
@@ -90,7 +92,7 @@ struct PortPublishingPlanner {
         {
             return .direct
         }
-        // Open the ports directly unless the workload's name alone is enough for the policy to allow outside clients. A rule may
+        // Use the host's shared gateway only if the policy allows outside clients based on the workload's name alone. A rule may
         // depend on the instance's version or executable, and the gateway knows neither.
         return policyAllows(.outsideClients, name, lines) ? .gateway : .direct
     }

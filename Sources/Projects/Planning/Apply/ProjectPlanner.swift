@@ -1,8 +1,8 @@
 // Plans `mesh apply` and `mesh up`.
 //
-// A workload is deployed to the whole domain (domain scope) if this host's operator key covers the workload's name. Otherwise it
-// is deployed only to this host (host scope). The scope determines the spec's salt, its home host, and which files are sent with
-// the spec.
+// A workload is deployed to all joined hosts (domain scope) if this host has a key that may sign deployments of that workload.
+// Otherwise the workload is deployed only to this host (host scope). The scope determines the random salt in the workload's
+// config, which host stores its volumes, and which files are sent with the deployment.
 
 import AgentLogic
 import Applications
@@ -72,13 +72,13 @@ struct ProjectPlanner {
 
         try SharedNetworkLinker(project.workloads.map(\.spec)).planNetworkRuleUpdates(
             for: project.neighbours, draft)
-        // Send the directories before the deployment orders, because a host rejects a workload whose directory it lacks.
+        // Send the directories before deploying the workloads, because a host rejects a workload if it lacks that workload's directory.
         if !directories.new.isEmpty { draft.add(.offerFiles(directories.new, isForManagers: false)) }
         let displaced: [WorkloadName] = orphans.filter { holdsPortOrSiteAddress($0, neededBy: workloads) }
         var cleanup: [PlannedOperation] = []
         for operation in try removalOperations(of: displaced) {
-            // Defer deleting the secrets and archives of the service that was removed from the file. The service that replaces it
-            // may need them, but has no deployment order yet that would prevent their deletion.
+            // Defer deleting the secrets and archives of a service that was removed from the file. The replacing service may need
+            // them, but isn't deployed yet, so nothing would protect them from deletion.
             if case .removeFiles = operation { cleanup.append(operation) } else { draft.add(operation) }
         }
         stopRemovedServicesWriting(toVolumes: rollout.newVolumes)
@@ -102,8 +102,8 @@ struct ProjectPlanner {
         facts[deploymentScope(of: name)]?.orders[name]?.spec ?? facts.own.orders[name]?.spec
     }
 
-    /// Adds the operations that must run before the deployment, such as joining a domain or importing from Docker. These change
-    /// the project or the domain, so each is followed by `planAgain`.
+    /// Adds the operations that must run before the deployment, such as joining other hosts or importing from Docker. Each
+    /// changes the project or the set of hosts, so each is followed by `planAgain`.
     private func addOperationsThatRequireReplanning(_ workloads: [WorkloadToApply]) throws(PlanRefusal) {
         func addOperationsThenPlanAgain(_ operations: PlannedOperation...) {
             draft.plan.operations += operations + [.planAgain]
@@ -147,7 +147,7 @@ struct ProjectPlanner {
         if let advice = draft.queryText(.managerAdvice) { draft.plan.notes.append("note: \(advice)") }
     }
 
-    /// Determines the volumes' home hosts from the current deployment orders and from the origin hosts of bind mounts.
+    /// Determines which host stores each volume, from the current deployments and from the hosts on which bind mounts' data started.
     private func determineVolumeHomeHosts(of workloads: inout [WorkloadToApply]) throws(PlanRefusal)
         -> VolumeHomeAssignments
     {
@@ -173,7 +173,8 @@ struct ProjectPlanner {
         return homes
     }
 
-    /// A workload or its port relay, with the scope of its deployment order.
+    /// A workload to deploy, and whether it goes to this host alone or to the whole domain. The workload may be a relay that
+    /// opens another workload's published ports.
     private struct WorkloadWithOrderScope {
         let workload: WorkloadToApply
         let scope: DeploymentOrderScope
@@ -275,8 +276,8 @@ struct ProjectPlanner {
         return try draft.extractOperationsAdded { () throws(PlanRefusal) in
             try LifecyclePlanner(draft, options.lifecycle).planDownCommand(orphans, removingVolumes: [])
         }.map { operation in
-            // Report the removal of these services on standard error, because scripts parse standard output and expect only the
-            // services that are in the file.
+            // Report the removal of services that are no longer in the file on standard error. Scripts parse standard output, and
+            // expect it to name only the file's services.
             guard case .confirmEnd(let name, let scope, let text, _) = operation else { return operation }
             return .confirmEnd(name, scope, report: text, isRemark: true)
         }
@@ -298,8 +299,8 @@ struct ProjectPlanner {
 }
 
 extension ChangePlanBuilder {
-    /// Plans writing secrets and configs, and creating the missing directories of bind mounts. A directory that a deployment
-    /// order already refers to isn't created, because its data may be on another host.
+    /// Plans writing secrets and configs, and creating the missing directories of bind mounts. A directory isn't created if an
+    /// existing deployment already refers to it, because the directory's data may be on another host.
     func planSecretsConfigsAndBindDirectories(for names: [WorkloadName], in project: ResolvedProject) {
         add(.project(.writeFiles(names)))
         let missing: [String] = names.flatMap { project.bindDirectories[$0] ?? [] }.filter {

@@ -19,7 +19,8 @@ struct Rollout {
         var needsOrder: Bool = true
         /// The previous deployment order, if it works and can be restored should the new version fail.
         var fallback: PlacementOrder.DeploymentAction?
-        /// Whether the workload's home host already holds the data of a bind mount. If so, no other host can be chosen as the home.
+        /// Whether the data of one of the workload's bind mounts is already on a particular host. If so, no other host can be
+        /// chosen to store the workload's volumes.
         var hasOrigin: Bool = false
         /// The Kubernetes StatefulSet that this workload belongs to, if the set's other members must keep running while this
         /// workload restarts.
@@ -45,8 +46,8 @@ struct Rollout {
     private let options: ApplyOptions
     private var steps: [WorkloadStep] = []
     private var groupKeys: [WorkloadName: String] = [:]
-    /// The timestamp with which workloads claim new ports and site names. To tolerate clock skew, the timestamp is later than
-    /// that of every claim that this host knows of.
+    /// The timestamp that records when a workload claimed a new port or HTTPS site name. To tolerate clock skew, the timestamp is
+    /// later than that of every such claim that this host knows of.
     private let claimTime: UInt64
     private var facts: PlannerInputFacts { draft.facts }
 
@@ -57,16 +58,15 @@ struct Rollout {
             .reduce(UInt64(clamping: draft.facts.now.milliseconds)) { max($0, $1 &+ 1) }
     }
 
-    /// The data volumes of workloads that have no deployment order yet.
+    /// The volumes for users' data that belong to workloads that aren't deployed yet.
     var newVolumes: Set<String> { Set(steps.filter { $0.change == .new }.flatMap(\.spec.dataVolumes)) }
 
     func specs(in scope: DeploymentOrderScope) -> [WorkloadSpec] {
         steps.filter { $0.scope == scope }.map(\.spec)
     }
 
-    /// The dependencies that have changed and must be waited for, although the services that depend on them are unchanged. This
-    /// matches docker compose, which waits for a running service's dependencies too, and fails if one of them is a job that
-    /// fails.
+    /// The changed services that unchanged services depend on, and that the command must therefore wait for. This matches docker
+    /// compose, which also waits for the dependencies of a running service, and fails if one of them is a job that fails.
     var dependenciesOfUnchanged: [StartDependency] {
         guard options.lifecycle.followsCompose, options.starts else { return [] }
         let changed = Set(steps.filter { !$0.isSame }.map(\.name))
@@ -78,8 +78,8 @@ struct Rollout {
 
     // MARK: Steps
 
-    /// Computes the key that identifies each workload's volume group. The key depends on the home hosts of the whole project, so
-    /// this function first makes a trial choice of home hosts, on copies of the specs.
+    /// Computes the key that decides which workloads are snapshotted together. The key depends on where the whole project's
+    /// volumes will be stored, so this function first makes a trial choice of those hosts, on copies of the specs.
     mutating func computeVolumeGroupKeys(for applied: [WorkloadSpec], homeHosts homes: VolumeHomeAssignments)
     {
         var (specs, trial): ([WorkloadSpec], VolumeHomeAssignments) = (applied, homes)
@@ -116,8 +116,8 @@ struct Rollout {
         if draft.defect == .restartsUnchanged, change == .none { change = .restart(["its config"]) }
         var spec: WorkloadSpec = workload.specWithEmbeddedConfig(runningSpec: change.needsStart ? nil : old)
         try draft.requireEnforceableHTTPRules(of: spec, plannedSpecs: specs(in: scope), in: scope)
-        // A change of the `init` setting or of the instance addresses doesn't change the spec's version by itself. In that case,
-        // add a new salt to the spec to force a new version.
+        // Changing the `init` setting or the instances' addresses doesn't by itself change the hash that serves as the workload's
+        // version. In that case, add a random salt to the config to force a new version.
         let needsSalt: Bool =
             old.map {
                 $0.runsAsProcessOne != spec.runsAsProcessOne || spec.hasDifferentInstanceAddresses(from: $0)
@@ -128,14 +128,14 @@ struct Rollout {
         var step: WorkloadStep = self.makeWorkloadStep(
             newSpec: spec, change: change, currentOrder: current, in: scope)
         step.hasOrigin = applied.spec.mounts.contains { $0.origin?.host.isEmpty == false }
-        // StatefulSet members restart one at a time, but only those that are running. A member that is down needn't wait, and the
+        // Running members of a StatefulSet restart one at a time. A member that is down doesn't wait for its turn, because the
         // other members may be unable to become ready without it.
         if step.fallback != nil { step.set = applied.compose?.parallelSet }
         steps.append(step)
     }
 
-    /// Adds steps that start a workload with its currently deployed spec, updating only the instance count and the dependencies
-    /// from its file.
+    /// Adds steps that start a workload as it is currently deployed. Only the instance count and the dependencies are taken from
+    /// `applied`, the definition in the file.
     mutating func addStepsReusingDeployedSpec(for applied: WorkloadSpec, in scope: DeploymentOrderScope)
         throws(PlanRefusal)
     {
@@ -169,12 +169,12 @@ struct Rollout {
         let hasEnded: Bool = goesOn && hasExitedInstanceToRestart(of: spec, in: scope)
         let follows: Bool =
             goesOn && !hasEnded && options.follows[spec.workload]?.contains(where: replacesInstances) == true
-        // To run a stopped job again, increase its run number (`turn`). The domain remembers a job's run even after a stop,
-        // because a job is also stopped when its data moves.
+        // To run a stopped job again, increase its run number (`turn`). The hosts remember that a job has run even after the job
+        // is stopped, because a job is also stopped when its data moves.
         let repeatsRun: Bool =
             scope == .domain && isStopped && old?.restart != .always && old?.schedule.isSet == false
-        // On a standalone host, reissuing the deployment order is enough to restart exited instances. In a domain, the run number
-        // (`turn`) must increase. The number must also increase if dependent services have to wait for the new run.
+        // On a standalone host, deploying again is enough to restart exited instances. Across joined hosts, the workload's run
+        // number (`turn`) must also increase. The same applies if dependent services have to wait for the new run.
         let needsTurn: Bool =
             scope == .domain || options.lifecycle.followsCompose && spec.placement.count == .number(1)
         if options.starts, repeatsRun || follows || hasEnded && needsTurn { turn += 1 }
@@ -202,7 +202,7 @@ struct Rollout {
         guard case .restart(let keys) = step.change else {
             return step.change == .new && options.recreated.contains(name)
         }
-        // If only the instance addresses have changed, the workload doesn't count as replaced. This matches docker, which
+        // The workload doesn't count as replaced if only its instances' IP addresses have changed. This matches docker, which
         // replaces no container when a service only gets more replicas.
         return keys.count > 1
             || facts[step.scope]?.orders[name]?.spec.map(step.spec.hasDifferentInstanceAddresses) != true
@@ -233,8 +233,8 @@ struct Rollout {
         to workload: inout WorkloadToApply, previousSpec old: WorkloadSpec?, wasStopped: Bool,
         in scope: DeploymentOrderScope
     ) {
-        // Don't infer that a workload with data volumes is a job: a database may also set `restart: "no"`, and has to run
-        // wherever its data moves.
+        // Don't assume that a workload with volumes for users' data is a run-once job. A database may also set `restart: "no"`,
+        // but has to start again on any host that its data moves to.
         if workload.compose?.job.isDeclared != true, !workload.dataVolumes.isEmpty {
             workload.spec.job.isDeclared = false
         }
@@ -251,8 +251,8 @@ struct Rollout {
         }
     }
 
-    /// Returns whether a service that an earlier release started should keep running under an init process. The service keeps its
-    /// init process unless it fails to start that way, as a service that uses s6-overlay does.
+    /// Earlier releases ran services under an init process. Returns whether a service that such a release started should keep
+    /// that process. The service keeps it unless the service fails to start under it, as one that uses s6-overlay does.
     private func shouldKeepLegacyInitProcess(
         previousSpec former: WorkloadSpec?, in scope: DeploymentOrderScope
     ) -> Bool {
@@ -265,8 +265,8 @@ struct Rollout {
             ?? draft.queryBool(.lasts(former.workload, scope))
     }
 
-    /// Returns whether the workload has an exited instance that should be started again. A standalone host reruns a job at each
-    /// apply, as docker compose does. A domain reruns a job only once per change.
+    /// Returns whether the workload has an exited instance that should be started again. A finished job counts on a standalone
+    /// host, and for commands that follow docker compose. Otherwise a job runs only once per change.
     private func hasExitedInstanceToRestart(of spec: WorkloadSpec, in scope: DeploymentOrderScope) -> Bool {
         if draft.defect == .leavesCrashedInDomain, scope == .domain { return false }
         return facts[scope]?.hasExitedInstanceNotRestarting(
@@ -281,13 +281,13 @@ struct Rollout {
         guard let old = current?.spec else { return true }
         let spec: WorkloadSpec = step.spec
         guard step.scope == .domain else {
-            // Also reissue an unchanged deployment order if the workload isn't fully up, or was rolled back automatically.
-            // Reissuing ends the restart backoff and clears the report of the rollback.
+            // Also redeploy an unchanged workload if it isn't fully up, or was rolled back automatically. Redeploying ends the
+            // delay between restarts, and clears the report of the rollback.
             let placer: HostPlacer = facts.own.placer
             return old != spec || placer.rolloutProgress(of: step.name, in: .host).state != .done
                 || placer.setbacks.contains { $0.setback.workload == step.name }
         }
-        // Issue a new deployment order if metadata that other commands read has changed, such as the applied files.
+        // Redeploy if the deployment's metadata has changed, such as the archive of the applied files, because other commands read it.
         return old.appliedSource != spec.appliedSource || old.imageOrigins != spec.imageOrigins
             || old.job != spec.job || old.hasInit != spec.hasInit || old.addressing != spec.addressing
             || old.needs != spec.needs || old.composeOrigin != spec.composeOrigin
@@ -305,11 +305,11 @@ struct Rollout {
             || old.fileOrigins != spec.fileOrigins && old.fileOrigins.allSatisfy { $0.host == here }
     }
 
-    /// Returns the deployment to restore if the new version fails, or nil if the previous spec isn't serving or can't be
-    /// restored. Also returns nil in two more cases:
-    /// - A scheduled job: its previous version would run again and count as completed.
-    /// - A previous spec with `frozenVolumes`: an earlier release would overwrite the volumes' data with the files embedded in
-    ///   that spec.
+    /// Returns the deployment to restore if the new version fails, or nil if the previous version has no ready instance or can't
+    /// be restored. Also returns nil in two more cases:
+    /// - The workload is a scheduled job. The previous version would run again and count as completed.
+    /// - The previous version embeds files of a user's volume (`frozenVolumes`). An earlier release would overwrite the volume's
+    ///   data with those files.
     private func deploymentToRestoreOnFailure(for step: WorkloadStep, previousSpec former: WorkloadSpec)
         -> PlacementOrder.DeploymentAction?
     {
@@ -320,8 +320,8 @@ struct Rollout {
             // Don't roll back to the previous version if that version can no longer reach its data.
             var old = try? RollbackPlanner(draft, step.scope).rollbackSpecs([(former, step.spec)]).first
         else { return nil }
-        // Pin the old image's digest in the rollback spec, because the image name now refers to the new image. Only local
-        // deployments need this: deployments to the domain always pin their images.
+        // Make the rollback refer to the old image by digest, because the image's name now refers to the new image. Only
+        // deployments to this host alone need this step: deployments to the whole domain always use digests.
         if step.scope == .host, old.images.differs(from: step.spec.images) {
             let isStored: Bool = old.imageNames.allSatisfy { name in
                 old.images[name].map { draft.queryBool(.hasImage(name, digest: $0)) } == true
@@ -336,8 +336,8 @@ struct Rollout {
     // MARK: Operations
 
     func addDeployAndWaitOperationsToPlan() {
-        // If a workload publishes its ports through the gateway, don't wait for its port relay (the older way to publish ports).
-        // That relay runs only on hosts of earlier releases.
+        // Don't wait for the relay workload that opens a workload's ports if the hosts' gateways open those ports instead. Such a
+        // relay runs only on hosts of earlier releases.
         let idle = Set(steps.filter { !$0.spec.published.isEmpty }.map(\.name.portRelay))
         let movable = Set(steps.filter { $0.change == .new && !$0.hasOrigin }.map(\.name))
         // Handle port relays (workloads that publish another workload's ports) last. A relay can start only after the other
@@ -416,8 +416,8 @@ struct Rollout {
         rollout.addDeployAndWaitOperationsToPlan()
     }
 
-    /// Chooses a new home host for a workload's volume group if the current home host refuses to run the workload. A workload
-    /// that must never run twice is offered to only one host.
+    /// If the host chosen to store a workload's volumes refuses to run the workload, chooses another host for it and the services
+    /// that must move with it. A workload that must never run twice is offered to only one host.
     static func planNewHomeHostIfRefused(
         for name: WorkloadName, movableWorkloads movable: Set<WorkloadName>,
         refusingHosts refused: Set<String>,
@@ -441,8 +441,8 @@ struct Rollout {
             else { return nil }
             return refused.contains(next) ? nil : next
         }
-        // Try the whole volume group first. The group can't move if the rest of the project already has data on the home host. In
-        // that case, move only the part that the host refused.
+        // First try to move all the services that are snapshotted together. They can't all move if some already have data on the
+        // current host. In that case, move only the refused service and those that share volumes with it.
         let groups: [VolumeGroup] =
             VolumeGroup.groups(of: members) + VolumeGroup.volumeSharingSubgroups(of: members)
         guard

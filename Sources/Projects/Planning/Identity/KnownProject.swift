@@ -3,14 +3,14 @@ import Identity
 import Primitives
 import Workloads
 
-/// A compose project for which a host has deployment orders, data or an identity record.
+/// A compose project that a host knows from its deployments, its data, or a stored record of its name.
 package struct KnownProject: Hashable {
     package enum IdentitySource: String {
-        /// The project's identity was recorded by this release of mesh.
+        /// This release of mesh stored the project's name and namespace, so neither had to be inferred.
         case recorded
-        /// The project's name was inferred from the deployment orders of an earlier release.
+        /// The project's name wasn't stored, and was inferred from services that an earlier release deployed.
         case inferred
-        /// Only the project's namespace is known, for example after an earlier release of mesh ran `down`.
+        /// The project's name is unknown, and only its namespace is known, for example after an earlier release ran `mesh down`.
         case namespace
     }
 
@@ -21,9 +21,9 @@ package struct KnownProject: Hashable {
     package var directories: [String] = []
     /// The directory from which this host last applied the project, with symbolic links unresolved.
     package var typedDirectory: String?
-    /// Whether the project has deployment orders or data. If not, a project with another name may reuse its namespace.
+    /// Whether the project still has deployments or data. If it has neither, a project with another name may reuse its namespace.
     package var isInUse: Bool = true
-    /// Whether `mesh eject` or a failed import has left the project in docker since it was last applied.
+    /// Whether the project was left in docker after it was last applied, either by `mesh eject` or by a failed import from docker.
     package var isEjected: Bool = false
 
     package init(_ identity: ComposeProjectIdentity, _ evidence: IdentitySource) {
@@ -41,8 +41,8 @@ package struct KnownProject: Hashable {
         let inferred: String? = specs.lazy.compactMap(KnownProject.inferredProjectName).first
         var earlier = ComposeProjectIdentity(writtenName: inferred ?? namespace, followsLinks: true)
         earlier.namespace = namespace
-        // If the recorded identity is an alias (`isAlias`), prefer it to the identity in the deployment orders. A repeated apply
-        // updates the recorded identity even if no deployment order changes.
+        // Prefer `recorded` to the identity in the newest deployment if `recorded` is an alias for it (see `isAlias`). Applying
+        // the project again updates `recorded` even if no deployment changes.
         let known: ComposeProjectIdentity? =
             newest == nil || newest?.writtenName == recorded?.writtenName && recorded?.isAlias == true
             ? recorded : newest
@@ -73,7 +73,7 @@ package struct KnownProject: Hashable {
         guard evidence == .namespace else {
             return ComposeProjectIdentity.effectiveName(forWrittenName: identity.writtenName) == name
         }
-        // Accept the normalized name too, because earlier releases used the normalized name for projects sent over ssh.
+        // Try `name`, the normalized form of `writtenName`, too. Earlier releases used that form for projects sent over ssh.
         return [
             ProgramName.sanitized(writtenName), ProgramName.sanitized(name),
             ProjectIdentityResolver.hashSuffixedNamespace(for: name),
@@ -83,7 +83,7 @@ package struct KnownProject: Hashable {
 }
 
 extension ComposeProjectIdentity {
-    /// Whether the project's name is an alias. That is the case if an earlier release named the project after a symbolic link's
-    /// target, and the link's own name now refers to that project.
+    /// Whether `name` is an alias for the project. This happens if an earlier release named the project after the target of a
+    /// symbolic link, and the name of the link itself now refers to the same project.
     package var isAlias: Bool { name != ComposeProjectIdentity.effectiveName(forWrittenName: writtenName) }
 }

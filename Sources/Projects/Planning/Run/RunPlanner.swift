@@ -59,8 +59,9 @@ struct RunPlanner {
                 draft.planSecretsConfigsAndBindDirectories(for: [name], in: project)
             }
             var own: WorkloadSpec = oneOffRunSpec(of: workload)
-            // Drop the spec's `mounts` (each mount's role), because a run without a deployment order mounts the paths directly.
-            // Keep them for a project that was received over ssh, because its data may not be in the received directory.
+            // Drop `mounts`, which says how mesh manages each mount, because a one-off run isn't deployed and mounts the paths
+            // directly. Keep `mounts` for a project that was received over ssh, because the project's data may not be in the
+            // received directory.
             if intent.project?.isReceived != true { own.mounts = [] }
             return draft.add(.project(.runOnce(PlannedRun(name: name, host: nil, spec: own))))
         }
@@ -71,8 +72,8 @@ struct RunPlanner {
         draft.add(.project(.runOnce(PlannedRun(name: name, host: host.host, spec: sent))))
     }
 
-    /// Returns the workload linked to the project's deployed services, so that those services accept its calls. As with docker,
-    /// calls to the service's name don't reach the one-off run.
+    /// Returns the workload, configured so that the project's deployed services accept its calls. As with docker, calls to the
+    /// service's name don't reach this one-off run.
     private func workloadLinkedToDeployedServices() throws(PlanRefusal) -> WorkloadToApply {
         guard intent.project != nil else { return intent.workload }
         var linked: [WorkloadToApply] = [intent.workload]
@@ -87,7 +88,7 @@ struct RunPlanner {
         spec.compiled = workload.configuration.encoded()
         spec.configuration = []
         let current: WorkloadSpec? = facts.own.orders[name]?.spec ?? facts.domain?.orders[name]?.spec
-        // A service started by an earlier release keeps its init process.
+        // If an earlier release deployed the service, and the config doesn't set `init`, keep running under an init process.
         if spec.hasInit == nil, let current { spec.hasInit = current.hasInit == nil }
         return spec
     }
@@ -144,10 +145,10 @@ struct RunPlanner {
         return status
     }
 
-    /// Returns the hosts that have the service's volumes, or on which the volumes may be created. Applies to a service without a
-    /// home host, such as a migration that was never deployed.
+    /// Returns the hosts that have the service's volumes, or on which the volumes may be created. Applies if no host was chosen
+    /// yet to store the service's volumes, as for a migration that was never deployed.
     ///
-    /// - Returns: nil if the service's deployment order determines the host, or if the service has no data.
+    /// - Returns: nil if, for example, the service's deployment already determines the host, or the service has no data.
     private func hostsEligibleForVolumes() throws(PlanRefusal) -> Set<String>? {
         guard let domain = facts.domain, intent.project != nil, facts.own.orders[name] == nil,
             domain.orders[name]?.spec?.placement.home.isEmpty != false, facts.mayDeployDomainWide(name),
@@ -164,8 +165,8 @@ struct RunPlanner {
         }
         let hosts: [HostStatus] = domain.view.hosts.map(\.hostStatus)
         let holders: [HostStatus] = hosts.filter { !$0.volumes.isDisjoint(with: volumes) }
-        // Only hosts that meet the placement conditions may get new volumes, because the service is then tied to the host on
-        // which this run creates them.
+        // Create new volumes only on a host that meets the service's placement conditions. The service is afterwards tied to the
+        // host on which this run creates the volumes.
         let permitted: [HostStatus] = hosts.filter {
             intent.workload.spec.placement.conditions.allSatisfy($0.meetsPlacementConstraint)
         }

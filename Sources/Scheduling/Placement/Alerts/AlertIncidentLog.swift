@@ -14,14 +14,14 @@
 import Primitives
 
 package struct AlertIncident: Hashable, Sendable {
-    /// The manager that opened the incident, and that manager's number for it.
+    /// `origin` is the manager host that opened the incident. `number` is the incident's number among those that host has opened.
     package let origin: String
     package let number: UInt64
     package let trouble: AlertCondition
     package let since: WallTime
     package var end: WallTime?
-    /// The start time of the lost host's runner, if the incident is about a lost host and was opened without a majority of hosts.
-    /// Otherwise nil.
+    /// Set only if the incident reports a lost host, and was opened without a majority of hosts. The value is the time at which
+    /// the lost host's `mesh-runner` process started.
     package var suspectedRunnerStart: UInt64?
     /// The number of messages about this incident that were delivered, by receiver ID: 1 after the message that the incident has
     /// opened, and 2 after the message that it has closed.
@@ -53,11 +53,11 @@ package struct AlertIncidentLog: Hashable, Sendable {
     /// A host's view of its domain.
     package struct DomainHealthSnapshot: Sendable {
         package let host: String
-        /// The live manager hosts, including this one, sorted.
+        /// The sorted names of the live hosts that have the manager role, including this host.
         package var managers: [String]
-        /// The start time of each live host's runner, by host.
+        /// Maps each live host to the time at which its `mesh-runner` process started.
         package var living: [String: UInt64] = [:]
-        /// The last known start time of each unresponsive host's runner, by host.
+        /// Maps each unresponsive host to the last known time at which its `mesh-runner` process started.
         package var silent: [String: UInt64] = [:]
         package var troubles: [AlertCondition] = []
         /// The keys of the problems whose current status is unknown. Their incidents are left unchanged.
@@ -76,7 +76,7 @@ package struct AlertIncidentLog: Hashable, Sendable {
 
     /// The open incidents, and closed ones that still have messages to send, oldest first.
     package private(set) var incidents: [AlertIncident] = []
-    /// For each manager, the highest incident number that this copy of the ledger has seen.
+    /// For each manager host, the highest number among that host's incidents that this copy of the incident log has seen.
     private var seen: [String: UInt64] = [:]
     /// Maps each alert receiver's ID to the manager host that sends to that receiver. The special key `reviewDuty` maps to the
     /// manager that opens and closes incidents.
@@ -122,8 +122,8 @@ package struct AlertIncidentLog: Hashable, Sendable {
 
     // MARK: Incidents
 
-    /// Reassigns the managers' duties, and updates the incidents. If this host is the first live manager by name, it takes over
-    /// the duties of lost managers. If this host holds `reviewDuty`, it opens and closes incidents.
+    /// Updates the incidents, and decides which manager host does each alerting task. If this host is the first live manager by
+    /// name, it takes over the tasks of lost managers. If this host has the task `reviewDuty`, it opens and closes incidents.
     package mutating func updateIncidents(
         _ view: DomainHealthSnapshot, for receivers: [AlertReceiver], at now: WallTime
     ) {

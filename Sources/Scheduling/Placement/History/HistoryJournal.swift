@@ -13,7 +13,7 @@ import Primitives
 
 package struct HistoryJournal: Sendable {
     package private(set) var pages: [Int: [HistoryEntry]] = [:]
-    /// The pages that have changed since the caller last cleared this set.
+    /// The numbers of the journal pages that have changed since the journal's owner last cleared this set.
     package var changed: Set<Int> = []
     private var sizes: [Int: Int] = [:]
     /// The page into which the next entry is inserted, if it has room.
@@ -71,8 +71,9 @@ package struct HistoryJournal: Sendable {
 
     // MARK: Repetitions
 
-    /// Returns the existing entry that should count `entry` as a repetition, with its page number. The journal must hold three
-    /// equal entries with short gaps and no config change between them, and the newest is returned. Otherwise returns nil.
+    /// Returns the existing entry, with its page number, whose repetition count should grow instead of `entry` being added. That
+    /// is the newest of three equal entries with short gaps and no config change between them. Returns nil if there are no such
+    /// three.
     private func findEntryToCountRepetition(of entry: HistoryEntry) -> (Int, HistoryEntry)? {
         let change = HistoryEntry.Kind.change.rawValue
         var own: [(number: Int, entry: HistoryEntry)] = []

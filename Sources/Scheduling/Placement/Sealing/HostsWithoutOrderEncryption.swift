@@ -9,18 +9,18 @@ import Identity
 import Primitives
 
 package struct HostsWithoutOrderEncryption: Hashable, Sendable {
-    /// Maps each host whose status shows a release without encrypted deployment orders to the workloads that the host has proved
-    /// it may run.
+    /// The hosts whose reported release can't decrypt deployments. Each host maps to the name patterns of the workloads that it
+    /// has proved it may run.
     package private(set) var names: [String: [IdentityPattern]] = [:]
     private var living: Set<String> = []
-    /// Whether this host's node process is from a release without encrypted deployment orders. Such a node doesn't report which
-    /// workloads other hosts may run.
+    /// Whether this host's `mesh-node` process is from a release that predates encrypted deployments. Such a process doesn't
+    /// report which workloads other hosts may run.
     package private(set) var hasEarlierNode = false
 
     package init() {}
 
-    /// Finds the hosts in `others` that run a release without encrypted deployment orders. `known` contains the hosts that this
-    /// host's node process has verified.
+    /// Finds the hosts in `others` whose release can't decrypt deployments. `known` contains the hosts that the local `mesh-node`
+    /// process has verified.
     package init(_ others: [(hostStatus: HostStatus, isAlive: Bool)], known: [String: KnownHost], own: String)
     {
         hasEarlierNode = known[own]?.readsSealedOrders == false
@@ -33,21 +33,21 @@ package struct HostsWithoutOrderEncryption: Hashable, Sendable {
         }
     }
 
-    /// Returns whether the workload's deployment orders must be written in plain text: for mesh's own workloads, and if a live
-    /// host of an earlier release may run the workload.
+    /// Returns whether the workload's deployments must be written in plain text. That is the case for mesh's own workloads, and
+    /// for a workload that may run on a live host whose release can't decrypt deployments.
     package func mustWriteOrdersUnencrypted(of name: WorkloadName) -> Bool {
         IdentityPattern.meshOwn.matches(name) || living.contains { isLegacyHostAuthorized($0, toRun: name) }
     }
 
-    /// Returns whether the workload's orders that are already in plain text must stay so, because an unresponsive old host may
-    /// come back.
+    /// Returns whether the workload's existing plain-text deployments must stay unencrypted. Unlike `mustWriteOrdersUnencrypted`,
+    /// this also counts unresponsive hosts of earlier releases, because such a host may come back.
     func mustLeaveOrdersUnencrypted(of name: WorkloadName) -> Bool {
         IdentityPattern.meshOwn.matches(name)
             || names.keys.contains { isLegacyHostAuthorized($0, toRun: name) }
     }
 
-    /// Returns whether `host` runs a release that can't decrypt the workload's deployment orders, and those orders aren't kept in
-    /// plain text. Such a host neither runs the workload's instances nor coordinates their placement.
+    /// Returns whether `host` is shut out of the workload because its release can't decrypt deployments, and this workload's
+    /// deployments aren't left in plain text. Such a host neither runs the workload's instances nor decides where they run.
     package func isLockedOutByEncryption(host: String, workload name: WorkloadName) -> Bool {
         names[host] != nil && !mustLeaveOrdersUnencrypted(of: name)
     }

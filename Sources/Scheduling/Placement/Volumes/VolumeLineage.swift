@@ -61,8 +61,8 @@ package struct VolumeLineage: Hashable, Sendable {
     /// Returns whether this content equals `other`, or was derived from it by writes.
     package func descends(from other: VolumeLineage) -> Bool {
         guard id == other.id else { return false }
-        // Also require `other` to be the older version. A snapshot's history may include versions newer than the snapshot,
-        // because PostgreSQL's write-ahead log continues to be sent during a transfer.
+        // Finding `other` in the history isn't enough: `other` must also be older. A snapshot's history may include versions
+        // newer than the snapshot, because PostgreSQL's write-ahead log continues to be sent during a transfer.
         return point == other.point
             || other.point.isOlder(than: point) && history.values.contains { $0.points.contains(other.point) }
     }
@@ -71,7 +71,8 @@ package struct VolumeLineage: Hashable, Sendable {
         point = VolumeVersion(epoch: max(epoch, point.epoch), number: point.number + 1, nonce: nonce)
     }
 
-    /// Records that a volume version is offered to `host`. The caller must save this lineage to disk before sending the offer.
+    /// Records that a version of the volume is being offered to `host`. The caller must save the updated history to disk before
+    /// sending the offer.
     package mutating func recordOfferedVersion(_ offered: VolumeVersion, to host: String) {
         var holder: VersionsSentToHost = history[host] ?? VersionsSentToHost()
         holder.offered = Array((holder.offered + [offered]).suffix(Limits.lineageOffersMaximum))

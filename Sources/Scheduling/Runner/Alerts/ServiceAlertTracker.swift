@@ -18,8 +18,8 @@ struct ServiceAlertTracker {
         var text: String
         /// How long the workload must stay healthy before its problem is resolved.
         var calm = Limits.calmDuration
-        /// The spec version that failed. A different version must stay healthy for at most `Limits.calmDuration` to resolve the
-        /// problem.
+        /// The version of the workload that failed. If another version is deployed, the problem is resolved once that version has
+        /// stayed healthy for `Limits.calmDuration`, or sooner.
         var version: UInt64?
         var wellSince: MonotonicTime?
     }
@@ -28,8 +28,8 @@ struct ServiceAlertTracker {
     /// When each workload last exited, within the last hour.
     private var ends: [WorkloadName: MonotonicTime] = [:]
 
-    /// Creates the tracker. `known` has the problems that the previous runner process had found, which stay open until their
-    /// workloads have proved healthy.
+    /// Creates the tracker. `known` has the problems that were found before `mesh-runner` restarted. Each such problem stays open
+    /// until its workload has proved healthy.
     init(_ known: [AlertCondition] = []) {
         for trouble in known where trouble.kind.concernsService {
             if let name = trouble.workload {
@@ -72,8 +72,8 @@ struct ServiceAlertTracker {
         recordUnresolvedProblem(
             .restarting, instance: entry, description: how,
             runDuration: ends[entry.slot.workload].map { now - $0 } ?? .seconds(0), at: now)
-        // Extend the time for which the workload must stay healthy. The launcher is still running, so the program's restart
-        // backoff keeps growing.
+        // Require a longer healthy period before the problem counts as resolved. The launcher outlives the program, so the
+        // launcher's delay before each restart keeps growing too.
         if let calm = watches[entry.slot.workload]?.calm {
             watches[entry.slot.workload]?.calm = calm + calm / 2
         }

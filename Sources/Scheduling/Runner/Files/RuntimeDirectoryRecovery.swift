@@ -12,7 +12,7 @@ final class RuntimeDirectoryRecovery {
     private var notice = DirectoryChangeNotifier(signal: SIGIO)
     /// When to check the socket and the lock.
     private var checkAt: MonotonicTime? = MonotonicTime(nanoseconds: 0)
-    /// When to restart the launchers that haven't recreated their directories.
+    /// The deadline for launchers to recreate their runtime directories. Launchers that haven't done so by then are restarted.
     private var restartAt: MonotonicTime?
 
     init(launch: LauncherSpawner, log: @escaping (String) -> Void) {

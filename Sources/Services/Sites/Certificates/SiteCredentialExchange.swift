@@ -1,7 +1,8 @@
-// Synchronizes `SharedSiteCredentialRecord`s between two hosts over a `AuthenticatedHostConnection`: each sends the records that the other lacks.
+// Synchronizes the keys and certificates of HTTPS sites (`SharedSiteCredentialRecord`s) between two hosts, over an
+// `AuthenticatedHostConnection`. Each host sends the records that the other lacks.
 //
-// A host receives the keys for the names whose workloads it may run. Only a host that may run all workloads receives the keys of
-// the ACME account and of the private authority, and records are accepted only from such hosts.
+// A host receives a site's key if it may run that site's workloads. Only a host that may run all workloads receives the keys of
+// the ACME account and of the private certificate authority, and records are accepted only from such hosts.
 
 import AgentLogic
 import Glibc
@@ -16,14 +17,14 @@ import Workloads
 package struct SiteCredentialExchange {
     /// The message format of both requests and responses.
     struct Message {
-        /// The rank (version number) of each record that the sender has, by record id.
+        /// The version number of each credential record that the sender has, by record id.
         var ranks: [String: UInt64] = [:]
         var records: [SharedSiteCredentialRecord] = []
-        /// In a request, a digest of the sites that both hosts may serve. Before responding, the receiver waits up to 8 s until
-        /// its web server (Caddy) serves these sites with all stored keys and certificates.
+        /// Used in requests: a hash of the HTTPS sites that both hosts may serve. Before responding, the receiver waits up to 8 s
+        /// for its web server (Caddy) to serve these sites with all stored keys and certificates.
         var awaited = ""
-        /// In a response, whether the sender has the ACME client `lego` installed. `problem` is the reason why the sender isn't
-        /// serving its sites.
+        /// Used in responses: `hasLego` says whether the responding host has the ACME client `lego` installed, and `problem` says
+        /// why that host isn't serving its HTTPS sites.
         var hasLego = false
         var problem = ""
     }
@@ -33,8 +34,8 @@ package struct SiteCredentialExchange {
     private let store: SiteCredentialStore
     private let plan: SiteServingPlan
     private let peer: AuthenticatedHost
-    /// The digest of the sites that both hosts may serve. Other sites are excluded, because one of the two hosts may be unable to
-    /// read those sites.
+    /// A hash of the HTTPS sites that both hosts may serve. Other sites are left out, because one of the two hosts may be unable
+    /// to read them.
     private let commonDigest: String
 
     private init(with peer: AuthenticatedHost, _ paths: MeshPaths) throws {
@@ -117,8 +118,8 @@ package struct SiteCredentialExchange {
         switch record.kind {
         case .account, .authority:
             var open = record
-            // Lower the rank (version number) of the copy without the key, so that the full record replaces the copy if the peer
-            // later gains more rights.
+            // Send the record without its private key, and with a lower version number (`rank`). If the peer later gains more
+            // rights, the full record then replaces this one.
             (open.key, open.rank) = ("", record.key.isEmpty ? record.rank : record.rank - 1)
             return open
         case .certificate, .attempt:

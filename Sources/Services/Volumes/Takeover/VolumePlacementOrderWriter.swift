@@ -1,6 +1,8 @@
-// Writes the deployment orders that the `VolumeController` decides on. These orders fail a service over after its lease expires,
-// move it back to its newest data after a stale order, move it to the host that `HomeConflictResolver` chose, or set the volume
-// group keys that `SharedSnapshotGroupPlanner` computed.
+// Writes the changes to deployments that the `VolumeController` decides on. A change does one of the following:
+// - fails a service over after its lease expires;
+// - moves a service back to its newest data after an outdated deployment;
+// - moves a service to the host that `HomeConflictResolver` chose;
+// - sets which services are snapshotted together, as `SharedSnapshotGroupPlanner` computed.
 
 import AgentLogic
 import HostClient
@@ -31,8 +33,9 @@ package enum VolumePlacementOrderWriter {
         return "\(host) takes \(group.title) over from \(group.home)"
     }
 
-    /// Signs deployment orders again with new volume group keys. Each order keeps its position in the timeline, so that a command
-    /// or failover that this host hasn't seen yet still takes precedence.
+    /// Changes which services are snapshotted together, by writing `keys` into their deployments and signing those again. Each
+    /// timestamp advances as little as possible, so that a command or failover that this host hasn't seen yet still takes
+    /// precedence.
     package static func updateVolumeGroupKeys(
         _ job: VolumeJob, to keys: [WorkloadName: String], _ paths: MeshPaths
     )
@@ -46,14 +49,14 @@ package enum VolumePlacementOrderWriter {
                 case .run(var spec, let isStopped, let turn) = order.subject, spec.placement.home == job.home
             else { continue }
             let former: PlacementOrder = try hosts.deploymentOrder(of: name, previous: true) ?? order
-            // Skip a version that is still in its trial period. In that case `former`, the deployment order for a rollback, has
-            // the timestamp right after that of `deploymentOrder`.
+            // Skip a newly deployed version that may still be rolled back. In that case `former`, the deployment to roll back to,
+            // has the timestamp right after that of `order`.
             guard former.issuedAt <= order.issuedAt else { continue }
             spec.placement.data.group = key
             order.subject = .run(spec, isStopped: isStopped, turn: turn)
             _ = try hosts.sendToRunner(.place(signer.signDeploymentOrderAgain(order)))
-            // Resubmit `former` as the previous deployment order, because a rollback needs it. Otherwise the runner would treat
-            // the order that was just replaced as the previous one.
+            // Resubmit `former` as the deployment to roll back to. Otherwise a rollback would use the deployment that the
+            // previous statement has just replaced.
             _ = try hosts.sendToRunner(.placeFormer(signer.signDeploymentOrderAgain(former)))
         }
     }
@@ -65,8 +68,8 @@ package enum VolumePlacementOrderWriter {
         guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
             let first = try hosts.volumeGroups().first(where: job.matchesVolumesHomeAndEpoch)
         else { return nil }
-        // Unless the service has a failover lease, verify that the new home host may run the service. This job is based on a
-        // single host's status report, and any host can write such a report.
+        // Unless the service uses automatic failover, verify that `home` may run the service. This move is based on a single
+        // host's status report, and any host can write such a report.
         guard
             try first.takesOver
                 || AuthenticatedHostConnection(to: home, paths).peer.mayRunAll(first.workloads)

@@ -93,8 +93,8 @@ final class HTTP2Relay: HTTPMessageRelay {
         let limit: Int? = pool.upstreams.reduce(nil) { least, upstream in
             upstream.endpoint?.streamsMaximum.map { min($0, least ?? $0) } ?? least
         }
-        // After an error, announce a default stream limit if no upstream has supplied one, so that the client can read mesh's
-        // error response.
+        // If an error occurs before any server has supplied a stream limit, announce a default limit. The client can then read
+        // mesh's error response.
         let hasError: Bool = caller.announcedMaximum == nil && (wrongVersionUntil != nil || caller.hasFailed)
         if let limit = limit ?? (hasError ? Limits.http2StreamsMaximum : nil) {
             caller.sendSettings(maxConcurrentStreams: limit)

@@ -103,12 +103,12 @@ struct BackgroundWorkState {
     var isSnapshotRunning = false
     /// Whether the last command returned without doing anything, and must be run again in a background job.
     var isDeferred = false
-    /// A counter of the batches of mutations that background jobs commit. A client's output is held back until the batch that it
-    /// reflects is committed; see `StateClient.seen`.
+    /// Numbers the batches of mutations that background jobs commit. A reply that depends on a batch isn't sent to the client
+    /// until that batch is committed; see `StateClient.seen`.
     var batch: UInt64 = 2
 
-    /// The keys locked by the command that is running in a background job. `storeLock`, below, has the keys locked by the
-    /// replicated store's job.
+    /// `commandLock` has the keys locked by a command that is running in a background job. `storeLock` has the keys locked by a
+    /// background job of the replicated store.
     var commandLock: KeyLock? { didSet { updateLocksKeysFlag() } }
     var storeLock: KeyLock? { didSet { updateLocksKeysFlag() } }
     var holdsWriters = false

@@ -2,8 +2,8 @@ import Primitives
 
 /// Reads the frames of one file incrementally.
 ///
-/// To use the reader, perform `nextReadOperation`, pass the bytes to `appendReadBytes`, and call `nextFrame` until it returns
-/// `.needsMore`. The buffer holds the latest read, preceded by any incomplete frame from earlier reads.
+/// To use the reader, perform `nextReadOperation`, pass the bytes to `appendAndTakeConsumedBytes`, and call `nextFrame` until it
+/// returns `.needsMore`. The buffer holds the latest read, preceded by any incomplete frame from earlier reads.
 struct FrameReader {
     enum FrameReadResult: Equatable {
         case frame(StateFileFrame)
@@ -80,13 +80,13 @@ struct LogTailScanner {
         /// The log is corrupt. This valid frame, found after the invalid one, proves that the missing log record had been durably
         /// written.
         case corrupt(StateFileFrame, offset: Int)
-        /// The end of the log is an interrupted write, and can be discarded. `deadEnd` is the offset after the last valid frame
-        /// within that discardable part.
+        /// The log ends in an interrupted write, which can be discarded. The discarded part may still contain valid frames, and
+        /// `deadEnd` is the offset after the last of them.
         case torn(deadEnd: Int)
     }
 
     let file: String
-    /// The offset at which the missing record was expected.
+    /// The file offset at which the next log record was expected, but no valid one was found.
     let from: Int
     /// The sequence number of the missing record.
     let missing: UInt64
@@ -146,8 +146,8 @@ struct LogTailScanner {
         return .torn(deadEnd: deadEnd)
     }
 
-    /// Returns whether the frame header `head` could start the missing log record or a later one. This cheap test skips most of
-    /// the old data in a reused log segment without computing a checksum.
+    /// Returns whether the frame header `head` could start the log record numbered `missing`, or a later record. A reused log
+    /// file contains old data, and this cheap test skips most of that data without computing a checksum.
     private func couldStartMissingOrLaterRecord(_ head: StateFileFrame.DecodedFrameHeader) -> Bool {
         head.isPlausible && head.sequence >= missing
             && head.sequence - missing <= UInt64(end / StateFileFrame.headBytes)

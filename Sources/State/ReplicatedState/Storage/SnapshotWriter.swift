@@ -18,8 +18,8 @@ struct SnapshotWriter {
     private var unsyncedBytes = 0
     private var flight: [DiskOperation] = []
     private var flightBytes = 0
-    /// The number of the log's last record when the snapshot's final chunk was added; nil until then. The snapshot may include
-    /// changes up to that record, so the snapshot is completed only once that record is durable.
+    /// The sequence number that the log had reached when the snapshot's final chunk was added; nil until then. The snapshot may
+    /// include changes up to that log record, so the snapshot is completed only once that record is durable.
     private(set) var barrier: UInt64?
     private var isLast = false
 

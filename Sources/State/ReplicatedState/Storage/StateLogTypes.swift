@@ -45,7 +45,7 @@ package struct StateLogConfiguration: Hashable, Sendable {
 package enum StateLogEffect: Equatable, Sendable {
     case perform(DiskJob)
 
-    // Effects while the log opens, in this order.
+    // The following cases are emitted while the log is being opened, in the order listed.
 
     /// A chunk of the snapshot, exactly as it was written.
     case chunk([UInt8])
@@ -213,7 +213,7 @@ enum StateFileName: Hashable {
     case snapshot(UInt64)
     /// The marker of a clean shutdown, which records where the log ended.
     case clean
-    /// The next segment, preallocated.
+    /// A preallocated file that will become the log's next segment.
     case spare
     case unfinishedSnapshot, unfinishedClean
     case damaged(String)

@@ -11,7 +11,7 @@ import Glibc
 import HostSupport
 
 extension SnapshotScan {
-    /// A file descriptor that a pass has opened, with the length of its path. Closed on deinitialization.
+    /// A file descriptor that the scan has opened, with the length of the file's path. The descriptor is closed on deinitialization.
     private final class OpenedFile {
         let descriptor: Int32
         let pathBytes: Int
@@ -63,7 +63,7 @@ extension SnapshotScan {
         return hasVisited
     }
 
-    /// Queues one name of each possibly changed node for a visit, and returns whether any name was queued.
+    /// Queues each file or directory that may have changed for a visit, under just one of its names. Returns whether any was queued.
     private func queueEntriesOfPossiblyChangedFiles() throws -> Bool {
         var hasListed = false
         for id in tree.suspects.sorted() where !fresh.contains(id) {

@@ -30,8 +30,8 @@ package struct TransferProgress {
         return "mesh: \(HumanReadable.bytes(sent))\(whole) \(action)\n"
     }
 
-    /// Runs `work`, and is called on the volume's home host. If `isWanted`, the user notices that `work` emits are sent over
-    /// `link` to the requesting host.
+    /// Runs `work` on the host that stores the volume. If `isWanted` is true, any messages for the user that `work` emits are
+    /// sent over `link` to the requesting host.
     package static func withNoticesForwarded<Value>(
         to link: AuthenticatedHostConnection, if isWanted: Bool, during work: () throws -> Value
     )
@@ -45,7 +45,8 @@ package struct TransferProgress {
 }
 
 extension AuthenticatedHostConnection {
-    /// Sends `HostMessage.renew` to the volume's home host, and prints the progress that it reports.
+    /// Asks the host that stores the volume to update the volume's copy on `host` (`HostMessage.renew`), and prints the progress
+    /// messages that come back.
     package func requestVolumeCopyUpdate(
         _ volume: String, targetHost host: String, isFinalPass isLast: Bool, workloads: [String] = []
     )

@@ -36,7 +36,8 @@ package struct DeltaRetransmissionLog: Sendable {
         while byteCount > bytesMaximum { dropOldestOfLargestOrigin() }
     }
 
-    /// Returns an origin's records, starting with the one that contains `counter`, or nil if that record is no longer in the log.
+    /// Returns the logged deltas that replica `origin` created, starting with the delta that contains change number `counter`.
+    /// Returns nil if that delta is no longer in the log.
     func records(ofOrigin origin: Int, fromCounter counter: UInt64) -> ArraySlice<EncodedDelta>? {
         guard origin < origins.count else { return nil }
         let records = origins[origin].records[origins[origin].head...]

@@ -14,18 +14,20 @@ import Primitives
 extension StateGossip {
     struct PeerDigestAndRepairState: Sendable {
         var isQuiet = false
-        /// `told` is the last digest sent to the peer. `reported` is the version vector in the last digest received from the peer.
+        /// `told` is the last state summary (digest) sent to the peer. `reported` is the version vector in the last summary
+        /// received from the peer.
         var told: GossipMessage.Digest?
         var reported: VersionVector?
-        /// The time since which a reply to a digest has been outstanding.
+        /// When this replica began waiting for the peer to answer a state summary. Any message from the peer resets this to nil.
         var askedAt: MonotonicTime?
         /// `checksAt` is when to check the peer's progress next. `stalls` counts the consecutive checks that found no progress.
         fileprivate var checksAt = MonotonicTime(nanoseconds: 0)
         fileprivate var stalls = 0
     }
 
-    /// The round-robin positions for sending digests. Each is the peer that last got a digest in one category: peers that aren't
-    /// quiet (`loud`), quiet peers whose state differs (`changed`), and all quiet peers (`idle`).
+    /// The round-robin positions for sending state summaries: the last recipient in each of three categories. `loud` is for peers
+    /// whose liveness is checked through summaries. `idle` is for all other peers, and `changed` for those of them whose state
+    /// differs.
     struct DigestRoundRobinCursors: Sendable {
         fileprivate var loud: InstanceID?
         fileprivate var changed: InstanceID?
@@ -33,7 +35,8 @@ extension StateGossip {
         fileprivate var idleRounds = 0
     }
 
-    /// Records a non-gossip message from a peer, and marks the peer as quiet, which means that its liveness is checked without digests.
+    /// Records that a peer has sent a non-gossip message. The peer is then marked as quiet: this replica checks its liveness
+    /// without exchanging state summaries.
     package mutating func markPeerAliveWithoutDigests(_ id: InstanceID, at now: MonotonicTime) {
         guard let index = peers.firstIndex(where: { $0.id == id }) else { return }
         peers[index].pace.isQuiet = true
@@ -68,8 +71,8 @@ extension StateGossip {
         return chosen
     }
 
-    /// If the peer lacks deltas and has made no progress, schedules sending them. This replica retransmits its own deltas, and
-    /// relays the deltas of other replicas.
+    /// Schedules sending the deltas that a peer lacks, if the peer has made no progress. This replica resends its own deltas, and
+    /// also forwards deltas that other replicas created.
     mutating func scheduleRetransmissions(
         toPeerAt index: Int, replica: ReplicaID, version: VersionVector, store: ReplicatedStore,
         now: MonotonicTime
@@ -103,8 +106,8 @@ extension StateGossip {
         peers[index].pace.checksAt = now + Limits.gossipInterval / 2 * (1 << UInt64(min(stalls, 4)))
     }
 
-    /// Returns whether this replica is one of the few whose turn it is to relay other replicas' deltas to `peer`. The replicas
-    /// take turns in the order of their id hashes, starting after the hash of `peer`.
+    /// Returns whether this replica should now forward other replicas' deltas to `peer`. Only a few replicas do so at a time. The
+    /// replicas take turns in the order of their id hashes, starting after the hash of `peer`.
     private func isOwnTurnToRelayDeltas(
         to peer: ReplicaID, as own: ReplicaID, connectedReplicas direct: Set<ReplicaID>,
         pacing pace: PeerDigestAndRepairState
@@ -122,12 +125,12 @@ extension StateGossip.Peer {
 }
 
 extension Limits {
-    /// The default of `StateGossip.fewPeers`. This also limits the digests per round to quiet peers (whose liveness is checked
-    /// without digests) whose state differs from this replica's.
+    /// The default of `StateGossip.fewPeers`. This is also the most quiet peers that get a state summary in one round because
+    /// their state differs from this replica's. A quiet peer is one whose liveness is checked without summaries.
     static let gossipFewPeers = 4
-    /// The number of replicas that relay other replicas' deltas to one peer at a time.
+    /// How many replicas at a time may forward deltas that they didn't create to any one peer.
     static let gossipRelays = 3
-    /// The minimum number of gossip rounds between two digests to quiet peers (whose liveness is checked by other means) that
-    /// have the same state as this replica.
+    /// Peers whose state matches this replica's, and whose liveness is checked by other means, rarely need a state summary. At
+    /// least this many gossip rounds pass between two summaries to such peers.
     static let gossipIdleRounds = 10
 }

@@ -113,7 +113,8 @@ extension ReplicatedList {
         }
     }
 
-    /// Removes from every element the writes that the causal context of `change` covers. An element with no writes left is removed.
+    /// Removes from every element the writes that the author of `change` had seen (its causal context). An element with no writes
+    /// left is removed.
     mutating func removeCausallyCoveredChanges(_ change: StampedCRDTOperation, _ mutations: inout [Mutation])
     {
         guard count > 0 else { return }
