@@ -7,7 +7,8 @@ import SystemIO
 
 /// The byte offsets in a link's output that are needed to tell how much the peer has received.
 struct PeerReceiptOffsets {
-    /// Whether the next write carries stream data, and whether it carries a signal: a datagram or the end of a stream.
+    /// `hasUnwrittenData` is whether the next write carries stream data. `hasUnwrittenSignal` is whether the next write carries a
+    /// datagram or the end of a stream.
     var hasUnwrittenData = false
     var hasUnwrittenSignal = false
     private(set) var written = 0
@@ -15,8 +16,8 @@ struct PeerReceiptOffsets {
     /// a datagram or an end of stream.
     private(set) var dataEnd = 0
     private(set) var signalEnd = 0
-    /// The output offset up to which the peer has confirmed receipt. The peer confirms by answering a ping that was sent after
-    /// those bytes.
+    /// How many bytes of the output the peer has confirmed receiving. The peer confirms bytes by answering a ping that was sent
+    /// after them.
     var confirmed = 0
     var isConfirming = false
 
@@ -36,9 +37,10 @@ extension PeerLink {
     /// Returns the number of a stream's bytes that are queued for flow-control credit or for the stream's turn to send.
     package func queuedByteCount(on id: StreamID) -> Int { streams[id]?.queue?.readableBytes ?? 0 }
 
-    /// Returns the sent traffic that the peer isn't yet known to have received, and requests a confirmation if there is any.
+    /// Returns how much sent traffic the peer isn't yet known to have received. If there is any, asks the peer to confirm receipt.
     ///
-    /// - Returns: the outstanding bytes up to the last stream data, and whether an end of stream or a datagram is outstanding.
+    /// - Returns: the number of unconfirmed bytes up to the end of the last stream data, and whether an end of stream or a
+    ///   datagram is unconfirmed.
     package func pollUnacknowledgedTraffic() -> (bytes: Int, hasSignal: Bool) {
         guard phase == .established, let socket else { return (0, false) }
         if receipts.hasUnwrittenData || receipts.hasUnwrittenSignal { flush() }
@@ -54,8 +56,8 @@ extension PeerLink {
         return (bytes, received < receipts.signalEnd)
     }
 
-    /// Sends a ping whose answer confirms receipt of everything written so far. On a direct (not relayed) path, the ping serves
-    /// only to avoid waiting for a delayed TCP ACK.
+    /// Sends a ping, whose answer confirms that the peer has received everything written so far. Without a relay, TCP ACKs
+    /// confirm receipt too, and the ping only avoids waiting for a delayed ACK.
     private func requestReceiptConfirmation() {
         guard !receipts.isConfirming else { return }
         receipts.isConfirming = true

@@ -91,7 +91,7 @@ struct RunDirectoryEntryStatus {
 /// Deletes and replaces directory entries by way of a private staging path. Linux can't unlink a name only if it has a given
 /// inode, so the entry is atomically moved away first, and restored if it turns out to be a newer file.
 struct AtomicDirectoryEntryEditor {
-    /// The staging path, which is on the same file system as /run.
+    /// The private path at which an entry is kept while it is deleted or replaced. The path is on the same file system as /run.
     private let path: [CChar]
 
     init(_ path: String) { self.path = OSString(path).cString }
@@ -118,7 +118,7 @@ struct AtomicDirectoryEntryEditor {
 
     enum HardLinkResult {
         case linked
-        /// The target entry has an unexpected inode, or has just disappeared. Nothing was linked.
+        /// Nothing was linked, because the entry to be replaced has an unexpected inode or has just disappeared.
         case taken
         /// The entry can't be linked, for example because it is a directory or a mount point.
         case impossible

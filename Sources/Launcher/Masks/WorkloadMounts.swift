@@ -14,7 +14,8 @@ final class WorkloadMounts {
     private let gate: RunDirectoryOpenInterceptor
     private var trees: [MaskedMountTree] = []
 
-    /// Builds all mount trees, and leaves the calling process in the mount namespace of the workload's first program.
+    /// Sets up the file system that each of the workload's programs sees. Afterwards the calling process is in the first
+    /// program's mount namespace.
     init(_ plan: LaunchPlan, gate: RunDirectoryOpenInterceptor) throws(LaunchFailure) {
         self.plan = plan
         self.gate = gate
@@ -57,7 +58,8 @@ final class WorkloadMounts {
         if trees.count > count { try MountSetup.makeMountsShared() }
     }
 
-    /// Prepares the masks for the host directory `source`. Must be called while the host's files are still visible.
+    /// Prepares the mounts that hide masked paths inside the host directory `source` from the workload. Must be called while the
+    /// host's files are still visible.
     func prepareMasksForHostDirectory(_ source: String, access: MaskedMountTree.MountAccess)
         throws(LaunchFailure) -> MaskedMountTree
     {
@@ -70,8 +72,8 @@ final class WorkloadMounts {
         return tree
     }
 
-    /// Returns a monitor that keeps the masks up to date, or nil if no tree needs masks. Call this after the workload's first
-    /// process has started.
+    /// Returns a monitor that keeps masked host paths hidden when the host's files change, or nil if no directory needs masking.
+    /// Call this after the workload's first process has started.
     func makeMaskUpdateMonitor() throws(LaunchFailure) -> HostChangeMonitor? {
         guard trees.isEmpty else { return try HostChangeMonitor(trees, outer: outer, gate: gate, plan) }
         close(outer)

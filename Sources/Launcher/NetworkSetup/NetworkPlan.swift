@@ -90,8 +90,8 @@ package struct NetworkPlan: Equatable, Sendable {
     /// The steps that configure IPv6. They run last, and if one fails the workload has no IPv6.
     package var stepsOfIPv6: [NamespacedStep]
 
-    /// The local routes for the substitute addresses, which an IPv6-only listener sees in place of outside clients' real
-    /// addresses. Adding these routes may fail. With slirp, adding the route on eth0 does fail.
+    /// An IPv6-only listener sees substitute addresses instead of the real addresses of clients outside the mesh. These steps add
+    /// local routes for the substitute addresses, and may fail. With slirp, adding the route on eth0 does fail.
     package static let substitutesOfIPv6: [NamespacedStep] = [("lo", 0), (workloadDevice, 2048)].map {
         device, metric in
         let route = Route(
@@ -237,7 +237,7 @@ package struct NetworkPlan: Equatable, Sendable {
 
     /// Returns the sysctls to set in a network namespace before any device is created in it.
     ///
-    /// - Parameter pingGroups: group IDs in the outer user namespace (A).
+    /// - Parameter pingGroups: the groups that may open ping sockets, as IDs in the launch's outer user namespace.
     package static func sysctls(_ space: Namespace, pingGroups: ClosedRange<UInt32>) -> [Sysctl] {
         // Reset the forwarding and per-device settings that a new namespace inherits from the host. The ends of the veth pair
         // share no subnet, so hardening such as arp_ignore=2 would disconnect them.

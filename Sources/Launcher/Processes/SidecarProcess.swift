@@ -1,4 +1,5 @@
-// Starts mesh-sidecar. The first sidecar creates the outer user namespace (`EarlySidecarAndDirectory`); later ones enter it.
+// Starts mesh-sidecar. A launch's first sidecar creates the outer user namespace (see `EarlySidecarAndDirectory`). A sidecar that
+// is started later enters that existing namespace.
 
 import CLinuxShims
 import Glibc

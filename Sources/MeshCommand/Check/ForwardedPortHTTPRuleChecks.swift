@@ -5,8 +5,9 @@ import Orders
 import SidecarProtocol
 import Workloads
 
-/// Checks that HTTP request rules for `outside/clients` are enforced when one workload publishes a port and forwards it to
-/// another. The sidecars of both workloads must be recent enough to know where a flow originated.
+/// Checks that a workload's HTTP request rules for clients outside the mesh (`outside/clients`) are enforced when another
+/// workload forwards a published port to it. Enforcement needs both workloads' sidecars to be recent enough to know where a
+/// connection came from.
 enum ForwardedPortHTTPRuleChecks {
     static func findUnenforcedRules(_ instances: [Instance], _ paths: MeshPaths) throws(CommandError)
         -> [CheckFinding]

@@ -10,10 +10,11 @@ import SystemIO
 import Workloads
 
 enum EgressEntryChecks {
-    /// Validates the `egress` entries, and throws if one can never match. Launching a workload ignores such entries instead, for
-    /// backward compatibility.
+    /// Validates the `egress` entries, and throws if one can never match. The launcher just ignores such entries, for backward
+    /// compatibility.
     ///
-    /// - Returns: a note for each entry that `egress` still needs because a listed name resolves to an internal address.
+    /// - Returns: a note for each entry that should be added. A listed name that resolves to an internal address isn't enough to
+    ///   allow that address.
     static func validateEntries(
         _ compiled: CompiledConfiguration, file: String
     ) throws(ConfigurationFailure) -> [ConfigurationProblem] {

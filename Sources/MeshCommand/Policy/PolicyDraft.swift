@@ -6,7 +6,7 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// An unsigned policy that is being prepared to succeed the policies that this host holds.
+/// The next version of the policy, not yet signed. Once signed, it replaces the policies that this host has stored.
 struct PolicyDraft {
     let key: PolicyKey
     let held: [SignedPolicy]
@@ -16,8 +16,8 @@ struct PolicyDraft {
     /// The entries that were dropped because they have expired.
     private(set) var dropped: [String] = []
 
-    /// Starts the draft by merging all policies that this host holds. If there are none, starts with an empty policy, which
-    /// leaves the decisions to the workloads' configs.
+    /// Starts the draft by merging all policies that this host has stored. If there are none, starts with an empty policy, under
+    /// which each workload's config decides which connections are allowed.
     init(following paths: MeshPaths) throws(CommandError) {
         key = try PolicyKey.loadInstalled(paths)
         held = try StoredPolicyReader.allPolicies(paths)
@@ -44,7 +44,8 @@ struct PolicyDraft {
         document.issuedAt = held.reduce(KeyFiles.nowInWholeSeconds()) { max($0, $1.document.issuedAt) }
     }
 
-    /// Removes expired locks and rules. They no longer affect decisions, and a new policy that contained them would be rejected.
+    /// Removes expired rules and expired locks (temporary blocks of an identity). Expired entries no longer affect any
+    /// connection, and a new policy that contained them would be rejected.
     private mutating func removeExpiredEntries() {
         let now = document.issuedAt
         document.locks.removeAll { $0.until <= now }
@@ -72,8 +73,8 @@ struct PolicyDraft {
         return over + mergeNotes
     }
 
-    /// Notes for the operator if the draft replaces several independently signed policies. Only one of those policies keeps its
-    /// rules in force.
+    /// Notes for the user if the draft replaces several policies that were signed independently of each other. The rules of only
+    /// one of those policies stay in force.
     private var mergeNotes: [String] {
         let held = held.validPolicies
         guard held.count > 1 else { return [] }

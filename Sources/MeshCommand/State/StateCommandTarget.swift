@@ -33,8 +33,8 @@ struct StateCommandTarget {
         return slots.map { "\(directory)/\($0)" }
     }
 
-    /// Returns the target's only replica directory, and throws if there are several. A rejected launch leaves a directory with
-    /// just a replica name and a lock; such a directory is ignored if another has data.
+    /// Returns the directory of the target's replica, and throws if there are several. Directories without data are ignored if
+    /// another has data, because a rejected launch leaves a directory with just a replica name and a lock file.
     func singleReplicaDirectory() throws(CommandError) -> String {
         var slots = try replicaDirectories()
         let written = slots.filter { slot in

@@ -8,8 +8,8 @@ struct RootRotationDryRun {
     enum RootRotation {
         /// Only the roots with these key ids will be trusted.
         case roots([String])
-        /// Leaf certificates will chain to the root with this key id. Every trust bundle with the sequence number `bundle` or
-        /// higher contains that root.
+        /// New leaf certificates will chain to the root with this key id. The list of trusted roots contains that root in version
+        /// `bundle` and in all later versions.
         case issuer(String, bundle: UInt64)
     }
 

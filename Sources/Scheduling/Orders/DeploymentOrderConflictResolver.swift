@@ -44,30 +44,31 @@ package struct DeploymentOrderConflictResolver: Sendable {
     package typealias CurrentOrders = [String: (order: PlacementOrder, bytes: [UInt8])]
 
     package enum ResolutionAction: Sendable {
-        /// Put the order into effect. If the key starts with `PlacementOrder.formerPrefix`, store it as the workload's previous
-        /// order instead.
+        /// Put the deployment order into effect. If the key starts with `PlacementOrder.formerPrefix`, the order is instead
+        /// stored as the workload's previous deployment.
         case follow(key: String, PlacementOrder, [UInt8])
         case write(key: String, [UInt8])
     }
 
-    /// The orders from the store that failed verification, by key.
+    /// The deployment orders from the shared store that failed verification, by store key. They are kept to be verified again.
     private var refused: [String: [UInt8]] = [:]
-    /// The store keys that hold a deployment order with a revoked signature, each with the time of its next overwrite.
+    /// For each store key whose deployment order was signed with a revoked key, when this host may next overwrite that order.
     private var answersAt: [String: MonotonicTime] = [:]
-    /// The store keys of this host's current deployment orders whose signing key was revoked, each with the time of detection.
+    /// The deployment orders that are in effect on this host although their signing key was revoked. Maps each order's store key
+    /// to the time when this host noticed the revocation.
     private var orphans: [String: MonotonicTime] = [:]
     private var judgedBy: DeploymentOrderVerifier?
 
     /// The limit on the total size of retained rejected orders, needed because any host can write to the store.
     private static let refusedBytesMaximum = 16 << 20
-    /// The minimum interval between overwrites of a revoked deployment order in the store. A host that hasn't learned of the
-    /// revocation restores the revoked order after each overwrite.
+    /// The minimum interval at which this host overwrites a stored deployment order whose signing key was revoked. Overwrites can
+    /// repeat, because a host that hasn't learned of the revocation writes the old order back each time.
     package static let answerTimeout = MonotonicTime.Duration.seconds(5)
 
     package init() {}
 
-    /// Verifies the deployment order that the store has under `key`, and compares it with the order in effect on this host.
-    /// Returns the action to take, if any.
+    /// Verifies a deployment order that was read from the shared store under `key`, and compares it with the order that this host
+    /// follows. Returns the action to take, if any: follow the stored order, or overwrite it.
     package mutating func resolveStoredOrder(
         _ bytes: [UInt8], forKey key: String, currentOrders held: CurrentOrders,
         verifier trust: DeploymentOrderVerifier
@@ -89,8 +90,8 @@ package struct DeploymentOrderConflictResolver: Sendable {
         let new = order.issuedAt
         // If both deployment orders were issued in the same millisecond, compare their bytes, so that all hosts choose the same one.
         var isLater = old < new || old == new && known.bytes.lexicographicallyPrecedes(bytes)
-        // If two deployment orders have the same time and either is redacted (`isOutline`), they are one order, encrypted for
-        // different hosts. Accept the store's version.
+        // If both orders have the same time and this host can't decrypt one of them (`isOutline`), they are the same order,
+        // encrypted for different hosts. Accept the one from the store.
         if old == new, order.spec?.isOutline == true || known.order.spec?.isOutline == true { isLater = true }
         return isLater ? .follow(key: order.key, order, bytes) : .write(key: order.key, known.bytes)
     }
@@ -109,8 +110,8 @@ package struct DeploymentOrderConflictResolver: Sendable {
         }
     }
 
-    /// Verifies rejected deployment orders again if the trust bundle or the revocations have changed, and overwrites revoked
-    /// orders in the store. Call this about once a second.
+    /// Verifies rejected deployment orders again if the trusted roots or the revoked keys have changed. Also overwrites stored
+    /// orders that were signed with a revoked key. Call this about once a second.
     package mutating func reverifyDeploymentOrders(
         current held: CurrentOrders, verifier trust: DeploymentOrderVerifier, at now: MonotonicTime
     )
@@ -147,8 +148,8 @@ package struct DeploymentOrderConflictResolver: Sendable {
         return steps
     }
 
-    /// Returns the store keys whose deployment order has a revoked signature, and wasn't replaced by a valid order within
-    /// `answerTimeout`.
+    /// Returns the store keys of the deployment orders that this host still follows, although it has known for at least
+    /// `answerTimeout` that their signing key was revoked.
     package func keysStuckWithRevokedSignature(at now: MonotonicTime) -> Set<String> {
         Set(orphans.filter { now - $0.value >= DeploymentOrderConflictResolver.answerTimeout }.keys)
     }

@@ -10,27 +10,28 @@ final class EventPoller {
     enum Source {
         case listener
         case signals
-        /// A file that `RunnerIdleTracker` watches has changed.
+        /// A watched file has changed. `RunnerIdleTracker` watches files to tell whether the runner has work to do.
         case files
         case client(RunnerClientConnection)
         case launch(Slot, process: pid_t, pidfd: Int32)
         /// The FIFO on which a launcher reports that its program has exited.
         case exitNotice(process: pid_t)
-        /// A launcher process that no longer belongs to an instance, but is still delivering the last bytes that its program sent.
+        /// A launcher whose program has exited, but which is still delivering the last bytes that the program sent. The launcher
+        /// no longer counts as an instance of its workload.
         case drainingLaunch(process: pid_t, pidfd: Int32)
         /// A check's result or output.
         case check(RunningHealthChecks.CheckKey)
         /// The connection used to stop a single program within a workload, and to learn of the program's exit.
         case ending(PendingProgramStop)
-        /// The reply of the slot's sidecar to a config reload.
+        /// An instance's sidecar has replied to a request to reload its config.
         case reload(Slot)
         /// The exit of `mesh image pull`.
         case fetch(WorkloadName, pidfd: Int32)
-        /// The exit of the process that checks a workload's volumes.
+        /// The process that checks a workload's volumes has exited.
         case examination(WorkloadName, pidfd: Int32)
         /// The exit of `mesh image update`.
         case update(PlacementContext, pidfd: Int32)
-        /// The exit of an alert delivery.
+        /// A process that delivers an alert has exited.
         case delivery(pidfd: Int32)
     }
 

@@ -7,7 +7,7 @@ import Workloads
 
 struct DockerLogs {
     private let container: DockerContainer
-    /// Whether the container's host has other instances of the service.
+    /// Whether other instances of the same service exist on the host that has this container.
     private let hasSiblings: Bool
     private let streams: [String]
     private let hasTimes: Bool

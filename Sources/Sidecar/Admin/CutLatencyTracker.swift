@@ -10,7 +10,7 @@ final class CutLatencyTracker {
     private(set) var latencies = CutLatencyHistograms()
     /// The most recent policy change, or nil if the current policy is the first that this sidecar has seen.
     private(set) var policyChange: PolicyClosedFlowsReport?
-    /// The connections that peers have closed as unauthorized since the last policy change, oldest first.
+    /// The connections that a peer has closed because they lost their authorization, oldest first. Cleared at each policy change.
     private var recentCuts: [(flow: FlowID?, time: MonotonicTime)] = []
     /// When the event being handled arrived or was due. Cut latency is measured from this time.
     private var inputTime = MonotonicTime(nanoseconds: 0)
@@ -42,12 +42,13 @@ final class CutLatencyTracker {
         for cut in recentCuts where change.isWithinAttributionWindow(cut.time) {
             change.addClosedFlow(cut.flow, timeSincePolicyChange: MonotonicTime.Duration(nanoseconds: 0))
         }
-        // Clear the list, so that each cut is attributed to only one policy change, however soon the next follows.
+        // Clear the list, so that these closed connections aren't counted again if another policy change follows soon.
         recentCuts = []
         policyChange = change
     }
 
-    /// Records the start of an event. Call this before the sidecar core handles each input.
+    /// Records when an input to the sidecar's state machine arrived or was due, and whether the input is a peer's reset of a
+    /// connection. Call this before each input is handled.
     func recordEventStart(at time: MonotonicTime, isPeerReset isReset: Bool) {
         inputTime = time
         isHandlingReset = isReset

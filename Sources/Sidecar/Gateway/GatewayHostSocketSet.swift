@@ -14,7 +14,7 @@ final class GatewayHostSocketSet {
     private var failed: [(line: PortPublication, code: Int32)] = []
     private var lines: [PortPublication] = []
     private var retry: Scheduled<Void>?
-    /// The number of request rounds since `lines` changed.
+    /// How many times the missing sockets have been requested since the `publish` entries in `lines` last changed.
     private var attempts = 0
 
     init(_ driver: SidecarDriver) { self.driver = driver }
@@ -57,14 +57,15 @@ final class GatewayHostSocketSet {
         guard !missing.isEmpty, driver.stage != .stopping else { return }
         for line in missing { driver.launcher.send(.openPort(line)) }
         attempts += 1
-        // Retry quickly at first, because clients are refused while a port moves from another launch to this
-        // one.
+        // Retry quickly at first. Another launcher may be about to release the port, and clients are refused until the port is
+        // opened again here.
         let pause = TimeAmount.milliseconds(attempts < 100 ? 20 : attempts < 700 ? 100 : 1_000)
         let bound = NIOLoopBound(self, eventLoop: driver.loop)
         retry = driver.loop.scheduleTask(in: pause) { bound.value.requestMissingSockets() }
     }
 
-    /// Stores the launcher's response for a `publish` entry, and returns whether the entry now has a new socket.
+    /// Stores the socket that the launcher has opened for a published port, or the error if opening failed. Returns whether a new
+    /// socket was stored.
     func storeLauncherResponse(socket: Int32?, for line: PortPublication, errorCode failure: Int32) -> Bool {
         guard lines.contains(where: line.sharesSocket), self.socket(for: line) < 0 else {
             if let socket { Glibc.close(socket) }

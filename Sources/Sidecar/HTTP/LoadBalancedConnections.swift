@@ -61,8 +61,8 @@ final class LoadBalancedConnections {
 
     func isLoadBalanced(_ id: FlowHandle) -> Bool { streams[id] != nil }
 
-    /// Tells the core that a connection has ended, once the HTTP process releases it. The core keeps the connection until then,
-    /// because its last request may still need a flow to the callee after the socket has closed.
+    /// Tells the sidecar's state machine that a connection has ended, once the HTTP process is done with the connection. This
+    /// isn't reported when the socket closes, because the last request may still have to be sent to the destination workload.
     func handleReleaseByHTTPProcess(_ stream: StreamID) {
         if let id = handles.removeValue(forKey: stream) { driver.submitToCore(.flowEnded(id, .finished)) }
     }
@@ -78,8 +78,9 @@ final class LoadBalancedConnections {
 }
 
 extension SidecarDriver {
-    /// Reports the HTTP load balancer's state to the core, if balancing is possible. Launchers of earlier releases can't start
-    /// the HTTP process. With `--beside` or `mesh forward`, the namespaces that sandbox it may be unavailable.
+    /// Reports the HTTP load balancer's state to the sidecar's state machine. Does nothing if the balancer's process may be
+    /// unable to start: launchers of earlier releases can't start it, and with `--beside` or `mesh forward` the namespaces for
+    /// its sandbox may be unavailable.
     func reportBalancerState(_ state: SidecarCore.BalancerState) {
         guard launcher.protocolLevel >= LaunchProtocolVersion.balancing, !isGateway || workload == .gateway
         else { return }

@@ -43,19 +43,21 @@ struct SocketKind: Hashable, Sendable {
 
 /// An event that the namespace thread reports to the event loop.
 enum NamespaceThreadEvent: Sendable {
-    /// A message from the launcher. The associated `tap` is the descriptor that came with the message: the TAP device, or a
-    /// published or retained socket. Sockets in the namespaces are available once the `network` message has arrived.
+    /// A message from the launcher. `tap` is the descriptor that came with the message: the TAP device, a published port's
+    /// socket, or a retained socket. Once the `network` message has arrived, sockets can be obtained in the workload's network
+    /// namespaces.
     case message(LauncherMessage, tap: Int32?)
     /// The launcher has exited.
     case launcherEnded
     case clockStepped
-    /// From now on, the kernel's refusals of the workload's connections are reported with `dialsRefused`.
+    /// From now on, a `dialsRefused` event is sent when the kernel refuses a connection attempt of the workload.
     case seesRefusedDials
     case dialsRefused([RefusedConnection])
     /// Connection attempts and datagrams that the workload sent to a port without a listener. The kernel holds each packet until
-    /// the sidecar sends `SidecarMessage.goOn`.
+    /// the sidecar releases the packet by sending `SidecarMessage.goOn` to the launcher.
     case dialsHeld([QueuedPacket])
-    /// Packets that the kernel has queued in the workload's namespace until `SidecarMessage.verdict`.
+    /// Packets that the kernel is holding in the workload's network namespace. The sidecar passes or drops each packet by sending
+    /// `SidecarMessage.verdict` to the launcher.
     case packetsHeld([QueuedPacket])
     case failed(String)
 }
@@ -107,8 +109,8 @@ final class NamespaceSocketThreads: Sendable {
                 return report(.failed("\(SystemError("poll"))"))
             }
             if sources[2].isReady, hasWallClockJumped(timer: clock) { report(.clockStepped) }
-            // Report refused connections before reading launcher messages. The program may have exited after a refusal, in which
-            // case the launcher's message stops the sidecar.
+            // Report refused connections first, because the launcher's next message may stop the sidecar. That happens if the
+            // program exited after its connection was refused.
             if sources[5].isReady, sources[5].descriptor >= 0 {
                 report(.dialsRefused(RefusedConnectionReader.readRefusals(sources[5].descriptor)))
             }
@@ -188,9 +190,10 @@ final class NamespaceSocketThreads: Sendable {
         return true
     }
 
-    /// Enters the network namespaces. `descriptors` holds the workload's namespace, the mesh-side one (veth only), and the TAP, if any.
+    /// Enters the network namespaces. `descriptors` holds the workload's namespace, then the namespace at the other end of the
+    /// veth pair (if there is a pair), then the TAP device (if any).
     ///
-    /// - Parameter refusals: set to the socket of `RefusedConnectionReader`, which must exist before the program starts.
+    /// - Parameter refusals: set to the socket that detects refused connections, which must exist before the program starts.
     /// - Returns: the namespace that this thread is now in.
     private func enterNamespaces(
         _ descriptors: [Int32], _ network: SidecarNetworkSetup, _ refusals: inout Int32
@@ -206,7 +209,8 @@ final class NamespaceSocketThreads: Sendable {
             refusals = RefusedConnectionReader.openPacketSocket(range)
             if refusals >= 0 { report(.seesRefusedDials) }
         }
-        // Start the second thread now, so that it inherits the capability to enter namespaces before this thread drops it.
+        // Start the thread for the workload's namespace now. That thread must inherit the capability to enter namespaces, which
+        // the current thread is about to drop.
         if hasMesh {
             try startThread(named: "mesh-workload") { self.runSocketRefillLoop(.workload, in: workload) }
         }

@@ -3,7 +3,7 @@ import Primitives
 
 /// A description of a guest (a container that has joined the domain), provided by the host that the guest is connected to.
 package struct KnownGuest: Hashable, Sendable {
-    /// A sidecar that runs in the guest.
+    /// A workload instance whose sidecar runs inside the container.
     package struct Instance: Hashable, Sendable {
         package let workload: WorkloadName
         package let id: InstanceID
@@ -23,7 +23,7 @@ package struct KnownGuest: Hashable, Sendable {
             self.init(workload, id: id)
         }
 
-        /// Sorts the instances, and returns as many from the start as fit into a message between nodes.
+        /// Sorts the instances, and drops instances from the end until the list fits into a message between nodes.
         package static func sortedPrefixFittingInNodeMessage(_ all: [Instance]) -> [Instance] {
             var room: Int = Limits.nodeRecordBytesMaximum / 2
             return all.sorted { ($0.workload, $0.id.bytes.hex) < ($1.workload, $1.id.bytes.hex) }.prefix {
@@ -36,22 +36,23 @@ package struct KnownGuest: Hashable, Sendable {
     package let name: String
     package let issuerKeyID: [UInt8]
     package let tokenID: [UInt8]
-    /// The workloads that the guest may run.
+    /// The name patterns of the workloads that the container may run.
     package let names: [IdentityPattern]
     package var host: String
     package var version: String = ""
-    /// When the guest connected to `host`.
+    /// When the container connected to `host`.
     package var since: WallTime
-    /// The key ID of the root that signed the guest's certificate; empty if the host is of an earlier release.
+    /// The ID of the root key that signed the container's certificate. Empty if the container's host runs an earlier release.
     package var rootKeyID: [UInt8] = []
     package var instances: [Instance] = []
-    /// Whether any manager can renew the guest's certificate. Guests built from commit `fbf1f80b` depend on the manager that
-    /// created their token.
+    /// Whether any manager host can renew the container's certificate. A container built from commit `fbf1f80b` instead depends
+    /// on the manager that created the token with which the container joined.
     package var renewsAnywhere: Bool = false
-    /// Whether the connection to the guest's host was recently lost. The guest may still be running.
+    /// Whether the connection to the host that serves this container was recently lost. The container may still be running.
     package var isStranded: Bool = false
 
-    /// Describes the guest that `issuer` certifies. Returns nil if `issuer` isn't a guest's issuer certificate.
+    /// Describes a container that joined the domain without being a host, from the container's issuer certificate. Returns nil if
+    /// `issuer` isn't the certificate of such a container.
     package init?(_ issuer: Certificate, host: String, since: WallTime) {
         guard let name = issuer.hostName, let tokenID = issuer.guestTokenID else { return nil }
         self.name = name

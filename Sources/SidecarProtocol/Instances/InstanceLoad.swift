@@ -1,11 +1,11 @@
-// The load that a callee reports to each caller with its verdicts.
+// How busy an instance is. The instance reports this to each calling sidecar, along with the ports that the caller may use.
 
 import Primitives
 
 package struct InstanceLoad: Hashable, Sendable {
     /// The number of inbound and outbound flows that the instance's sidecar has open.
     package var flows: UInt32
-    /// The sequence number that the callee has assigned to the caller that receives this report.
+    /// The reporting instance numbers its callers consecutively. This is the number of the caller that receives the report.
     package var caller: UInt32
 
     package init(flows: UInt32, caller: UInt32) {

@@ -71,8 +71,8 @@ extension HostRegistry {
                 invitation.bundle = bundle
             }
             for host in try fields.array(4, atMost: invitation.places) {
-                // A host that joined with this invitation is stored without workload patterns. Insert the invitation's patterns
-                // before decoding the host.
+                // The file stores the allowed workload names once per invitation, not for each host that joined with the
+                // invitation. Insert those name patterns into the host's fields before decoding the host.
                 var parts = try CBORFields(array: host, of: "host", atLeast: 3).elements
                 parts.insert(try fields.item(1), at: 2)
                 invitation.joined.append(try RegisteredHost(.array(parts)))

@@ -13,40 +13,43 @@ import Workloads
 package enum ClientMessage: Hashable, Sendable {
     /// Registers a sidecar. This is its first message.
     case register(NodeRegistration)
-    /// Renews a sidecar's registration, with the next sequence number.
+    /// A sidecar registers with the node again, using the next sequence number.
     case renew(NodeRegistration)
     case subscribe(TopicID)
     case unsubscribe(TopicID)
     /// Requests the certificate chain of the leaf with this `Certificate.hash`.
     case certificateRequest(hash: [UInt8])
-    /// Publishes this tombstone, because the instance is exiting.
+    /// Asks the node to publish this tombstone, which cancels the announcements of an instance that is exiting.
     case withdraw(tombstone: [UInt8])
     /// Stops the node, for `mesh node stop`.
     case stop
     case status
     /// Reloads the config file, for `mesh node reload`. The reply is `status` or `refused`.
     case reload
-    /// A message about the signed policy: its version, a request for it, a part of it, or a freshness beacon.
+    /// A message about the signed policy: its version, a request for it, a part of it, or a signed policy heartbeat.
     case policy(PolicyMessage)
-    /// Lets hosts that know the secret request to join for the given duration, for `mesh invite`. The reply is `status` or `refused`.
+    /// Opens an invitation, for `mesh invite`: during the given time, hosts that know the secret may ask to join. The reply is
+    /// `status` or `refused`.
     case invite(InvitationSecret, for: MonotonicTime.Duration)
     /// Requests the list of known hosts, for `mesh hosts`.
     case hosts
-    /// Forwards a callback request to a callee that can't be connected to directly.
+    /// Asks the node to forward a request to a sidecar that can't be reached directly. The request tells that sidecar to connect back.
     case call(ForwardedCallbackRequest)
     /// From the runner: the zone named by this host's labels, or nil if they name none.
     case zone(Zone?)
-    /// Registers a guest token's secret, for `mesh invite --guests`. The reply is `status` or `refused`.
+    /// Registers the secret with which containers can join the domain without being hosts, for `mesh invite --guests`. The reply
+    /// is `status` or `refused`.
     case inviteGuests(InvitationSecret, addresses: [JoinToken.Address] = [])
-    /// Requests the next page of the guest list, starting after the given key ID, for `mesh hosts --guests`.
+    /// Requests a page of the list of containers that joined without being hosts, for `mesh hosts --guests`. The page starts
+    /// after the given key ID.
     case guests(after: [UInt8])
     case unknown(kind: UInt64)
 }
 
 /// A message from the node to a client or to another node.
 package enum NodeMessage: Hashable, Sendable {
-    /// An announcement's original bytes. Its certificate is requested separately by hash. Between nodes, `age` is how long other
-    /// nodes have held it, and is subtracted from its time to live.
+    /// An announcement, in the bytes that its author signed. The receiver requests the certificate separately, by hash. Between
+    /// nodes, `age` is how long other nodes have held the announcement, and is subtracted from the announcement's time to live.
     case announcement([UInt8], age: MonotonicTime.Duration = .seconds(0))
     /// The certificate chain that was requested by hash.
     case certificate(leaf: [UInt8], issuer: [UInt8])
@@ -54,7 +57,7 @@ package enum NodeMessage: Hashable, Sendable {
     /// The last message was rejected, for the given reason.
     case refused(String)
     case status(NodeStatus)
-    /// A message about the signed policy, as in `ClientMessage.policy`.
+    /// A message about the signed policy: its version, a request for it, a part of it, or a signed policy heartbeat.
     case policy(PolicyMessage)
     case hosts([KnownHost])
     /// To sidecars: the node's endpoints, the relays through which other hosts reach those endpoints, and the host's zone. An
@@ -63,18 +66,19 @@ package enum NodeMessage: Hashable, Sendable {
     case reach(ReachabilityMessage)
     /// Between nodes: asks the receiver to test whether it can connect to this port at the sender's source address.
     case probe(port: UInt16)
-    /// The result of a `probe`. `seenAt` may give the endpoint at which the requesting host is seen.
+    /// The answer to `probe`: whether the test connection succeeded. `seenAt`, if present, is the address and port at which the
+    /// answering node sees the asking node.
     case probed(port: UInt16, isReached: Bool, seenAt: Endpoint? = nil)
     /// Between nodes: an encoded `IssuerCertificateRequest`, with which a host asks to renew its issuer certificate. The reply is
     /// `renewed`.
     case renewal(request: [UInt8])
     case renewed(certificate: [UInt8])
-    /// Between nodes: a gossip message that offers updates by ID, requests them, or compares them.
+    /// Between nodes: a gossip control message, which offers changes by their IDs, requests changes, or compares the nodes' changes.
     case overlay(GossipControlMessage)
-    /// Between nodes: an encoded `ManagerChangeStatement`.
+    /// Between nodes: an encoded `ManagerChangeStatement`, which is a signed change to the set of hosts that manage the domain.
     case manager(statement: [UInt8])
-    /// The sequence number of the sending node's trust bundle. A sidecar with an older bundle responds by renewing its
-    /// certificate. A neighbouring node responds by resending what the sender may have refused.
+    /// The version number of the sending node's list of trusted roots. A sidecar with an older list renews its certificate.
+    /// Another node resends its announcements, because the sender may have refused some under an older list.
     case trust(sequence: UInt64)
     /// Between nodes: the sender's wall-clock time, so that clock skew can be reported.
     case clock(WallTime)
@@ -82,13 +86,14 @@ package enum NodeMessage: Hashable, Sendable {
     case unknown(kind: UInt64)
 }
 
-/// The certificates, announcements and tombstone that a sidecar registers with its node.
+/// The data that a sidecar registers with its node: its certificates, its announcements, and a tombstone that cancels those
+/// announcements when the sidecar exits.
 package struct NodeRegistration: Hashable, Sendable {
     /// The instance's signed announcements. Empty for an instance that serves nothing.
     package var announcements: [[UInt8]]
     package var leaf: [UInt8]
     package var issuer: [UInt8]
-    /// The tombstone that the node publishes when the sidecar's process exits.
+    /// The message that cancels the sidecar's announcements. The node publishes it when the sidecar's process exits.
     package var tombstone: [UInt8]
     package var instanceDirectory: String
     package var launcherProcessID: Int32

@@ -13,7 +13,8 @@
 import Identity
 import Primitives
 
-/// The data that is signed by a signature line in a flow records file. That line also contains the instance, incarnation and time.
+/// The data that a signature line in a sidecar's connection log signs. The line itself also contains the instance's ID, the
+/// sidecar's number within the instance (`incarnation`), and the time.
 package struct FlowLogSignedStatement: Hashable, Sendable {
     /// Why the signature was written at this point.
     package enum SigningReason: String, Hashable, Sendable, CaseIterable {
@@ -54,7 +55,8 @@ package struct FlowLogSignedStatement: Hashable, Sendable {
         return signed.isValid(context: .records, signedBy: key)
     }
 
-    /// The signed bytes, in canonical CBOR: version, mark, instance, incarnation, milliseconds since 1970, and chain hash.
+    /// The bytes that are signed, as a canonical CBOR array: format version, reason for signing, instance ID, the sidecar's
+    /// number within the instance, milliseconds since 1970, and the hash that covers the preceding lines.
     private var body: [UInt8] {
         CBOR.array([
             .unsigned(1), .text(mark.rawValue), .bytes(instance.bytes), .unsigned(incarnation),
@@ -63,7 +65,7 @@ package struct FlowLogSignedStatement: Hashable, Sendable {
     }
 }
 
-/// Decides when the lines of one sidecar's records are signed, and signs them.
+/// Signs the lines of one sidecar's connection log, and decides when a signature is due.
 package struct FlowLogSigner: Sendable {
     private let instance: InstanceID
     private let incarnation: UInt64
@@ -86,7 +88,7 @@ package struct FlowLogSigner: Sendable {
         certificates = ([credential.certificate] + credential.chain).map(\.encoded)
     }
 
-    /// The kind of signature that must be written before the next line, or nil if none is due.
+    /// The reason why a signature must be written before the next log line, or nil if no signature is due.
     package var dueSignature: FlowLogSignedStatement.SigningReason? {
         guard key != nil else { return nil }
         if !hasBegun { return .begin }

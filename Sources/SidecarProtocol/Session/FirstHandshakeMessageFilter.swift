@@ -49,7 +49,7 @@ package struct HandshakeTagKeySet: Sendable {
     private struct LookupKey: Hashable {
         let pattern: HandshakePreamble.Pattern
         let domain: TrustDomainID
-        /// The topic that the message must name, or nil for any topic.
+        /// The discovery topic that the handshake message must name, or nil if any topic is accepted.
         let topic: TopicID?
     }
 

@@ -99,7 +99,7 @@ package struct PendingHandshakeLimiter<Connection: Hashable> {
         return closing
     }
 
-    /// Moves a connection to a handshaking slot after its first message has arrived with a valid tag.
+    /// Counts a waiting connection as handshaking, because its first message has arrived with a valid authentication tag.
     ///
     /// - Returns: the connection to evict, if any.
     package mutating func promoteToHandshaking(_ connection: Connection) -> Connection? {
@@ -107,9 +107,9 @@ package struct PendingHandshakeLimiter<Connection: Hashable> {
         return addHandshakingConnection(removeWaitingSlot(at: index).connection)
     }
 
-    /// Gives a handshaking slot to a connection whose first message is already known to be valid.
+    /// Adds a connection to those that are handshaking. The connection's first message must already be known to be valid.
     ///
-    /// - Returns: the connection to evict, if any.
+    /// - Returns: the oldest handshaking connection, if there are now too many and it must be evicted.
     package mutating func addHandshakingConnection(_ connection: Connection) -> Connection? {
         handshaking.append(connection)
         return handshaking.count > capacity.handshaking ? handshaking.removeFirst() : nil
@@ -133,9 +133,9 @@ package struct PendingHandshakeLimiter<Connection: Hashable> {
         return silent.map(\.connection)
     }
 
-    /// Frees the slot of a connection that is established or closed.
+    /// Stops counting a connection against the limits, because the connection is established or closed.
     ///
-    /// - Returns: whether the connection had a slot.
+    /// - Returns: whether the connection was being counted.
     @discardableResult
     package mutating func remove(_ connection: Connection) -> Bool {
         if let index = silent.firstIndex(where: { $0.connection == connection }) {
@@ -188,7 +188,7 @@ package struct PendingHandshakeLimiter<Connection: Hashable> {
     }
 }
 
-/// The slot limits of one listener, grouped so that tests can use smaller ones.
+/// A listener's limits on connections that haven't finished their handshake. Grouped so that tests can use smaller limits.
 package struct PendingHandshakeLimits: Hashable, Sendable {
     package var silent = Limits.silentConnectionsMaximum
     package var silentOfOneSource = Limits.silentConnectionsOfOneSourceMaximum

@@ -9,7 +9,8 @@ package struct Credential: Sendable {
     package var staticKey: X25519KeyPair
     package var signingKey: SigningKeyPair
     package var policyHead: PolicyEpochAndHash
-    /// A secret key of the domain. Topic IDs and the preambles of Noise XX handshakes are derived from this key.
+    /// A secret key that the domain's members share. The IDs of discovery topics are derived from this key, as are the preambles
+    /// of Noise XX handshakes.
     package var discoveryKey: DiscoveryKey
 
     package init(

@@ -14,9 +14,10 @@ extension Limits {
     package static let flowsMaximum = 32_768
     /// The maximum number of instances of one callee that a sidecar tracks.
     package static let providersMaximum = 64
-    /// The maximum number of sessions with instances of one callee. Sessions that allow no flows don't count.
+    /// The maximum number of connections from a sidecar to the instances of one workload. Instances that allow the sidecar no
+    /// ports don't count.
     package static let calleeSessionsMaximum = 8
-    /// After the first instance of a callee has sent its authorization verdicts, the other instances have this long to send theirs.
+    /// How long a sidecar waits for a workload's other instances to say which ports they allow, once the first instance has done so.
     package static let instanceGrace = MonotonicTime.Duration.milliseconds(300)
     /// The time after which a flow that an instance hasn't answered is moved to another instance.
     package static let answerTimeout = MonotonicTime.Duration.seconds(1)
@@ -33,8 +34,8 @@ extension Limits {
     package static let probeInterval = MonotonicTime.Duration.seconds(1)
     package static let recordInterval = MonotonicTime.Duration.seconds(60)
     package static let renewalRetry = MonotonicTime.Duration.seconds(30)
-    /// An announcement's time to live: how long an instance is still considered up after its host and node have vanished.
-    /// Renewing announcements is most of the traffic that an idle host of a large domain sends.
+    /// How long an instance's announcement stays valid. An instance is still considered up for this long after its host and node
+    /// vanish. In a large domain, most of an idle host's traffic consists of renewals of announcements.
     package static let announcementLife = MonotonicTime.Duration.seconds(420)
     package static let announcementRenewal = announcementLife / 3 * 2
 

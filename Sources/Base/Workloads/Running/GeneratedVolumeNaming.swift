@@ -1,8 +1,9 @@
-// Volumes that mesh generates from secrets, configs and read-only files. Only these volumes are embedded in deployment orders.
+// Names the volumes that mesh generates from secrets, configs and read-only files. These are the only volumes whose files mesh
+// embeds in a deployment order.
 //
-// Releases up to 0.2.0 also embedded a user's small volume in the deployment order, if a service mounted the volume read-only.
-// The files of such a volume are *frozen*: they show the volume as it was when the workload was applied. A deployment order
-// doesn't record where a file came from, so generated and frozen volumes are distinguished by name.
+// Releases up to 0.2.0 also embedded a user's small volume, if a service mounted it read-only. Such a volume is called *frozen*,
+// because its files stay as they were when the workload was applied. A deployment order doesn't record where a file came from, so
+// the volume's name is used to tell generated volumes from frozen ones.
 
 import Identity
 import Primitives
@@ -51,7 +52,7 @@ extension EmbeddedFile {
 }
 
 extension WorkloadSpec {
-    /// The names of the generated volumes that are embedded in the spec.
+    /// The names of the volumes that mesh generated from secrets, configs and read-only files, and embedded in this spec.
     package var generatedVolumes: Set<String> {
         Set(
             Dictionary(grouping: files, by: \.volume).filter {
@@ -65,8 +66,8 @@ extension WorkloadSpec {
         Set(Set(files.map(\.volume)).subtracting(generatedVolumes).map(qualifiedName(ofVolume:)))
     }
 
-    /// The volumes that the config mounts, but that `volumes` doesn't list, as `NAMESPACE/NAME`. These volumes don't pin the
-    /// workload to a host, because their files are, or were, embedded in the workload's deployment order (see `frozenVolumes`).
+    /// The mounted volumes that don't tie the workload to a host, and so aren't listed in `volumes`, as `NAMESPACE/NAME`. The
+    /// files of these volumes are, or were, embedded in the workload's deployment order (see `frozenVolumes`).
     package var volumesNotPinningHost: Set<String> {
         let stated: [String] = mounts.compactMap {
             if case .named(let name) = $0.source { name } else { nil }

@@ -28,7 +28,7 @@ package struct WorkloadProgram: Hashable, Sendable {
     /// The user that the program runs as, in the program's own image.
     package var user = WorkloadConfiguration.User.automatic
     package var needs: [ProgramDependency] = []
-    /// Whether the program only supports the others, and stops when they exit.
+    /// Whether the program only supports the workload's other programs, and stops when those programs exit.
     package var isHelper = false
     /// The program's health check. If it fails, only this program is restarted.
     package var health: HealthCheck?

@@ -43,10 +43,11 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var checks: [ProgramHealthChecks] = []
     /// The number of instances, and the hosts on which they may run.
     @Boxed package var placement = PlacementSettings()
-    /// The volumes that tie the workload to its home host, as `NAMESPACE/NAME`. These are the named volumes, and the volumes that
-    /// store the data of other mounts.
+    /// The volumes that tie the workload to the host that stores them, as `NAMESPACE/NAME`. These are the named volumes, and the
+    /// volumes that store the data of other kinds of mounts.
     package var volumes: [String] = []
-    /// The mounts whose roles can't be derived from the config (`Mount.needsExplicitRole`). They aren't part of the spec's version.
+    /// The mounts whose `role`, such as `shared` or `scratch`, must be stored because the config doesn't imply it (see
+    /// `Mount.needsExplicitRole`). Changing them doesn't change the spec's version.
     package var mounts: [Mount] = []
     /// The host programs that the workload runs, as its config names them.
     package var programs: [String] = []
@@ -57,8 +58,8 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// A path that can't exist, listed as a required path to encode `hasHTTPPorts`. Hosts of earlier releases decline the
     /// workload because they lack this path, and report the path's text as the reason.
     package static let httpPortsPath: String = "/dev/null/support for http ports (needs mesh upgrade)"
-    /// See `WorkloadConfiguration.needsExtendedHTTPSyntax`. Like `hasHTTPPorts`, this flag is encoded as a required path that
-    /// can't exist.
+    /// Whether the config uses HTTP syntax that old builds can't read (`WorkloadConfiguration.needsExtendedHTTPSyntax`). The flag
+    /// is encoded as a required path that can't exist, so that those builds decline the workload.
     package var needsWideSyntax: Bool = false
     package static let wideSyntaxPath: String =
         "/dev/null/support for balance, wildcard segments and extension methods (needs mesh upgrade)"
@@ -67,20 +68,22 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// The config, compiled to its canonical form, so that the workload's host needn't start a process to compile it. Empty if
     /// the host must compile the config itself.
     package var compiled: [UInt8] = []
-    /// The stored `launchVersion`, which changes when a spec change needs a restart. Nil in specs of earlier releases.
+    /// The stored value of `launchVersion`, a number that changes when the workload must restart to apply a changed spec. Nil in
+    /// specs of earlier releases.
     package var statedLaunchVersion: UInt64?
     /// Whether the workload's virtual IPs come from a private address range. False if the workload was first applied by an
     /// earlier release; such a workload keeps its original range on every host. Not part of the spec's version.
     package var hasPrivateAddresses = false
-    /// The ports that each host's gateway opens for the workload. These ports are stored outside the config, and changing them
-    /// doesn't change the spec's version.
+    /// The ports that each host opens for the workload's clients outside the mesh. These ports are stored outside the config, and
+    /// changing them doesn't change the spec's version.
     package var published: [PortPublication] = []
     /// The labels for mesh's Docker API, each as `NAME=value`; empty in projects that don't use that API. They aren't part of the
     /// spec's version.
     package var labels: [String] = []
     /// The settings in the source file that have no effect, for `mesh check`. They aren't part of the spec's version.
     package var ignoredSettings: [ConfigurationError] = []
-    /// The settings for running as a job. `job`, `appliedSource`, `imageOrigins` and `hasInit` aren't part of the spec's version.
+    /// The settings for running as a job. Changing them doesn't change the spec's version; nor does changing `appliedSource`,
+    /// `imageOrigins` or `hasInit`.
     package var job = JobSettings()
     /// The archive of the files that were applied; nil in specs of earlier releases.
     package var appliedSource: AppliedConfigArchiveReference?
@@ -122,7 +125,7 @@ extension WorkloadSpec {
         static let stopTimeout: UInt64 = 10
         static let preparation: UInt64 = 11
         static let keepsLog: UInt64 = 12
-        /// Runners ignore an unknown key if it is even and at least 64.
+        /// The keys from here on are even and at least 64, because a runner ignores such a key if it doesn't know the key.
         static let health: UInt64 = 64
         static let needs: UInt64 = 66
         static let networks: UInt64 = 238
@@ -146,8 +149,8 @@ extension WorkloadSpec {
         static let imageOrigins: UInt64 = 96
         static let hasInit: UInt64 = 98
         static let addressing: UInt64 = 100
-        /// The indexes in `published` of the `own-host` ports. They are stored separately, so that earlier releases can still
-        /// read `published`.
+        /// The key for the indexes of the `published` ports that have the `own-host` option. The option is stored separately, so
+        /// that earlier releases can still read `published`.
         static let ownHostPorts: UInt64 = 102
         static let composeOrigin: UInt64 = 104
         static let fileOrigins: UInt64 = 106

@@ -44,8 +44,8 @@ extension SidecarCore {
         return FlowAuthorizationContext(direction: flow.direction, port: flow.port, peer: peer)
     }
 
-    /// Returns whether the config and the policy still allow the flow. An expired lease is ignored, because the peer may already
-    /// have exited.
+    /// Returns whether the config and the policy still allow the connection. The check ignores that the peer may not have renewed
+    /// its authorization in time, because the peer may already have exited.
     package mutating func isFlowStillAllowed(_ subject: FlowAuthorizationContext, at now: Now) -> Bool {
         var peer: Authorizer.Peer = subject.peer
         peer.leaseEnd = now.monotonic + Limits.lease

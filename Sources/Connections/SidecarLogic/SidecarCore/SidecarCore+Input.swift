@@ -14,37 +14,38 @@ extension SidecarCore {
         case renewalFailed(String)
         /// The persisted signed policy. Sent at startup, before or after the first certificate.
         case policy([UInt8])
-        /// A signed policy beacon has been received.
+        /// A signed policy heartbeat has arrived. A policy with `freshness` allows connections only while these heartbeats arrive.
         case beacon([UInt8])
         /// The result of `Effect.readPolicy`: the parsed policy, or an error.
         indirect case policyRead(Result<ParsedPolicy, PolicyError>, as: PolicyEpochAndHash)
-        /// A policy message from the node. Peers send the same messages as frames.
+        /// A message about the signed policy has arrived from this host's node. Other sidecars send the same messages as frames.
         indirect case nodePolicy(PolicyMessage)
-        /// The endpoints on which the sidecar accepts peers, to be announced.
+        /// The endpoints at which other sidecars can connect to this one. The sidecar announces these endpoints.
         ///
-        /// - relays: the endpoints that belong to other hosts.
-        /// - callable: the endpoints for callbacks.
+        /// - relays: the endpoints that belong to other hosts, which forward the traffic.
+        /// - callable: the endpoints for reverse connections, which a peer opens at this sidecar's request.
         /// - zone: this host's zone, if configured.
         indirect case listening(
             [Endpoint], relays: Set<Endpoint> = [], callable: [Endpoint] = [], zone: Zone? = nil)
-        /// The relays to use for hosts that this host can't reach directly. `isOpen` is whether this host accepts inbound connections.
+        /// The endpoints of hosts that can forward traffic to destinations that this host can't reach directly. `isOpen` is
+        /// whether this host accepts inbound connections.
         case detours([Endpoint], isOpen: Bool = true)
         /// A validated new configuration. The initial configuration is passed to `init`.
         indirect case configuration(WorkloadConfiguration)
-        /// The datapath carries IPv6 too.
+        /// The network path between the program and its sidecar carries IPv6 as well as IPv4.
         case hasIPv6
         /// The node has connected or reconnected, so registrations and subscriptions must be repeated.
         case nodeConnected
-        /// An announcement, with its leaf and issuer certificates, as encoded.
+        /// A sidecar's signed description of itself has arrived, with its leaf and issuer certificates. All are still encoded.
         case announcement([UInt8], certificates: [[UInt8]])
         case tombstone([UInt8])
         /// A caller asks this sidecar to open a reverse connection (callback). The issuer key ID and the endpoints belong to the
         /// caller's host.
         case callRequested([UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
         case nameQuery(DNSQueryID, NameServiceQuery)
-        /// The operator requests a session with a callee, as if the workload had looked up the callee's name.
+        /// A user has asked this sidecar to connect to the named workload, as if the program had looked up that workload's name.
         case wanted(WorkloadName)
-        /// The workload connected to a listener, or sent the first datagram of an association.
+        /// The workload connected to one of the sidecar's listeners, or sent the first datagram of a UDP exchange.
         case workloadDialled(FlowHandle, source: Endpoint, destination: Endpoint, FlowProtocol)
         indirect case linkEstablished(LinkID, SessionPeer, SessionConnectionKind = .direct)
         /// From now on, the I/O layer will report every connection attempt that finds no listener.
@@ -54,24 +55,24 @@ extension SidecarCore {
         case pinged(IPAddress)
         /// A connection attempt or datagram found no listener. The I/O layer holds it back until the core emits `releaseDial`.
         case dialHeld(HeldConnectionAttemptID, RefusedConnection)
-        /// A session's peer has reauthenticated with a renewed certificate.
+        /// The sidecar at the other end of this connection has authenticated again, with a renewed certificate.
         indirect case linkRenewed(LinkID, SessionPeer)
-        /// The link was closed or a dial failed. `detail` is text for the log.
+        /// A connection to another sidecar was closed, or couldn't be opened. `detail` is text for the log.
         case linkClosed(LinkID, CloseReason, detail: String)
-        /// A control frame other than `open` has arrived on a link.
+        /// A control frame has arrived from another sidecar. `open` frames are reported as `inboundOpen` instead.
         case frame(LinkID, ControlFrame)
-        /// The peer requests a flow, to which the I/O layer has assigned a handle.
+        /// Another sidecar asks to open a connection to this workload. The I/O layer has assigned the `FlowHandle` to the request.
         case inboundOpen(FlowHandle, LinkID, StreamID, FlowOpenRequest)
         /// The I/O layer has opened this stream for an outbound flow.
         case streamOpened(FlowHandle, StreamID)
-        /// The I/O layer could not open a stream for `offerStream`.
+        /// The I/O layer failed to open the stream that `Effect.offerStream` asked for.
         case offerFailed(FlowHandle, LinkID, CloseReason)
         /// The workload accepted the connection of an inbound flow. `deliveryFailed` reports that the workload refused it.
         case delivered(FlowHandle)
         case deliveryFailed(FlowHandle, CloseReason)
-        /// The flow has closed in both directions, or one side reset it. The flow's permit holds the final byte counts.
+        /// A program's connection has closed in both directions, or one side reset it. The final byte counts are in its `FlowPermit`.
         case flowEnded(FlowHandle, CloseReason)
-        /// The result of `lookUp`.
+        /// The host's resolver has answered the DNS lookup that `Effect.lookUp` asked for.
         case lookedUp(String, DNSLookupResult)
         /// The user-space stack opened or refused a flow to a destination outside the mesh.
         case egressAttempted(source: Endpoint, destination: Endpoint, FlowProtocol, isAllowed: Bool)
@@ -83,32 +84,33 @@ extension SidecarCore {
         /// The result of `Effect.probe`: whether the workload's port is up. Before the program starts, the I/O layer also sends
         /// this input with `isUp: false`, to mark the port as starting.
         case probed(ServicePort, isUp: Bool)
-        /// The state store has started. No replica events are emitted before this input.
+        /// The workload's replicated store has started. The sidecar emits no events about the store's replicas before this input.
         case stateBegan
-        /// The state store has stopped, and receives no events until the next `stateBegan`.
+        /// The workload's replicated store has stopped. The store receives no events until the next `stateBegan`.
         case stateEnded
-        /// A gossip message from the state store to another replica.
+        /// The workload's replicated store asks to send this gossip message to another instance's replica.
         case replicate([UInt8], to: InstanceID)
         /// The workload's listening sockets.
         case listens([ProgramListeningSocket])
-        /// The port scan that a caller's port query was waiting for is done. This is the answer to `Effect.sayWhenSeen`.
+        /// The answer to `Effect.sayWhenSeen`: the scan of the program's ports is done. A calling sidecar's query about those
+        /// ports was waiting for the scan.
         case portsSeen(LinkID)
-        /// Outside clients have connected, been refused or disconnected.
+        /// Reports that clients outside the mesh have connected to a published port, were refused there, or have disconnected.
         case cameToPortProxy([OutsideClientEventReport])
         indirect case requestRefused(RefusedRequestDetails, on: FlowHandle?)
         /// An HTTP request lost its authorization while its response was being sent.
         case requestRevoked(FlowHandle)
         indirect case balancing(BalancingInput)
-        /// A client connected, or sent its first datagram, to a published port that leads to a callee.
+        /// A client connected, or sent its first datagram, to a published port that is forwarded to another workload.
         indirect case clientCame(FlowHandle, Endpoint, by: PortPublication)
         /// The program is about to be stopped and replaced by another instance.
         case leaving
         /// The program has exited. Its open flows continue until `stop`.
         case programExited
-        /// Close the outbound flows to this callee and port, because the program's own clients have lost access to the callee. A
-        /// nil port means all ports.
+        /// Close this workload's connections to the named workload and port. A nil port means all ports. This is requested when
+        /// the clients that the program serves have lost their access to the named workload.
         case cutCalls(WorkloadName, UInt16?)
-        /// Whether flow records are about to be dropped.
+        /// Whether the queue of the connection log is so full that entries are about to be dropped.
         case recordsPressed(Bool)
         /// Whether the program is ready for callers.
         case readiness(Bool)

@@ -97,7 +97,8 @@ package struct FrameWriter: Sendable {
         tcpFrame(flow.reversed, sequence: 0, acknowledgement: 0, flags: .syn, toWorkload: true)
     }
 
-    /// Returns a RST for libslirp's side of `flow`, whose source is the workload, as if the workload had sent it.
+    /// Returns a RST that makes libslirp close the connection `flow`, as if the workload had sent the RST. The source of `flow`
+    /// is the workload.
     package func resetFrameForSlirp(_ flow: FourTuple, sequence: UInt32) -> [UInt8] {
         tcpFrame(flow, sequence: sequence, acknowledgement: 0, flags: .rst, toWorkload: false)
     }

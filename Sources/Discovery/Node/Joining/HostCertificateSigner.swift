@@ -1,6 +1,7 @@
-// Signs hosts' certificates with a manager's root key. If another manager admitted a host, the renewed certificate copies the
-// name and rights from the certificate that the host presents. Renewal therefore works even if a manager's `HostRegistry` is
-// lost.
+// Signs hosts' certificates with the root key of this host, which is a manager.
+//
+// A host that another manager admitted can renew here too: its name and rights are copied from the certificate that it presents.
+// Renewal therefore works even if a manager's list of admitted hosts (`HostRegistry`) is lost.
 
 import Identity
 import Primitives
@@ -19,8 +20,8 @@ struct HostCertificateSigner {
         self.now = now
     }
 
-    /// Returns the certificate `shown` if it is a host's issuer certificate, certifies the key `issuer`, and is currently trusted
-    /// by the domain. Otherwise returns nil.
+    /// Returns `shown` if it is a host's intermediate CA certificate for the key `issuer`, and the domain currently trusts it.
+    /// Otherwise returns nil.
     func issuerCertificateIfTrusted(_ shown: Certificate?, forKey issuer: SigningPublicKey) -> Certificate? {
         guard let shown, shown.kind == .issuer, !shown.isGuest, shown.signingKey == issuer,
             now < shown.notAfter + Limits.peerClockSkew,
@@ -29,9 +30,8 @@ struct HostCertificateSigner {
         return shown
     }
 
-    /// Returns a `HostRegistry` entry built from the certificate that a host presents, or nil without a host certificate. Also
-    /// returns nil for a manually signed certificate whose root hasn't been removed, because that certificate must be renewed
-    /// manually.
+    /// Builds a `HostRegistry` entry from the certificate that a host presents. Returns nil if there is no host certificate. Also
+    /// returns nil if the certificate was signed manually and so must be renewed manually, unless its root has been removed.
     func makeRegistryEntry(from shown: Certificate?) -> HostRegistry.RegisteredHost? {
         guard let shown, let name = shown.hostName,
             shown.names.contains(.meshOwn) || domain.bundle.roster.isRootRemoved(shown.issuerKeyID)
@@ -39,8 +39,9 @@ struct HostCertificateSigner {
         return HostRegistry.RegisteredHost(name: name, key: shown.signingKey, names: shown.names, joined: now)
     }
 
-    /// Returns whether the requesting host may have an operator or policy key. The host must be a manager, or must have had such
-    /// a certificate for all names before.
+    /// Returns whether the requesting host may have a key for deploying workloads or for signing policies. A manager may. Any
+    /// other host must present an earlier certificate for the same key, and a key for deploying must have covered all workload
+    /// names.
     func mayHoldOperatorOrPolicyKey(_ request: PolicyOrOperatorKeyRequest) -> Bool {
         guard let host = request.host?.keyID, request.kind == .policy || request.kind == .placement else {
             return false
@@ -53,8 +54,8 @@ struct HostCertificateSigner {
             && domain.bundle.signingRoot(of: former) != nil
     }
 
-    /// Returns whether this manager should renew the certificate `former` now. The certificate's signer and the domain's first
-    /// host get the first chance to renew it, so other managers wait for a while.
+    /// Returns whether this host should renew the certificate `former` now. Two hosts get the first chance: the manager that
+    /// signed the certificate, and the domain's first host. Other managers wait for a while.
     func isThisManagersTurnToRenew(_ former: Certificate?) -> Bool {
         guard let former, domain.rootKey == nil, domain.bundle.signingRoot(of: former) != nil else {
             return true

@@ -17,16 +17,16 @@ final class HostAnnouncer {
     private let announceOnLAN: () -> Void
     private let looked: () -> Void
     private let operatingKeyIDs: () -> [[UInt8]]
-    /// The IDs of this host's operator and policy keys, as last announced.
+    /// The IDs of this host's keys for deploying workloads and for signing policies, as last announced.
     private var keyIDs: [[UInt8]] = []
     private var credential: Credential?
     private var sequence: UInt64 = 0
     private var announced: MonotonicTime?
     private var timer: Scheduled<Void>?
-    /// The topics to which this host's sidecars subscribe.
+    /// The discovery topics, such as `svc/NAMESPACE/NAME`, whose announcements this host's sidecars want to receive.
     private var topics = TopicBloomFilter()
-    /// The hosts that this host reports as missing. Each is identified by the ID of its latest announcement, and the IDs are
-    /// concatenated. See `KnownHost.missedKey`.
+    /// The hosts that this host reports as missing, encoded by concatenating the ID of each host's latest announcement. See
+    /// `KnownHost.missedKey`.
     private var missed: [UInt8] = []
     private var topicWords = TokenBucket(burst: Limits.topicWordsBurst, perSecond: Limits.topicWordsPerSecond)
     private var topicTimer: Scheduled<Void>?
@@ -81,8 +81,8 @@ final class HostAnnouncer {
         ) { self.monitorAddresses(listening: listening, advertised: advertised) }
     }
 
-    /// Announces the host again if its operator or policy keys have changed, or if the announcement is due for renewal. The host
-    /// announces its keys because keys that were announced stay valid when a manager is removed.
+    /// Announces the host again if the announcement is due for renewal, or if the host's keys for deploying and for signing
+    /// policies have changed. Announcing these keys keeps them valid when a manager is removed from the domain.
     func announceIfKeysChangedOrRenewalDue() {
         let keyIDs = operatingKeyIDs()
         if keyIDs != self.keyIDs {
@@ -98,7 +98,7 @@ final class HostAnnouncer {
             return
         }
         announced = now
-        // Clear the list of missing hosts, which is announced only until the announcement is renewed.
+        // Stop reporting hosts as missing. Such a report lasts only until this host renews its announcement.
         missed = []
         publishHostAnnouncement()
         if !endpoints.isEmpty { announceOnLAN() }
@@ -142,8 +142,8 @@ final class HostAnnouncer {
         announcement.extensions[KnownHost.missedKey] = missed.isEmpty ? nil : missed
         announcement.extensions[KnownHost.operatingKey] = keyIDs.isEmpty ? nil : keyIDs.flatMap { $0 }
         var bytes = try? announcement.signed(by: credential.signingKey)
-        // Drop optional extensions until the announcement fits, because a long domain name may leave too little room. Without its
-        // topic filter, this host receives all topics.
+        // Drop optional extensions until the announcement fits, because a long domain name may leave too little room. If the list
+        // of subscribed topics is dropped, other hosts send this host the announcements of all topics.
         for key in [KnownHost.missedKey, TopicBloomFilter.key, KnownHost.operatingKey] where bytes == nil {
             announcement.extensions[key] = nil
             bytes = try? announcement.signed(by: credential.signingKey)

@@ -27,9 +27,10 @@ struct RuntimeDirectory {
     /// so this waits up to 2 seconds for it, and then throws.
     static func createDirectoriesAndTakeLock(_ paths: MeshPaths) throws(FileError) -> LockOutcome {
         var directory = RuntimeDirectory(paths: paths)
-        // A shared node (one node for all users) skips this step, because it owns only its subdirectory of the runtime directory.
+        // Skip this for the node that serves all users, because that node owns only its subdirectory of the runtime directory.
         if !directory.isShared {
-            // A launcher may have requested this node just before mesh-system.service took over the directory.
+            // Don't start if the node for all users (mesh-system.service) now owns the directory. A launcher may have asked for
+            // this process just before that service took over.
             if DirectoryOwnership.isNonRootOwnedDirectory(
                 MeshPaths.systemNodeDirectory, sameAs: paths.nodeDirectory)
             {

@@ -38,7 +38,7 @@ package enum DomainDiagnostics {
             found += hosts.filter { !$0.isAlive }.map {
                 findingForUnresponsiveHost($0, noOtherHostResponds: isAlone)
             }
-            // Skip services that wait for a decision about their data, because `VolumeChecks` reports them.
+            // Skip services that wait because a volume lacks the expected data. `VolumeChecks` reports those services.
             found += try WaitingWorkload.all(domain).filter { !$0.isHeld }.map { work in
                 .error(
                     "services", "\(work.workload) waits: \(work.reason)",

@@ -5,7 +5,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// A connection to the runner that always has one pending `RunnerRequest.watch`, to wait for changes of the runner's state.
+/// Waits for changes of the runner's state, by keeping one `RunnerRequest.watch` request pending on a connection to the runner.
 package final class RunnerStateWatcher {
     /// The connection; nil if the runner is of an earlier release, has too many watchers, or has exited.
     private var connection: FrameConnection?

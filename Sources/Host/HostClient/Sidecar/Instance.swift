@@ -12,7 +12,7 @@ package struct Instance {
     package let directory: String
     /// The answer to `GET /status`, or why there is none.
     package let status: Result<JSON, AdminRequestError>
-    /// The paths that are needed to look up the instance's `number`.
+    /// The locations of mesh's directories. The `number` property needs them to find this instance in the runner's directories.
     package var paths: MeshPaths?
 
     package init(directory: String, status: Result<JSON, AdminRequestError>, paths: MeshPaths? = nil) {
@@ -160,7 +160,7 @@ extension Instance {
         let name = MeshDNSNames.replacingUnderscores(text)
         return workload == name || workload.hasSuffix("/" + name)
             || (name.count >= 4 && id.hasPrefix(name.lowercased()))
-            // If the sidecar doesn't respond, only the first 16 digits of the ID are known.
+            // Also match a longer ID by its first 16 digits, because only those are known if the sidecar doesn't respond.
             || (name.count > id.count && id.count == 16 && name.lowercased().hasPrefix(id))
     }
 }

@@ -20,7 +20,7 @@ package struct ComposeProjectSummary {
         package var isOrphan: Bool = false
         package var containerName: String?
         package var needs: [WorkloadName] = []
-        /// The dependencies with `restart: true`.
+        /// The services in `depends_on` that have `restart: true`. This service restarts along with them.
         package var follows: [WorkloadName] = []
         /// The named volumes that aren't external, as `NAMESPACE/NAME`.
         package var volumes: [String] = []
@@ -41,7 +41,8 @@ package struct ComposeProjectSummary {
     package let namespace: String
     /// The path of the compose file, or nil if no file was read.
     package private(set) var source: String?
-    /// Whether a command covers all existing services of the project, whatever the file and the profiles say.
+    /// Whether a command applies to all existing services of the project, including those that the compose file doesn't list or
+    /// whose profiles aren't selected.
     package private(set) var isChosenByName: Bool = false
     package private(set) var services: [Service] = []
     /// Maps each volume's `NAMESPACE/NAME` to its name in docker.
@@ -99,8 +100,8 @@ package struct ComposeProjectSummary {
         }
     }
 
-    /// Returns the service's anonymous volumes. Declared volumes are excluded, because their names can equal those generated for
-    /// anonymous volumes, such as `web_data` mounted at `/data`.
+    /// Returns the service's anonymous volumes. Names in `declared` are excluded, because a declared volume can look anonymous:
+    /// for example, `web_data` is also the name generated for an anonymous volume at `/data` in the service `web`.
     private static func anonymousVolumes(
         of service: ComposeWorkload, in whole: WorkloadToApply, excluding declared: Set<String>
     ) -> [String] {

@@ -23,8 +23,8 @@ package struct ProjectNameQualifier {
     private var volumes: Set<String>?
     /// The project's directory, and the host paths of its writable bind mounts.
     private var binds: (directory: String, paths: [String]) = ("/", [])
-    /// The paths at which the stored deployment orders are found. The orders are read only to look up a name that isn't in the
-    /// compose files.
+    /// The locations of mesh's directories, used to read the stored deployment orders. The orders are read only to look up a name
+    /// that isn't in the compose files.
     private let paths: MeshPaths
 
     /// Returns nil if the current directory is not in a compose project.
@@ -81,7 +81,7 @@ package struct ProjectNameQualifier {
             return bare == namespace || FileStatus(text) != nil || !WorkloadName.isDNSLabel(bare)
                 ? nil : "\(namespace)/\(text)"
         }
-        // Also check the stored deployment orders, because a service that was removed from the file may still be running.
+        // Also accept the name of a deployed workload, because a service that was removed from the compose file may still be running.
         let isOwn: Bool =
             services.contains(label)
             || (try? WorkloadName(namespace: namespace, name: label)).flatMap {
@@ -90,7 +90,8 @@ package struct ProjectNameQualifier {
         return isOwn ? "\(namespace)/\(label)\(text.dropFirst(bare.count))" : nil
     }
 
-    /// Returns `NAMESPACE/NAME` if `text` is, or may be, the unqualified name of one of the project's volumes. Otherwise returns nil.
+    /// Prefixes `text` with the project's namespace, giving `NAMESPACE/NAME`, if `text` could name one of the project's volumes.
+    /// Returns nil if it can't, or if it already has a namespace.
     package func qualifiedVolumeName(for text: String) -> String? {
         guard !text.isEmpty, !text.contains("/") else { return nil }
         let isOwn: Bool =

@@ -55,8 +55,8 @@ struct WorkloadStateWaiter {
         -> DomainHosts.DeploymentOutcome
     {
         guard case .runs(let instances) = outcome else { return outcome }
-        // Check whether an instance has exited with a failure. A scheduled workload is reported as ready even if the run that was
-        // requested has failed.
+        // Check separately whether an instance has exited with a failure, because a workload with a schedule is reported as ready
+        // even if the requested run has failed.
         if state.exitRule != .ignored, let ended = instances.first(where: { $0.claim.flags.contains(.ended) })
         {
             return .failed(
@@ -82,9 +82,9 @@ struct WorkloadStateWaiter {
             return outcomes.addFailure(
                 name, "waits: \(waits.reason)", fix: waits.advice.joined(separator: "; "))
         }
-        // The new version works, so tell all hosts by issuing the deployment order again without its fallback to the previous
-        // version. Skip this for a completed job that was deployed to this host only, because a new order would run the job
-        // again.
+        // The new version works, so hosts no longer need to fall back to the previous one. Tell them by issuing the deployment
+        // order again without the fallback. Skip this for a completed job that was deployed to this host only, because a new
+        // order would run the job again.
         let isOver: Bool = state.scope == .host && instances.contains { $0.claim.standing == .completed }
         if state.endsFallback, !isOver, order.version == state.version {
             _ = try hosts.submitBatch([DomainHosts.OrderBatchEntry(order.subject, expecting: order.subject)])

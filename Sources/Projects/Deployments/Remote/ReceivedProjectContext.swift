@@ -10,12 +10,12 @@ package struct ReceivedProjectContext: Sendable {
     let variables: [String: String]
     /// The root directory under which this host permanently stores the project's received files.
     package let top: String
-    /// The root directory from which the received files can be read now: the staging directory at first, and `top` once the files
-    /// are installed.
+    /// The directory under which the received files are right now. This is a temporary staging directory until the files are
+    /// installed in their permanent directory, `top`.
     package let currentTop: String
     /// The root directory of the received build contexts.
     let contexts: String
-    /// The project's own directory on this host, within the tree under `top`.
+    /// The project's directory on this host. This directory is within `top`, the permanent location of all the received files.
     let directory: String
     /// The project's directory on the sending machine.
     let origin: String
@@ -24,12 +24,13 @@ package struct ReceivedProjectContext: Sendable {
 
     package var isStaged: Bool { currentTop != top }
 
-    /// Returns `text` with staging paths replaced by the paths that the files will have once they are installed.
+    /// Replaces the temporary staging directory in `text` with the directory in which the received files will be installed.
     package func withInstalledPaths(_ text: String) -> String {
         isStaged ? text.replacing(currentTop, with: top) : text
     }
 
-    /// Returns the workload with staging paths replaced by the paths that the files will have once they are installed.
+    /// Rewrites the workload's paths from the temporary staging directory to the directory in which the received files will be
+    /// installed.
     package func withInstalledPaths(_ given: WorkloadToApply) -> WorkloadToApply {
         guard isStaged else { return given }
         func moved(_ item: CBOR) -> CBOR {

@@ -1,9 +1,9 @@
-// Transfers a host's standalone workloads to the domain without restarting them, because users typically apply first and invite
-// other hosts later.
+// Turns the workloads that were deployed to this host alone into workloads of the whole domain, without restarting them. Users
+// typically run `mesh apply` first, and invite other hosts later.
 //
-// Each deployment order is written as `mesh apply` would write it for the domain, but keeps its `launchVersion`. By that version,
-// the runner recognizes that the running instances belong to the new deployment order. This host becomes the home host of the
-// workloads that have volumes.
+// Each deployment order is written as `mesh apply` would write it for the domain, but keeps its `launchVersion`. The unchanged
+// version tells the runner that the running instances belong to the new order. Workloads with volumes keep their data on this
+// host, and so stay tied to it.
 
 import AgentLogic
 import Applications
@@ -14,7 +14,7 @@ import Workloads
 
 struct StandaloneToDomainMigration {
     private let draft: ChangePlanBuilder
-    /// This host's deployment orders that are transferred to the domain, each sorted after its dependencies.
+    /// The deployment orders to transfer from this host to the domain. Each workload comes after the workloads that it depends on.
     private var orders: [PlacementOrder] = []
     /// The workloads that stay local to this host, because the domain already has workloads with the same names.
     private(set) var duplicates: [WorkloadName] = []
@@ -57,8 +57,8 @@ struct StandaloneToDomainMigration {
                 {
                     part.former = .earlier(subject, issuedAt: former.issuedAt)
                 }
-                // Drop any earlier entry for the same workload. If a workload already has a port relay, that relay would
-                // otherwise get two deployment orders.
+                // Drop any earlier entry for the same workload. A port relay, which opens another workload's published ports,
+                // could otherwise be planned twice: as an existing workload, and along with the workload that it serves.
                 planned.removeAll { $0.name == part.name }
                 planned.append(part)
             }
@@ -74,7 +74,8 @@ struct StandaloneToDomainMigration {
         return true
     }
 
-    /// Transfers to the domain the labels and the scheduling status (`duty`) that this host had while it was standalone.
+    /// Transfers to the domain the settings that this host had while it was standalone: its labels, and whether it is cordoned or
+    /// drained.
     private func transferLabelsAndSchedulingStatus() {
         guard let domain = draft.facts.domain, let status = draft.facts.own.view.hosts.first?.hostStatus,
             status.duty != .open || !status.labels.isEmpty,
@@ -101,7 +102,8 @@ struct StandaloneToDomainMigration {
                 fix: "remove the workload with mesh rm, and apply it again")
         }
         let workload = WorkloadToApply(spec: spec, configuration: configuration)
-        // Don't split a port relay off one of mesh's own workloads: an existing port relay publishes its ports itself.
+        // A user's workload may get a second workload, a port relay, that opens its published ports. Don't create one for mesh's
+        // own workloads, because an existing port relay opens its ports itself.
         let parts: [WorkloadToApply] =
             IdentityPattern.meshOwn.matches(spec.workload)
             ? [workload]

@@ -9,20 +9,20 @@ import Primitives
 import Workloads
 
 package struct PlannerInputFacts {
-    /// The facts about the deployment orders that apply to this host alone. In this scope, the host is treated as a domain of one host.
+    /// The state of the workloads that are deployed to this host alone. For these workloads, the host is treated as a one-host domain.
     package var own: DeploymentScopeFacts
-    /// The facts of the domain scope, or nil if this host doesn't participate in a domain.
+    /// The state of the workloads that are deployed to the whole domain, or nil if this host doesn't participate in a domain.
     package var domain: DeploymentScopeFacts?
-    /// Whether this host has invited other hosts or was invited, but doesn't participate in a domain yet.
+    /// Whether this host has sent or received an invitation, but doesn't yet take part in running a domain's workloads.
     package var couldJoin: Bool = false
     /// The workload names that this host's operator key may deploy, or nil if the host has no operator key.
     package var operatorNames: [IdentityPattern]?
-    /// The workload names that this host's invitation to the domain allows it to run. Nil if this host has the root key, or if it
-    /// knows of no workloads of other hosts.
+    /// The name patterns of the workloads that this host may run, as set by the invitation with which it joined. Nil if this host
+    /// has the domain's root key, or if this host knows of no workloads of other hosts.
     package var invitedNames: [IdentityPattern]?
     package var isRoot: Bool = false
-    /// Whether this host may run a gateway. False in two cases: a non-root user is using root's node, or the host's issuer may
-    /// not certify mesh's internal workloads.
+    /// Whether this host may run the gateway, the sidecar that opens published ports. False if a non-root user is using root's
+    /// node, or if the host may not issue certificates for mesh's internal workloads.
     package var mayRunGateway: Bool = true
     package var answers: [PlannerQuery: PlannerQueryResult] = [:]
     package var now: WallTime
@@ -43,7 +43,7 @@ package struct PlannerInputFacts {
         domain != nil && operatorNames?.contains { $0.matches(name) } == true
     }
 
-    /// The specs of all deployment orders. If a name exists in both scopes, the host scope takes precedence.
+    /// The specs of all deployed workloads. If a name is deployed both to this host alone and to the domain, this host's spec is used.
     var specs: [WorkloadSpec] {
         (domain?.orders ?? [:]).merging(own.orders) { $1 }.sorted { $0.key < $1.key }.compactMap(\.value.spec)
     }
@@ -55,9 +55,9 @@ package struct DeploymentScopeFacts {
     /// Each workload's deployment order. Orders without a workload spec are omitted.
     package let orders: [WorkloadName: PlacementOrder]
     @Boxed private(set) var placer: HostPlacer
-    /// Each workload's assignments (the instances that hosts report running) on live hosts.
+    /// For each workload, the instances that live hosts report as running.
     let assignments: [WorkloadName: [HostStatus.InstanceAssignment]]
-    /// The workloads that still run under a deployment order issued by a host that has been removed.
+    /// The workloads that still run although the host that deployed them has been removed from the domain.
     package let orphans: Set<WorkloadName>
 
     package init(

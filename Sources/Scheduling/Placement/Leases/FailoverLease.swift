@@ -20,41 +20,45 @@ import Primitives
 
 package struct FailoverLease: Sendable {
     package struct LeaseInputs: Sendable {
-        /// The lease's epoch and the host that should hold it, according to the deployment order that this host has.
+        /// The host that should hold the lease, and a counter that increases when the service's data gets a new host. Both come
+        /// from this host's copy of the deployment order.
         package var term: LeaseTerm
         /// Whether a program that depends on the lease is running on this host.
         package var isRunning = false
         /// The other hosts that are responding.
         package var living: Set<String> = []
-        /// The live hosts that could become voters, because they have stored the list of voters for the current lease term.
+        /// The live hosts that may be added to those that vote on the lease. Each has stored the current term's list of voting hosts.
         package var ready: Set<String> = []
         /// The hosts that an operator has declared powered off. Their votes are never needed.
         package var off: Set<String> = []
-        /// Hosts that may not run the service. At most one of them votes, to break a tie.
+        /// The hosts that may vote on the lease but may not run the service. At most one of them votes, to break a tie.
         package var witnesses: Set<String> = []
-        /// Whether the set of voters may be changed, which is false while the lease record can't be written to disk.
+        /// Whether hosts may be added to or removed from those that vote on the lease. False while the lease's state can't be
+        /// saved to disk.
         package var mayChangeVoters = true
 
         package init(term: LeaseTerm) { self.term = term }
     }
 
-    /// The lease's durable state. After a call changes it, it must be on disk before that call's messages are sent.
+    /// The lease's persistent state. If a method changes this state, the caller must save it to disk before sending the messages
+    /// that the method returns.
     package private(set) var record: DurableLeaseState
     private let host: String
     private let run: UInt64
     private var term = LeaseTerm.none
     private var termBegin: MonotonicTime
     private var steppedAt: MonotonicTime
-    /// When this host last granted the lease to the holder named in `record.promise`, or nil once that holder has released the lease.
+    /// When this host last voted to grant the lease to the host named in `record.promise`. Nil once that host has released the lease.
     private var grantedAt: MonotonicTime?
-    /// The time since which the lease holder counts as silent: the time of the holder's last regular request, or the time when
-    /// this host became able to receive requests.
+    /// The start of the period in which this host hasn't heard from the host with the lease. This is the time of that host's last
+    /// regular lease request, or the time when this host became able to receive requests.
     private var quietSince: MonotonicTime
-    /// For each voter, when this host sent the last lease request that the voter has granted. Cleared when the term or the voters
-    /// change.
+    /// For each voting host, the send time of the last lease request from this host that it granted. Cleared when the lease's
+    /// term or the set of voting hosts changes.
     private var grants: [String: MonotonicTime] = [:]
     private var requestsAt: MonotonicTime
-    /// The time by which this host's programs must have exited unless the lease is renewed, or nil if it holds no lease.
+    /// The time by which the service's programs on this host must have exited, unless the lease is renewed. Nil if this host
+    /// doesn't hold the lease.
     package private(set) var deadline: MonotonicTime?
 
     /// Restores a lease from its record. `run` must differ for each start of the host's runner.
@@ -62,7 +66,7 @@ package struct FailoverLease: Sendable {
         self.record = record
         self.host = host
         self.run = run
-        // Start all timers now, because the previous runner process may have granted the lease a moment ago.
+        // Start all timers now, because this host may have voted to grant the lease just before its runner restarted.
         termBegin = now
         steppedAt = now
         grantedAt = now
@@ -70,7 +74,7 @@ package struct FailoverLease: Sendable {
         requestsAt = now
     }
 
-    /// The time at which `runLeaseTimers` must be called next.
+    /// The time at which the lease's next timer expires. The caller must call `runLeaseTimers` then.
     package var nextDeadline: MonotonicTime {
         isDesignatedHolder ? requestsAt : steppedAt + Limits.leaseRenewalInterval
     }
@@ -88,14 +92,15 @@ package struct FailoverLease: Sendable {
     package mutating func runLeaseTimers(_ facts: LeaseInputs, at now: MonotonicTime) -> [LeaseMessage] {
         updateTerm(facts, at: now)
         var requests: [LeaseMessage] = []
-        // Loop, because another request can become due immediately: a sole voter grants its own request at once, and that grant
-        // may change the set of voters.
+        // Loop, because another request can become due immediately. If this host is the only one that votes, it grants its own
+        // request at once, and that grant may change the set of voting hosts.
         while isDesignatedHolder, requestsAt <= now {
             let isNew = now - termBegin < Limits.leaseWaitDuration * 2
             let request = LeaseMessage(
                 kind: deadline != nil || isNew ? .request : .lateRequest, sender: host, origin: record.origin,
                 term: term, voters: record.voters, run: run, time: now)
-            // Retry quickly at the start of a term, because a workload's move is waiting for the first lease.
+            // Retry quickly just after the lease was assigned to this host, because the workload can't move here until the first
+            // request is granted.
             let isUrgent = deadline == nil && now - termBegin < Limits.leaseRenewalInterval
             requestsAt = now + Limits.leaseRenewalInterval / (isUrgent ? 20 : deadline == nil ? 2 : 1)
             requests = [request]
@@ -118,8 +123,8 @@ package struct FailoverLease: Sendable {
         updateTerm(facts, at: now)
         switch message.kind {
         case .request, .lateRequest:
-            // The previous lease holder answers even if it isn't a voter. The answer releases the old lease, so the voters
-            // needn't wait for it to expire.
+            // The host that held the lease before answers even if it has no vote. That answer releases the old lease, so the
+            // voting hosts needn't wait for the lease to expire.
             guard message.voters.hosts.contains(host) || record.promise.holder == host else { return [] }
             var answer = message
             answer.kind = grantLeaseIfAllowed(for: message, facts, at: now) ? .grant : .refusal
@@ -143,8 +148,8 @@ package struct FailoverLease: Sendable {
     }
 
     private mutating func updateTerm(_ facts: LeaseInputs, at now: MonotonicTime) {
-        // If this host was suspended or can't reach a majority, it can't tell whether the lease holder is working. Start
-        // measuring the holder's silence again.
+        // If this host was suspended or can't reach a majority, it can't tell whether the host with the lease is working. Restart
+        // the timer that measures how long that host has been silent.
         let isDeaf = !record.voters.isQuorum(facts.living.union([host]), poweredOff: facts.off)
         if isDeaf || now - steppedAt > Limits.leaseRenewalInterval * 3 { quietSince = now }
         steppedAt = now
@@ -208,11 +213,13 @@ package struct FailoverLease: Sendable {
         requestsAt = now
     }
 
-    /// Returns the set of voters after the next single change towards three or five responsive voters. With fewer than three
-    /// hosts, the home host votes alone, because with two voters the absence of either would stop the service. The home host also
-    /// votes alone if all other live hosts are witnesses (hosts that may not run the service).
+    /// Returns the hosts that should vote on the lease next, after adding or removing at most one. The goal is three or five
+    /// responsive voting hosts.
     ///
-    /// - Parameter granting: the voters that granted the last lease request that reached a quorum.
+    /// With fewer than three hosts, the host that stores the service's data votes alone, because with two votes the absence of
+    /// either host would stop the service. That host also votes alone if none of the other live hosts may run the service.
+    ///
+    /// - Parameter granting: the hosts that granted the last lease request that reached a quorum.
     private func votersAfterNextMembershipChange(_ facts: LeaseInputs, grantingVoters granting: Set<String>)
         -> [String]
     {
@@ -232,16 +239,16 @@ package struct FailoverLease: Sendable {
         }
 
         let missing: String? = wanted.first { !present.contains($0) }
-        // Add a voter only if the voters in `granting` are also a majority of the enlarged set. Skip this check for a sole voter,
-        // which could never be a majority of two.
+        // Add a voting host only if the hosts that granted the last request would still be a majority afterwards. Skip this check
+        // if just one host votes, because one host can't be a majority of two.
         if let missing, present.count == 1 || grantingVotersAreMajority(present + [missing]) {
             return (present + [missing]).sorted()
         }
-        // Remove unresponsive voters first. Remove a responsive voter only once no wanted voter is left to add.
+        // Take the vote from unresponsive hosts first. A responsive host loses its vote only after all hosts in `wanted` were added.
         let removable: [String] = missing == nil ? runners + witnesses + silent : silent
         let surplus: String? = removable.last { present.contains($0) && !wanted.contains($0) }
-        // Remove no voter while `granting` still contains an unresponsive voter. This host may be cut off by a partition, and the
-        // removed voter could then confirm another host's takeover.
+        // Take away no vote while a host that granted the last request is unresponsive. This host may be cut off by a partition,
+        // and the host that lost its vote could then help another host to take over the service.
         guard let surplus, !silent.contains(where: granting.contains) else { return present }
         let remaining: [String] = present.filter { $0 != surplus }
         return grantingVotersAreMajority(remaining) ? remaining : present
@@ -249,17 +256,16 @@ package struct FailoverLease: Sendable {
 }
 
 extension LeaseVoters {
-    /// Returns the voters that an operator hasn't declared powered off. If all voters are declared powered off, returns only `holder`.
+    /// Returns the voting hosts, except those that an administrator has marked as powered off. If none is left, returns just `holder`.
     package func votersExcluding(poweredOff off: Set<String>, orElseHolder holder: String) -> [String] {
         let left = hosts.filter { !off.contains($0) }
         return left.isEmpty ? [holder] : left
     }
 
-    /// Returns the number of votes that a lease needs. This is a majority of all voters, capped at the number of voters that
-    /// aren't declared powered off.
+    /// Returns the number of votes that a lease needs. This is a majority of all voting hosts, but at most the number of voting
+    /// hosts that aren't marked as powered off.
     ///
-    /// A majority of only those remaining voters wouldn't be safe, because it could omit the only voter that knows of a later
-    /// lease term.
+    /// A majority of just the remaining hosts wouldn't be safe, because it could omit the only host that knows of a newer lease.
     func quorumSize(poweredOff off: Set<String>) -> Int {
         max(1, min(hosts.count / 2 + 1, hosts.count { !off.contains($0) }))
     }

@@ -5,7 +5,7 @@ import Workloads
 
 package struct JobRunRecord: Hashable, Sendable {
     package enum State: Hashable, Sendable {
-        /// The run may start on any host. This is the case if the run is to be retried, was interrupted by mesh, or follows a schedule.
+        /// Any host may start the job. This is the case if the job is to be retried, was interrupted by mesh, or runs on a schedule.
         case open
         /// The program is running, or was running when its host was lost.
         case begun
@@ -25,7 +25,7 @@ package struct JobRunRecord: Hashable, Sendable {
     package let state: State
     /// The number of failed attempts.
     package let failures: UInt32
-    /// The time at which the run's first attempt began. For a scheduled job, this is instead the last scheduled time that was acted on.
+    /// When the first attempt of this run began. For a job with a schedule, this is instead the latest due time that was handled.
     package let time: WallTime
 
     /// Returns whether this record replaces `other`. A finished record beats an unfinished one, because a finished state is

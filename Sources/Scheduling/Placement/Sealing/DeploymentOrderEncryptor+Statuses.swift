@@ -1,15 +1,15 @@
-// Encrypts the private parts of a host's status, because every host stores that status. A text is private if it may quote a
-// program's output or a password. Such a text is encrypted for the hosts that may read the deployment orders of the text's
-// workload.
+// Encrypts the private texts in a host's status, because all other hosts store that status too. A text is private if it may quote
+// a program's output or a password. A private text about a workload is encrypted for the hosts that may read that workload's
+// deployment orders.
 
 import Identity
 import Primitives
 
 extension DeploymentOrderEncryptor {
-    /// The status's CBOR key for the encrypted texts. The value has one encrypted list per workload, of the form `[ [the text's
-    /// number, text] ]`. Hosts that don't know the key ignore it.
+    /// The CBOR key under which a host status stores its encrypted texts. The value has one encrypted list per workload, of the
+    /// form `[ [the text's number, text] ]`. Hosts that don't know this key ignore it.
     private static let textsKey: UInt64 = 182
-    /// The maximum number of encrypted text lists that are decrypted in one status. Further lists stay encrypted.
+    /// A host status has one encrypted list of texts per workload. At most this many lists are decrypted, and the rest stay encrypted.
     private static let sealsMaximum = 256
     private static let placeholder = "the reason is sealed"
 
@@ -35,7 +35,7 @@ extension DeploymentOrderEncryptor {
         return fields.item.encoded()
     }
 
-    /// Decodes a host status, and decrypts the private texts that this host may read. Returns nil if the status is unreadable.
+    /// Decodes a host status, and decrypts those of its encrypted texts that this host may read. Returns nil if decoding fails.
     package func decodeSealedStatus(_ bytes: [UInt8]) -> HostStatus? {
         guard var status = try? HostStatus(canonical: bytes) else { return nil }
         var (texts, number): ([UInt64: String]?, UInt64) = (nil, 0)
@@ -66,7 +66,8 @@ extension DeploymentOrderEncryptor {
 }
 
 extension HostStatus {
-    /// Calls `change` with each private text of the status and the text's workload. The sequence of texts is the same on every host.
+    /// Calls `change` for each text in the status that may quote a program's output or a password, passing the workload that the
+    /// text is about. Every host visits the texts in the same order.
     fileprivate mutating func transformPrivateTexts(
         volumeOwner owner: (String) -> WorkloadName?, _ change: (WorkloadName?, inout String) -> Void
     ) {

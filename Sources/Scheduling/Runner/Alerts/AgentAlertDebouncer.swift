@@ -16,9 +16,9 @@ struct AgentAlertDebouncer {
         }
     }
 
-    /// Returns the reported problems that are already known or have lasted long enough.
+    /// Returns the reported problems that should raise an alert: those that already have one, and those that have lasted long enough.
     ///
-    /// - Parameter known: the problems raised so far, which survive a restart of the runner.
+    /// - Parameter known: the problems that already have an alert. This list survives a restart of the runner.
     mutating func conditionsToRaise(
         reported: [AlertCondition], alreadyRaised known: [AlertCondition], at now: MonotonicTime
     ) -> [AlertCondition] {

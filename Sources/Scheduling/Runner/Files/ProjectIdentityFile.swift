@@ -3,8 +3,8 @@ import SystemIO
 import Workloads
 
 extension ComposeProjectIdentity {
-    /// Saves to a file which compose project owns the namespace. Once the project is taken down, the file is the only record of
-    /// the owner on a host other than the one that applied the project.
+    /// Writes a file that says which compose project owns the namespace. After the project is taken down, this file is the only
+    /// record of the owner, except on the host that applied the project.
     func saveAsNamespaceOwnerIfChanged(_ paths: MeshPaths) {
         let file: String = paths.projectIdentityFile(namespace)
         let saved: ComposeProjectIdentity? = FileBytes.read(file).flatMap {

@@ -19,18 +19,18 @@ import Workloads
 struct DomainStoreState {
     fileprivate static let statusPrefix = "sheet:"
     static let beatKey = "beat"
-    /// The key of a routing message, which names this host and the recipients of the message that follows; see
-    /// `PublishedMessageRoutes`. A `DomainStoreRelayProgram` also sends this key, to announce that it supports routing.
+    /// The key of a message that names the sender and the recipients of the next message; see `PublishedMessageRoutes`. The
+    /// program that connects the runner to the shared store also sends this key, to announce that it supports such messages.
     static let routeKey = "route"
 
-    /// The CBOR tag of a message that tells a host the latest start time that the sender knows for that host's runner.
+    /// The CBOR tag of a message in which one host tells another: "this is the latest start time that I know for your runner".
     fileprivate static let laterRunTag: CBOR = .unsigned(81)
 
     /// Returns whether values under this key are published as messages instead of being stored.
     static func isTransientMessageKey(_ key: String) -> Bool { key == beatKey || key == routeKey }
 
-    /// The time from which this host counts as in sync with the shared store; nil until the whole store has been read. The time
-    /// is shortly after that read, so that the store's replicas have a moment to connect.
+    /// The time from which this host counts as in sync with the shared store; nil until the whole store has been read. This time
+    /// is set shortly after the end of the read, to give the store's replicas a moment to connect to each other.
     fileprivate(set) var syncedAt: MonotonicTime?
     /// The last status of each other host, including hosts that were removed from the domain.
     fileprivate(set) var statuses: [String: HostStatus] = [:]
@@ -39,7 +39,7 @@ struct DomainStoreState {
     fileprivate var hasRoutes = false
     /// The alert report that this host sent in its last heartbeat.
     fileprivate var sentReport: HostAlertReport?
-    /// When the next status may be written.
+    /// The earliest time at which this host may write its status to the shared store again.
     fileprivate(set) var nextPublishAt = MonotonicTime(nanoseconds: 0)
     fileprivate(set) var otherHostHeardAt: MonotonicTime?
     fileprivate var shown: HostStatus?
@@ -47,7 +47,7 @@ struct DomainStoreState {
     fileprivate var missing: Set<String> = []
     fileprivate var updates: [(key: String, value: [UInt8])] = []
 
-    /// The latest heartbeat and the routing message that lists its recipients. Both are held here until they are sent.
+    /// This host's latest heartbeat, and the message that lists the hosts that should receive it. Both wait here until they are sent.
     fileprivate var heartbeat: [(key: String, value: [UInt8])] = []
 
     /// Queues a write. A newer value replaces a pending one, so that the queue is bounded by the number of keys.
@@ -71,7 +71,7 @@ struct DomainStoreState {
         updates.append((DomainStoreState.beatKey, message))
     }
 
-    /// Dequeues the pending writes whose keys `isDue` selects, followed by the heartbeat.
+    /// Removes and returns the queued writes whose keys satisfy `isDue`. The queued heartbeat, if any, is removed and returned last.
     mutating func takePendingWrites(where isDue: (String) -> Bool) -> [(key: String, value: [UInt8])] {
         defer {
             updates.removeAll { isDue($0.key) }
@@ -150,8 +150,8 @@ extension PlacementContext {
             placer.recordHostStatus(status, at: now)
             runs.ledger.mergeRecords(from: status)
             if status.host == host {
-                // Publish this host's status again. The status in the store was written by an earlier runner, or by another
-                // machine with the same host name.
+                // The store has a status for this host that this runner didn't write. An earlier runner wrote it, or another
+                // machine with the same host name. Publish this runner's status again.
                 store?.shown = nil
             } else {
                 store?.statuses[status.host] = status
@@ -196,9 +196,10 @@ extension PlacementContext {
         if host != self.host { store?.otherHostHeardAt = now }
     }
 
-    /// Handles another host's report that it knows a later start time for this host's runner. This host advances its own start
-    /// time past the reported time. A report that equals the current start time is ignored, because such a report answers a late
-    /// heartbeat of the previous runner.
+    /// Handles a report that another host knows a later start time for this host's runner than the current one. This host then
+    /// advances its start time past the reported time.
+    ///
+    /// A report of exactly the current start time is ignored, because it answers a delayed heartbeat from the previous runner.
     private func handleLaterRunnerStartTimeReport(_ fields: CBORFields) {
         guard fields[1]?.asText == host, let later = fields[2]?.asCounter, later > placer.hostStatus.begun
         else { return }
@@ -240,8 +241,8 @@ extension PlacementContext {
         guard nextPublishAt <= now || hasOrder else { return }
         store?.shown = placer.hostStatus
         store?.nextPublishAt = now + placer.minimumStatusInterval
-        // Queue this host's status ahead of any deployment order. A host that receives the order then already knows which host
-        // runs, or has reserved, the order's instances.
+        // Queue this host's status ahead of any deployment order. When another host receives an order, it then already knows
+        // where the workload's instances are running or reserved.
         let (key, status) = (DomainStoreState.statusPrefix + host, sealedStatus)
         store?.updates.removeAll { $0.key == key }
         store?.updates.insert((key, status), at: 0)
@@ -250,8 +251,9 @@ extension PlacementContext {
 
 extension Limits {
     static let waitingMessagesMaximum = 64
-    /// How long the runner waits for its store relay to read updates that exceed the socket's buffer.
+    /// How long the runner waits when its socket to the shared store's program is full, for that program to read the pending writes.
     static let relayWaitMilliseconds = 3_000
-    /// How long a newly started store replica gets to find its peers before its content is treated as complete.
+    /// How long a newly started replica of the shared store has to find the other replicas. After this time, the replica's data
+    /// is treated as complete.
     static let meetingDuration = MonotonicTime.Duration.seconds(1)
 }

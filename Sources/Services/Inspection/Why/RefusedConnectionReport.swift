@@ -16,16 +16,17 @@ package struct RefusedConnectionReport {
     package var count = 1
     /// The callee's configuration, if the callee runs on this host or is managed by the domain.
     @Boxed package var callee: WorkloadConfiguration?
-    /// Whether the callee is managed through a deployment order, and so isn't started manually.
+    /// Whether the destination workload was deployed with `mesh apply`, and so isn't started manually.
     var isCalleeManaged = false
-    /// Whether the sidecars determined the refusal in advance from a `calls` entry, without any program attempting the connection.
+    /// Whether no program has attempted the connection. The sidecars found the refusal in advance, by checking a `calls` entry in
+    /// the config.
     var isForeseen = false
     /// The host that reported the refusal, or nil for the local host.
     var host: String?
 
     var isOutbound: Bool { record.json["direction"].text == "outbound" }
 
-    /// The fields that both ends' records have in common.
+    /// The source, destination, port and rule. These fields are the same whichever end of the connection logged the refusal.
     var deduplicationKey: [String] {
         ["src", "dst"].map { record.json[$0]["identity"].text ?? "" }
             + [record.json["port"].integer.map(String.init) ?? "", rule]
@@ -47,8 +48,8 @@ package struct RefusedConnectionReport {
 
     package var rule: String {
         let rule = record.json["rule"].text ?? ""
-        // Report the rule only if it refused the flow. A rule that allowed the flow doesn't explain the failure, so report the
-        // failure's reason instead.
+        // Return the access rule only if it refused the connection. A rule that allowed the connection doesn't explain the
+        // failure, so return the logged reason instead.
         guard record.verdict == "allow" || rule.isEmpty else { return rule }
         return switch record.json["reason"].text ?? "" {
         case "workload-refused": RefusalAdvice.down

@@ -1,5 +1,5 @@
-// Schedules a `SiteAgent`'s record exchanges with each other host: when that host starts, after each local change, before
-// ordering a certificate, and hourly.
+// Schedules when this host exchanges its shared data about HTTPS sites with each other host: when the other host starts, after
+// each local change, before ordering a certificate, and hourly.
 
 import CLinuxShims
 import Glibc
@@ -68,12 +68,12 @@ struct SiteCredentialSyncScheduler {
     private static let timeoutMilliseconds = 12_000
 
     private var peers: [String: PeerExchangeState] = [:]
-    /// When a new round of exchanges was last requested. A host whose last exchange began before this time is due for another exchange.
+    /// When this host was last asked to sync with all other hosts. A host whose last sync began before this time is due for another.
     private var dueSince = 0
 
     var isBusy: Bool { peers.values.contains { $0.job != nil } }
 
-    /// The statuses of the reachable hosts whose last exchange succeeded.
+    /// The statuses of the reachable hosts whose last sync of HTTPS site data with this host succeeded.
     var peerStatuses: [String: SiteStatus.PeerStatus] {
         peers.filter { $1.begun != nil && $1.failures == 0 && $1.exchangedAt != nil }.mapValues(\.status)
     }
@@ -84,8 +84,8 @@ struct SiteCredentialSyncScheduler {
         }
     }
 
-    /// Returns whether this host has exchanged site records with every other host since `time`. Hosts that are unreachable,
-    /// failing or too slow are ignored.
+    /// Returns whether this host has synced its data about HTTPS sites with every other host since `time`. Hosts that are
+    /// unreachable, failing or too slow are ignored.
     func haveAllResponsiveHostsSynced(since time: Int? = nil, at now: Int) -> Bool {
         peers.values.allSatisfy { peer in
             peer.begun == nil || peer.failures > 0 || peer.exchangedAt.map { $0 >= time ?? dueSince } == true
@@ -95,7 +95,7 @@ struct SiteCredentialSyncScheduler {
 
     mutating func scheduleExchanges(at now: Int) { dueSince = now }
 
-    /// Updates the peer list, and resets the state of hosts that restarted or became unreachable.
+    /// Updates the list of hosts to sync with. Forgets the past syncs with hosts that have restarted or become unreachable.
     ///
     /// - Parameter living: the statuses of the other reachable hosts.
     mutating func updatePeers(reachableHosts living: [HostStatus]) {

@@ -1,8 +1,8 @@
-// Implements `mesh volume accept VOLUME --on HOST`, which resolves a `SplitHomeVolume` (a volume with several home hosts) in
-// favor of HOST's data.
+// Implements `mesh volume accept VOLUME --on HOST`. When several hosts each store their own version of a volume
+// (`SplitHomeVolume`), this command chooses HOST's data.
 //
-// The services' deployment orders get a later epoch. Each of the other home hosts then sets its volume aside, as any former home
-// host does.
+// The services' deployment orders get a higher `epoch`, which marks HOST's data as the newest. Each of the other hosts then keeps
+// its version under another name, as any host does when a volume moves away from it.
 
 import AgentLogic
 import HostClient
@@ -21,8 +21,8 @@ package enum VolumeSplitResolution {
         let group: VolumeGroup = try groupOfServicesSharingVolumes(split, hosts)
         try validateChosenHost(group, of: split, on: host, hosts)
         try group.setHomeHost(host, hosts)
-        // The chosen host may block its volumes because of a copy that came from a home host that the user has just rejected.
-        // Wait to see whether the volumes get blocked.
+        // The chosen host may refuse to start services on its volumes, because of a copy that came from one of the hosts whose
+        // data the user has just rejected. Wait to see whether that happens.
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeoutMilliseconds
         try hosts.runner.wait(deadline: deadline) { () throws(CommandError) in
             let details: HostStatus.Details? = try hosts.fetchDomainVolumeView().status(of: host)?.details
@@ -35,7 +35,8 @@ package enum VolumeSplitResolution {
         }
     }
 
-    /// Returns all services that are connected to the conflicting volume through shared volumes, regardless of their home hosts.
+    /// Returns the services that use the conflicting volume, and all services that share volumes with those, directly or
+    /// indirectly. Services are included whichever host stores their data.
     package static func groupOfServicesSharingVolumes(_ split: SplitHomeVolume, _ hosts: DomainHosts)
         throws(CommandError)
         -> VolumeGroup

@@ -53,8 +53,8 @@ enum ProxyErrorResponse {
         }
     }
 
-    /// The failure to record for this response. Nil for a refusal by the rules, which is recorded separately, or if the program
-    /// has disconnected.
+    /// The failure to log for this response. Nil if the access rules refused the request, because such refusals are logged
+    /// separately. Also nil if the program has disconnected.
     var failure: RequestRefusalReason? {
         switch self {
         case .refused, .unavailable: nil

@@ -28,9 +28,10 @@ struct UserAndFunctionCatalog {
 
     /// The values of the entries, indexed by the key that they have in mutations.
     fileprivate(set) var entries: [ByteString: ByteString] = [:]
-    /// Keys of entries that the server hasn't read since they changed.
+    /// The keys of the users and function libraries that have changed, and that the server hasn't reloaded yet.
     var changed: Set<ByteString> = []
-    /// Whether all changes to the store are totally ordered. If so, recording a catalog entry again can't undo a concurrent change.
+    /// Whether all replicas apply all changes in the same order. If so, a user or function library can be written again without
+    /// undoing another replica's concurrent change.
     var isOrdered = false
 
     static func entryKey(kind: Kind, name: ByteString) -> ByteString {

@@ -6,10 +6,10 @@
 import Primitives
 
 struct ChangeSummaryCompatibility {
-    /// The replicas whose last hello announced that they can decode change summaries.
+    /// The replicas that can decode log entries that only summarize a large change, according to each replica's last hello message.
     var readers: Set<RaftNodeID> = []
-    /// `last` is the index of the last log entry with a change summary. `saved` is the index of the last entry in the newest
-    /// snapshot since startup.
+    /// `last` is the index of the last log entry that only summarizes a large change. `saved` is the index of the last entry in
+    /// the newest snapshot since startup.
     var last: UInt64 = 0
     var saved: UInt64 = 0
     var isSaving = false
@@ -23,7 +23,7 @@ extension StrongReplica {
         return core.members.allMembers.allSatisfy { $0 == core.id || summaries.readers.contains($0) }
     }
 
-    /// If `mutations` include a large change, records `index` as the last log entry with a change summary.
+    /// If `mutations` include a large change, remembers `index` as the last log entry that holds a summary of such a change.
     mutating func recordIndexIfLargeChange(in mutations: [Mutation], at index: UInt64) {
         for case .large in mutations {
             summaries.last = index
@@ -31,8 +31,9 @@ extension StrongReplica {
         }
     }
 
-    /// Returns whether a message must be withheld because its receiver may be unable to decode the entries. If so, requests a
-    /// snapshot or compacts the log past those entries, so that the receiver is sent the snapshot instead.
+    /// Returns whether to withhold a Raft message, because the receiver may be unable to decode log entries that summarize a
+    /// large change. In that case the receiver must get a snapshot instead, so this method requests a snapshot or compacts the
+    /// log past those entries.
     mutating func withholdIfPeerLacksSummarySupport(_ message: RaftMessage, to node: RaftNodeID) -> Bool {
         guard case .appendEntries(let append) = message.body, !append.entries.isEmpty,
             append.previous.index < summaries.last, !summaries.readers.contains(node),

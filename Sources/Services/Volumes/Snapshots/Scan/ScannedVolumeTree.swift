@@ -33,12 +33,12 @@ final class ScannedVolumeTree {
     /// Whether the next `save` writes the `stamps` file, which holds the change times. An outdated `stamps` file is harmless as
     /// long as every write to a file in a volume updates that file's change time.
     var areStampsDue = false
-    /// The nodes from which a directory entry was removed, and which may now be unreferenced.
+    /// The inodes that have lost a directory entry, and so may have no name left.
     private var unnamed: Set<UInt64> = []
     /// The removed nodes (inodes) whose content files may still be in the snapshot store. `save` deletes those files.
     private var removed: Set<UInt64> = []
     private var isSaved = true
-    /// The hash of the stamps as last saved, or nil if there is no stamps file.
+    /// The hash of the files' change times as last saved to the `stamps` file, or nil if that file doesn't exist.
     private var savedStamps: Int?
 
     private var stampsFile: String { index.directory + "/stamps" }

@@ -8,14 +8,14 @@ enum SnapshotWorkerMessage: Equatable {
         case same, changed, late
     }
 
-    /// Opens a session. The worker exits if it was started for different volume roots.
+    /// Starts scanning these volumes. The worker process exits if it was started for different volume root directories.
     case begin([SnapshotSourceVolume])
     case pass(SnapshotScan.PassOptions)
     case save
     case read(node: UInt64, blocks: [UInt64])
 
-    /// The response to `begin`, `pass` and `save`. The labeled values are the `isWatching`, `obstacle` and `overrunError`
-    /// properties of `SnapshotScan`.
+    /// The worker's reply to `begin`, `pass` and `save`. The labeled values say whether the next pass relies on directory
+    /// watches, why watches can't be used, and whether pausing the programs would take too long. See `SnapshotScan`.
     case state(ScanPassOutcome, isWatching: Bool, obstacle: CommandError?, overrun: CommandError?)
     case blocks([[UInt8]])
     case failure(CommandError)

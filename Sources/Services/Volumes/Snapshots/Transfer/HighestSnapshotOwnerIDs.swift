@@ -30,7 +30,8 @@ struct HighestSnapshotOwnerIDs: Equatable {
         try index.forEachNode { _, named in raiseToCoverOwners(of: named.node) }
     }
 
-    /// Loads the cached upper bound from the store, or computes it from `index` if there is none.
+    /// Reads the cached upper bound of the user and group ids from the file `owners` in `directory`. If there is no valid cache,
+    /// computes the highest ids from `index`.
     init(cachedIn directory: String, of index: PagedIndex) throws {
         let ids: [UInt32] = (FileBytes.readText(directory + "/owners") ?? "").split(separator: ":").compactMap
         {

@@ -11,13 +11,14 @@ package enum DeltaApplicationError: Error, Equatable, Sendable {
     case tooManyReplicas(ReplicaID)
     /// Another replica is using this replica's id: there are changes under this id that this replica didn't make.
     case impostor(ReplicaID)
-    /// The replica has left, and must rejoin with a new epoch (restart counter) in its `ReplicaID`.
+    /// This store accepts no more changes under that `ReplicaID`, for example because the replica has left. The replica must
+    /// rejoin with a higher restart counter (`epoch`) in its ID.
     case sealed(ReplicaID)
-    /// The replica is rejected under every epoch of its `ReplicaID`. Either the replica was removed permanently, or its state may
-    /// predate the removal of other replicas whose ids this store has since dropped.
+    /// The replica is rejected even if it rejoins with a higher restart counter (`epoch`). Either the replica was removed
+    /// permanently, or its data may be too old: from before the removal of other replicas whose ids this store has since dropped.
     case gone(ReplicaID)
-    /// The replica that created the delta disagrees with this store about which change was a departed replica's last. A state
-    /// transfer resolves the disagreement.
+    /// A replica has left, and this store and the delta's author disagree about which change was that replica's last.
+    /// Transferring the whole state resolves the disagreement.
     case disputedEnd(ReplicaID)
 }
 
@@ -71,13 +72,13 @@ extension ReplicatedStore {
         return mutations
     }
 
-    /// Returns the index of the delta's origin, registering it if needed. Returns nil if the origin was forgotten, which means
-    /// that all its changes have been seen.
+    /// Returns the index of the replica that wrote the delta, and registers that replica if it is new. Returns nil if this store
+    /// has seen all of the replica's changes and has dropped its id.
     private mutating func findOrRegisterOriginReplica(of delta: Delta) throws(DeltaApplicationError) -> Int? {
         if hasRetiredAndDroppedReplica(delta.origin) { return nil }
         if let position = replicas.position(of: delta.origin) { return position }
-        // Once this store has forgotten (dropped the id of) any replica, an unknown replica must appear in a digest before its
-        // deltas are accepted.
+        // Once this store has dropped the id of any departed replica, an unknown id could be a dropped one. Accept deltas from an
+        // unknown replica only after it has appeared in a digest, the summary of seen changes that replicas exchange.
         if !isRestoring, horizon.raw > 0 { throw .sealed(delta.origin) }
         guard let position = registerReplica(delta.origin) else {
             statistics.refused += 1
@@ -86,7 +87,7 @@ extension ReplicatedStore {
         return position
     }
 
-    /// Whether more changes of this replica may still arrive.
+    /// Returns whether more changes may still arrive from the replica at `index`.
     private func mayReceiveMoreChanges(fromReplicaAt index: Int) -> Bool {
         switch standings[index] {
         case .live, .left: true
@@ -94,14 +95,15 @@ extension ReplicatedStore {
         }
     }
 
-    /// Returns whether all of the delta's dependencies have been applied.
+    /// Returns whether this store has applied all the changes that the delta depends on.
     private func areDependenciesMet(_ delta: Delta, _ origin: Int) -> Bool {
         guard delta.from <= seen[origin] + 1 || mutant == .ignoresDependencies else { return false }
         if mutant == .ignoresDependencies { return true }
         return delta.dependencies.entries.allSatisfy { entry in
             guard let position = replicas.position(of: entry.replica) else {
-                // A dependency on an unknown replica is met if that replica is sealed (has made its final change) or forgotten.
-                // In both cases, this store has seen the replica's last change, and has since dropped the replica's id.
+                // The dependency names a replica that this store doesn't know. The dependency is met if the delta says that the
+                // replica has made its final change, or if this store remembers dropping the replica's id. In both cases, this
+                // store saw the replica's last change before it dropped the id.
                 return delta.sealed.contains(entry.replica) || hasRetiredAndDroppedReplica(entry.replica)
             }
             if standings[position].isRetired { return true }
@@ -114,7 +116,7 @@ extension ReplicatedStore {
             replicas.position(of: delta.origin).map { areDependenciesMet(delta, $0) } ?? false
         }) {
             let (delta, bytes) = early.remove(index)
-            // Check the delta again, because its origin replica may have been sealed (closed to further changes) while the delta
+            // Check the delta again, because the replica that wrote it may have been closed to further changes while the delta
             // was buffered.
             guard let origin = replicas.position(of: delta.origin),
                 mayReceiveMoreChanges(fromReplicaAt: origin),

@@ -1,9 +1,10 @@
-// Merges another replica's whole state into the store. The data of both sides is kept, except what one side has seen and removed.
+// Merges another replica's whole state into this store. Data from either replica is kept, unless the other of the two has seen
+// that data and removed it.
 
 import Primitives
 
 extension ReplicatedStore {
-    /// Merges a complete import and its version vector in one step.
+    /// Merges the whole state received from another replica, including its version vector, in one step.
     ///
     /// - Returns: the mutations that bring the keyspace up to date.
     package mutating func mergeImportedState(_ state: StateStreamDecoder, at now: Now)
@@ -13,7 +14,8 @@ extension ReplicatedStore {
         try mergeImportedState(state, unchanged: nil, at: now).mutations
     }
 
-    /// Merges a peer's completely received state. Also returns the values that were kept although other replicas may have deleted them.
+    /// Merges a peer's state, which must have been received completely. Returns the resulting mutations, and the values that were
+    /// kept although other replicas may have deleted them.
     ///
     /// - Parameter held: the part of the peer's state that wasn't transferred, because this store already had it.
     mutating func mergeImportedState(
@@ -34,12 +36,13 @@ extension ReplicatedStore {
         return (mutations, doubtful)
     }
 
-    /// Restores a store from this replica's snapshot, which may be from an earlier epoch of its `ReplicaID`.
+    /// Restores a store from this replica's snapshot. The snapshot may have been written under a lower restart counter
+    /// (`ReplicaID.epoch`).
     ///
     /// The caller must then apply the deltas that follow the snapshot in the durable log, including this replica's own deltas,
     /// and finally call `finishRestoring`.
     ///
-    /// - Parameter replica: the replica's id. The id has a new epoch unless it is certain that no change was lost.
+    /// - Parameter replica: the replica's id. The id has a new restart counter unless it is certain that no change was lost.
     init(replica: ReplicaID, hash: SeededHash, restoring state: StateStreamDecoder)
         throws(DeltaApplicationError)
     {
@@ -55,12 +58,12 @@ extension ReplicatedStore {
         birth = head.birth
     }
 
-    /// Finishes restoring, after the durable log has been replayed to its end.
+    /// Finishes restoring the store from disk. Call this after all deltas in the on-disk log have been applied.
     package mutating func finishRestoring() {
         isRestoring = false
         joined = []
-        // Include the counters of all replicas, even retired replicas, in the next delta. Peers can't know whether this replica's
-        // disk has lost some of the changes of those replicas.
+        // Make the next delta state how many changes this store has seen of every other replica, even of departed ones. Peers
+        // can't otherwise know whether this replica's disk has lost some of those changes.
         advancedReplicas = seen.indices.dropFirst().filter { seen[$0] > 0 }
     }
 
@@ -101,7 +104,7 @@ extension ReplicatedStore {
         return mutations
     }
 
-    /// Merges the keys that aren't in the import: those that both sides already had (`held`), and those that the peer lacks.
+    /// Merges the keys that the peer didn't send. Either both replicas already had such a key (`held`), or the peer lacks it.
     private mutating func mergeKeysAbsentFromImport(
         _ came: Set<ByteString>, _ held: KeysIdenticalAtPeer?, _ merge: KeyStateMerger,
         _ mutations: inout [Mutation]
@@ -125,7 +128,8 @@ extension ReplicatedStore {
     private mutating func advanceVersionVector(to theirs: [UInt64]) {
         for (index, counter) in theirs.enumerated() where seen[index] < counter {
             seen[index] = counter
-            // Drop the logged deltas of the replica at `index`, because the log would have a gap where the skipped deltas belong.
+            // This replica's counter has just jumped past deltas that the log doesn't have. Drop the replica's logged deltas, so
+            // that the log has no gap.
             log.dropRecords(ofOrigin: index, upTo: .max)
             if index != 0, !advancedReplicas.contains(index) { advancedReplicas.append(index) }
         }
@@ -215,7 +219,8 @@ struct KeyStateMerger {
                 parts.sums.append(sum)
             }
         }
-        // Drop this replica's own increment sums that are fully removed, because this replica will begin a new sum anyway.
+        // Drop the running totals of this replica's own increments if they are fully removed. This replica will begin a new total
+        // anyway.
         parts.sums.removeAll { $0.isFullyRemoved && $0.start.replica == 0 }
         let cell = CRDTCell(parts)
         return cell.isEmpty ? nil : cell
@@ -271,7 +276,7 @@ struct KeyStateMerger {
     }
 }
 
-// MARK: - Translating dots from another replica table
+// MARK: - Translating change IDs that use another store's replica indexes
 
 extension CRDTKeyEntry.Contents {
     fileprivate func translatingDots(_ name: (CompactChangeID) -> CompactChangeID) -> CRDTKeyEntry.Contents {

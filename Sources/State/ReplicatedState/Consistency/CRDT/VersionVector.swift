@@ -1,9 +1,10 @@
-// Replica IDs, dots and version vectors, which identify changes and track which were seen.
+// The types that identify replicas and their changes, and the version vectors that track which changes were seen.
 
 import Primitives
 
-/// Identifies a replica between two unclean starts. The ID consists of a hash of the replica's identity and data directory, and
-/// an epoch, which is incremented whenever the replica may have lost the highest counter that it issued.
+/// Identifies a replica until its next unclean start. The ID consists of a hash of the replica's identity and data directory, and
+/// a restart counter (`epoch`). The restart counter is incremented whenever the replica may have lost the number of its latest
+/// change.
 package struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertible {
     package let hash: UInt64
     package let epoch: UInt32
@@ -13,7 +14,7 @@ package struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertibl
         self.epoch = epoch
     }
 
-    /// Creates the ID of an instance's replica from a 64-bit hash of `bytes`, which must identify the instance's slot permanently.
+    /// Creates a replica's ID from a 64-bit hash of `bytes`. The bytes must identify the replica permanently, across restarts.
     package init(naming bytes: [UInt8], epoch: UInt32) {
         var hash = StableHash()
         hash.combine(bytes)
@@ -24,7 +25,7 @@ package struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertibl
         left.hash != right.hash ? left.hash < right.hash : left.epoch < right.epoch
     }
 
-    /// Returns whether `other` is the same replica in a later epoch, that is, after an unclean start.
+    /// Returns whether `other` is the same replica with a higher restart counter, as after an unclean start.
     func isEarlierEpoch(of other: ReplicaID) -> Bool { hash == other.hash && epoch < other.epoch }
 
     package var description: String {

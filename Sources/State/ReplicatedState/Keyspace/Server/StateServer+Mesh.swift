@@ -3,7 +3,8 @@
 /// A replica as reported by CRDT.REPLICAS.
 package struct ReplicaDescription: Sendable {
     package var name: String
-    /// The replica's lifecycle status: `own`, `live`, `left`, `sealed` or `retired`; see ReplicatedStore+Seal.swift.
+    /// The replica's status: `own` (this replica), `live`, `left`, `sealed` (its last change is agreed) or `retired` (all live
+    /// replicas know that). See ReplicatedStore+Seal.swift.
     package var standing: String
     package var isConnected: Bool
     /// The number of that replica's changes that have been received here.
@@ -41,8 +42,8 @@ extension StateServer {
         }
     }
 
-    /// Implements CRDT.FORGET, which removes all epochs of a replica. The argument is its name from CRDT.REPLICAS, with or
-    /// without the epoch.
+    /// Implements CRDT.FORGET, which removes a replica under all the IDs that it has had across restarts. The argument is the
+    /// replica's name from CRDT.REPLICAS, with or without the restart counter after the dot.
     mutating func forgetReplica() throws(RedisError) {
         guard let forget = hooks.forget else { throw noReplicasError }
         let word = keyspace.arguments[1].text
