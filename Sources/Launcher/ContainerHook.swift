@@ -16,7 +16,8 @@ struct ContainerHook {
 
     func run() throws(LaunchFailure) -> Never {
         let parent: String = MeshDirectorySetup.paths(for: UnixAccount.current()).instancesDirectory
-        // A restarted container may still have the directory of its previous launch.
+        // Select the directories whose launch file is locked, because a restarted container may still have the directory of its
+        // previous launch.
         let running: [String] = FileBytes.entryNames(inDirectory: parent).map { parent + "/" + $0 }.filter {
             FileBytes.isLocked($0 + "/" + InstanceDirectory.launchName)
         }

@@ -89,8 +89,8 @@ struct Reload: Command {
 
     private func configuration(for instance: Instance) throws -> WorkloadConfiguration {
         let path = try file ?? Reload.configFilePath(of: instance)
-        // Refuse to reload a workload that `mesh apply` manages, unless the argument is the path of its config file. `mesh apply`
-        // itself reloads by that path, after updating the runner's copy of the file.
+        // Refuse to reload a workload that `mesh apply` manages, unless the workload is given by the path of its config file.
+        // That exception is for `mesh apply` itself, which updates the runner's copy of the file and then reloads by path.
         if !workload.hasPrefix("/"), path.hasPrefix(options.directories.paths.managedDirectory + "/") {
             let name = try WorkloadName(argument: instance.workload)
             throw CommandError(
@@ -100,8 +100,8 @@ struct Reload: Command {
             )
         }
         let compiled = try ConfigurationSource.compile(path, domain.trustDomain)
-        // A file given with `--config` must name this workload. The workload's original config file may have another name in it,
-        // because `--name` may have renamed the workload.
+        // A file given with `--config` must name this workload. The workload's original config file is exempt, because `--name`
+        // may have overridden the name in that file.
         guard file == nil || compiled.configuration.workload.description == instance.workload else {
             throw CommandError(
                 "\(path) is the configuration of \(compiled.configuration.workload), not of \(instance.workload)",

@@ -41,10 +41,10 @@ extension PeerLink: LoopIterationEndHandler {
         return false
     }
 
-    /// Sends one of the workload's datagrams, or queues it until the output has room. If the queue is full, its oldest datagram
-    /// is dropped.
+    /// Sends one of the workload's datagrams, or queues it until the output has room. A full queue drops its oldest datagram.
     ///
-    /// - Parameter port: the callee's port, if it differs from the one originally addressed; nil until such a port is known.
+    /// - Parameter port: the port that the called workload uses, if it differs from the port that the caller first addressed. Nil
+    ///   until such a port is known.
     package func writeDatagram(_ bytes: ByteBuffer, on id: StreamID, port: UInt16? = nil) {
         guard let stream = streams[id] else { return }
         guard waiting.isEmpty || !stream.datagrams.isEmpty, !isBackedUp, stream.datagrams.isEmpty else {

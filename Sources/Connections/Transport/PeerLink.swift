@@ -41,9 +41,9 @@ package protocol PeerLinkDelegate: AnyObject {
     func linkDidReauthenticate(_ link: PeerLink, _ peer: SessionPeer)
     /// Called when the peer opens a stream for a new flow. The stream's bytes are buffered until `attachStream` is called.
     func link(_ link: PeerLink, opened stream: StreamID, _ open: FlowOpenRequest)
-    /// Called for the control frames that the link doesn't handle itself. A `reset` is reported before the stream's
-    /// `LocalStreamHandler` is notified. A `reset` is also reported when this side closes a stream because its permit is stale or
-    /// a limit is reached.
+    /// Called for the control frames that `PeerLink` doesn't handle itself. A `reset` is reported before the stream's
+    /// `LocalStreamHandler` is notified. A `reset` is also reported when this side closes a stream because the stream's
+    /// authorization is stale or a limit is reached.
     func link(_ link: PeerLink, received frame: ControlFrame)
     /// Called once, as the final callback, when the link has closed or couldn't be established. All streams have been reset by
     /// then. Never called from inside a call to the link.
@@ -62,11 +62,13 @@ package protocol LocalStreamHandler: AnyObject {
     /// implementation that flushes in `receive`.
     func flushReceivedPayload()
     func receiveDatagram(_ bytes: ByteBuffer)
-    /// Sets the port of the callee's workload that subsequent datagrams come from or go to. Optional for streams without datagrams.
+    /// Sets the called workload's port, which later datagrams come from or go to. A handler for streams without datagrams needn't
+    /// implement this method.
     func setDatagramPort(_ port: UInt16)
     /// Receives the connected socket of the calling workload, and takes ownership of it. The default implementation closes the socket.
     func receiveSocket(_ descriptor: Int32)
-    /// Receives the outcome of a connection whose socket was passed to the peer. Optional for an implementation that passes none.
+    /// Receives the peer's report on a connection whose socket was passed to the peer. A handler that passes no sockets needn't
+    /// implement this method.
     func handlePassedSocketReport(_ account: PassedSocketReport)
     /// Called when the peer has closed its sending direction.
     func receiveEndOfStream()
@@ -118,7 +120,7 @@ package final class PeerLink {
     // The source of credentials for an inbound link.
     var credentials: CredentialSource?
 
-    /// The received bytes of an incomplete record.
+    /// The bytes received so far of an encrypted record that hasn't fully arrived.
     var partial = ByteBuffer()
     /// The decrypted records of the current read.
     var plaintext = ByteBuffer()
@@ -134,17 +136,18 @@ package final class PeerLink {
     /// The streams that have data to send and flow-control credit, and are waiting for room in the output.
     var waiting = CircularBuffer<PeerLinkStream>()
     var isServingWaiting = false
-    /// The number of turns to send that streams have had after joining the back of the send queue. Turns of streams that jumped
-    /// to the front aren't counted.
+    /// Counts how often a stream has sent after waiting from the back of the send queue. Streams that jumped to the front aren't
+    /// counted.
     var turnsInLine: UInt64 = 0
     /// The state store messages that are waiting for room in the output.
     var stateMessages = CircularBuffer<[UInt8]>()
     var (stateBytes, stateBytesGiven) = (0, 0)
-    /// The socket descriptors received for streams that haven't been attached yet.
+    /// The socket descriptors that the peer has passed for streams on which `attachStream` hasn't been called yet.
     var borrowed: [StreamID: Int32] = [:]
-    /// Whether the peer currently accepts passed socket descriptors, according to its last notice.
+    /// Whether the peer accepts socket descriptors from this sidecar, according to the peer's last message on the subject.
     var isPeerBorrowing = true
-    /// Whether the peer, once it has received a stream's end, delivers the rest of that stream even if this connection closes.
+    /// Whether the peer finishes delivering a stream even if this connection closes, provided that the peer has received the
+    /// stream's end.
     package internal(set) var finishesStreams = false
     var receipts = PeerReceiptOffsets()
 
@@ -297,8 +300,8 @@ package final class PeerLink {
 
     /// Closes the stream's sending direction after the data already written.
     ///
-    /// If the last `write` returned false, the link may still hold bytes that need a valid permit. In that case, wait for
-    /// `streamDidBecomeWritable` before calling this method and reporting the flow as closed.
+    /// If the last `write` returned false, bytes may still be queued, and sending them requires the flow to remain authorized. In
+    /// that case, wait for `streamDidBecomeWritable` before calling this method and reporting the flow as closed.
     package func finishSending(on id: StreamID) {
         guard let stream = streams[id], !stream.wantsFinish else { return }
         stream.wantsFinish = true
@@ -350,7 +353,7 @@ final class PeerLinkStream {
     var isBlocked = false
     var isWaiting = false
     /// The value of `PeerLink.turnsInLine` when this stream last jumped to the front of the send queue. The stream may jump again
-    /// once that counter has changed.
+    /// once that counter changes, which means that a stream has sent without jumping.
     var wentFirstAt: UInt64?
     var isFirst = false
     var isTouched = false

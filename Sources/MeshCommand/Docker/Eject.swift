@@ -114,7 +114,8 @@ struct Eject: Command {
         if compose.projectName != nil || file.isExport { words += ["-p", file.plan.project.dockerName] }
         words +=
             compose.envFile.flatMap { ["--env-file", $0] } + compose.profile.flatMap { ["--profile", $0] }
-        // Put the variable that bypasses mesh's `docker` link directly before `docker`, so that it also takes effect under sudo.
+        // `docker` may be a symbolic link to mesh, which an environment variable bypasses. Put that variable directly before
+        // `docker`, so that it also takes effect under sudo.
         let command: String =
             RealDockerLocator.isComposeLinked && docker.hasSuffix("docker")
                 && docker.dropLast("docker".count).last ?? " " == " "
@@ -160,8 +161,8 @@ private struct ProjectEjector {
         var open: [(volume: DockerVolumeExport, isReplaced: Bool)] = []
         for volume in project.volumes {
             var state = try engine.copyState(of: volume)
-            // While the project is running, treat docker's copy of the volume as outdated, because programs write to their
-            // volumes when they stop.
+            // If the project is still running, treat docker's copy of the volume as outdated, because the programs will write to
+            // their volumes when they stop.
             if state == .current, project.isRunning { state = .other }
             guard state != .current else {
                 steps.append(
@@ -182,8 +183,8 @@ private struct ProjectEjector {
             open.append((volume, state == .other))
         }
         if !isDry { try engine.removeTemporaries() }
-        // If the project was already ejected, load only the images that docker lacks. docker's other images may now be newer than
-        // mesh's.
+        // If the project was already moved to docker, load only the images that docker lacks. The images that docker has may now
+        // be newer than mesh's.
         try loadImagesIntoDocker(scratch, all: replaces || !open.isEmpty || project.isRunning)
         do {
             try pauseServices()
@@ -201,7 +202,7 @@ private struct ProjectEjector {
         } catch {
             throw rollBack(after: CommandError(error))
         }
-        // Turn the pause into a permanent stop, which also closes the published ports that docker needs.
+        // The services are only paused so far. Stop them permanently, which also frees their published ports for docker.
         for (hosts, names) in project.services where !isDry {
             var executor = PlanExecutor(directories)
             try executor.planAndExecute(.change(.stop, WorkloadSelection(names, in: hosts.scope)))
@@ -261,8 +262,8 @@ private struct ProjectEjector {
             + project.binds.map({ ($0.volume.qualifiedName, $0.move) })
         {
             guard let former = move else { continue }
-            // Look the volume's group up again, because its deployment orders have changed, and it may already have moved here
-            // with another volume.
+            // Look up the volume's group again. The services' deployment orders have changed since the last lookup, and this
+            // volume may already have moved to this host together with another volume.
             let group = try domain.volumeGroup(withVolume: title)
             if !isDry, group.home != own {
                 _ = try VolumeGroupMover(group, to: own, domain).moveAndWaitForServices()

@@ -31,8 +31,8 @@ struct HostsAccept: Command {
         let paths = options.directories.paths
         _ = try RunningNodeClient(options.directories.value)
         try IssuerAdminClient.sendRetryingConnection(.confirm(code: code), paths: paths)
-        // Reload the node, so that it again offers the manager statements (signed changes to the set of managers) that its
-        // neighbours sent.
+        // Reload the node, so that it again offers the signed changes to the domain's list of managers that it has received from
+        // other nodes.
         _ = try RunningNodeClient(options.directories.value)
         var found: ManagerChangeStatement?
         _ = DomainManagers.waitForRoster(paths, seconds: 15) { roster in

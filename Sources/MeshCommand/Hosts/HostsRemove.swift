@@ -70,8 +70,8 @@ struct HostsRemove: Command {
             ]
         var (services, failure): ([WorkloadName], String) = ([], "")
         if let domain = DomainHosts.connectIfRunning(paths), domain.key != nil {
-            // Record an error here instead of throwing it. The host must be revoked even if its deployment order can't be
-            // written, for example on a full disk.
+            // Save an error for later instead of throwing it. The host must be revoked even if the change to its settings can't
+            // be written, for example on a full disk.
             do {
                 services = try LostHostFailover.servicesToRestart(fromHost: host.name, domain)
                 try domain.changeHostSettings(host.name, keyID: host.issuerKeyID) {
@@ -85,8 +85,8 @@ struct HostsRemove: Command {
                     + "\n"
             }
         }
-        // Ignore signals. An interruption after the host is revoked, but before its root key is retired, would leave that root
-        // key trusted.
+        // Ignore signals if the removed host has a root key. An interruption between revoking the host and retiring its root key
+        // would leave that key trusted.
         if !removal.managerRoots.isEmpty {
             for number in [SIGINT, SIGHUP, SIGPIPE] { signal(number, SIG_IGN) }
         }
@@ -118,9 +118,10 @@ struct HostsRemove: Command {
                 + answer.text + notes + work, exitCode: answer.exitCode, warning: answer.warning)
     }
 
-    /// Formats the warnings about workloads that couldn't be signed again, and about keys that weren't revoked.
+    /// Formats two kinds of warning: workloads that the removed host had signed and this host couldn't sign again, and keys that
+    /// weren't revoked.
     ///
-    /// - Parameter doubtful: keys that are claimed by several hosts, or by none.
+    /// - Parameter doubtful: keys whose owner is unclear, because several hosts claim them or none does.
     private static func warningsText(unsignedWorkloads left: [String], unrevokedKeys doubtful: [[UInt8]])
         -> String
     {

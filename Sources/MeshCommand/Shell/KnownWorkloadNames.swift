@@ -10,14 +10,16 @@ struct KnownWorkloadNames {
     /// The known workloads, each as `namespace/name`.
     private let names: Set<String>
 
-    /// Collects the workloads that run here or in guests, the local workloads' peers, and the workloads that have flow records here.
+    /// Collects the workloads that run on this host or in containers that joined the domain. Adds the peers of this host's
+    /// workloads, and the workloads whose connections are recorded on this host.
     init(_ paths: MeshPaths, _ instances: [Instance]) {
         var names = Set(FlowRecordFile.all(in: paths).map(\.workload))
         names.formUnion(GuestInstance.allKnownInstances(paths: paths).map(\.workload.description))
         for instance in instances {
             names.insert(instance.workload)
             for call in instance.report["calls"].list {
-                // Count a call's target only if the call is connected, because the config may have misspelled the target's name.
+                // Add a workload that the config calls only if a connection to that workload exists, because the config may have
+                // misspelled the name.
                 if call["state"].text == "connected", let target = call["target"].text {
                     names.insert(target)
                 }

@@ -26,7 +26,7 @@ package struct DeployedWorkloadList: Hashable, Sendable {
     /// The name of the runner's host.
     package var host = ""
     package var works: [PlacedWorkload] = []
-    /// Whether the hosts' shared state has been read; otherwise the list may be stale.
+    /// Whether the runner has read the state that all hosts share. If not, this list of workloads may be stale.
     package var isHeard = false
     /// The last encoded `HostStatus` of each host that has been removed from scheduling.
     package var formerHosts: [[UInt8]] = []

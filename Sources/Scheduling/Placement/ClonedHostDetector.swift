@@ -18,7 +18,8 @@ package struct RunnerProcessIdentity: Hashable, Sendable {
     package var start: UInt64
     /// The time at which this machine was restored from the host's backup (see `HostRestoredFromBackupRecord`), or 0 if it wasn't restored.
     package var restoration: UInt64
-    /// A MAC that proves to a later run of the same host that this run is alive. Empty if no later run was seen.
+    /// A MAC that proves that this runner process is alive, for a runner that started later under the same host name. Empty if no
+    /// such runner was seen.
     package var code: [UInt8] = []
 
     package init(number: UInt64, start: UInt64, restoration: UInt64) {
@@ -47,7 +48,7 @@ package struct ClonedHostDetector: Sendable {
     private let key: [UInt8]
     private var lastHeard: UInt64?
 
-    /// Creates a detector for the run `own`. The MAC key is derived from `secret`, which only this host may know.
+    /// Creates a detector for the runner process `own`. The MAC key is derived from `secret`, which only this host may know.
     package init(_ own: RunnerProcessIdentity, secret: [UInt8]) {
         self.own = own
         key = HMACSHA256.authenticationCode(of: Array("mesh/1 clone of a host".utf8), key: secret)
@@ -57,8 +58,8 @@ package struct ClonedHostDetector: Sendable {
     ///
     /// - Returns: whether the sender is another, newly seen runner process, which should be sent a heartbeat immediately.
     package mutating func handleHeartbeatWithOwnHostName(from other: RunnerProcessIdentity) -> Bool {
-        // Ignore this runner's own heartbeats. Also ignore a runner with a different restoration time: that is a conflict between
-        // a restored host and its original, which `HostRestoredFromBackupRecord` settles.
+        // Ignore this runner's own heartbeats. Also ignore a runner with a different time of restoration from backup. That runner
+        // isn't a clone: a restored host conflicts with its original, which `HostRestoredFromBackupRecord` settles.
         guard other.number != own.number, other.restoration == own.restoration else { return false }
         if other.code == livenessProofMAC(for: own) { isClone = true }
         if (own.start, own.number) < (other.start, other.number) { own.code = livenessProofMAC(for: other) }

@@ -24,7 +24,7 @@ import Workloads
 package struct HeartbeatProbeRequests: Hashable, Sendable {
     /// The hosts that must respond with a heartbeat, or nil for all hosts.
     package var asked: [String]?
-    /// The hosts whose heartbeats are overdue at the sender.
+    /// The hosts whose heartbeats the sender of this message hasn't received in time.
     package var missed: [String] = []
     /// The timeout multiplier that the sender requests because it is running late.
     package var slowdown: UInt64 = 1
@@ -55,14 +55,14 @@ struct HeartbeatSchedule: Sendable {
     /// When the next heartbeat is due, or nil before the first one.
     var dueAt: MonotonicTime?
     var sentAt = MonotonicTime(nanoseconds: 0)
-    /// The number of pending broadcasts, and the earliest time for the next.
+    /// The number of heartbeats that must still go to all hosts, and the earliest time for the next of these heartbeats.
     var broadcastsLeft = 0
     var broadcastsAt = MonotonicTime(nanoseconds: 0)
     /// The number of heartbeats still owed to each host that has requested them.
     var owed: [String: Int] = [:]
     /// The hosts with overdue heartbeats that have already been reported to all hosts, by this host or another.
     var reported: Set<String> = []
-    /// This host's oldest heartbeat that hasn't yet come back from its local state replica.
+    /// This host's oldest heartbeat that was written to the local replica of the hosts' shared state, but hasn't been read back yet.
     var unreturned: (number: UInt64, sentAt: MonotonicTime)?
     var wasLate = false
     var punctualBeats = 0
@@ -121,13 +121,14 @@ extension HostPlacer {
             watch.broadcastsAt = now + Limits.heartbeatInterval / 2 * knowledge.slowdown
             return Heartbeat(number: watch.number, recipients: nil, requests: requests)
         }
-        // Address the heartbeat to this host's own name too, so that a cloned machine with the same name receives it.
+        // Include this host's own name in the recipients, so that a cloned machine with the same name receives the heartbeat.
         let recipients: Set<String> = asked.union(owed + autoscalingCoordinators + [hostStatus.host]).union(
             knowledge.earlier)
         return Heartbeat(number: watch.number, recipients: recipients.sorted(), requests: requests)
     }
 
-    /// The hosts that decide the instance counts of this host's autoscaled workloads, and so need their resource usage.
+    /// The hosts that decide how many instances this host's autoscaled workloads get. Those hosts need this host's resource usage
+    /// reports.
     private var autoscalingCoordinators: [String] {
         Set(usages.keys.map { Slot($0.workload) }).compactMap { slot in
             knowledge.living.min {
@@ -144,8 +145,8 @@ extension HostPlacer {
         let own: String = hostStatus.host
         watch.reported.remove(host)
         knowledge.hosts[host]?.slowdown = min(requests.slowdown, Limits.statedSlowdownMaximum)
-        // Answer each request with two heartbeats. With only one, the requesting host could see a gap in heartbeats before its
-        // next request is answered.
+        // Send two heartbeats to a host that asks for one. With only one, that host could see a gap in heartbeats before its next
+        // request is answered.
         if requests.asked?.contains(own) != false,
             watch.owed.count < knowledge.hosts.count + Limits.askedHostsMaximum
         {
@@ -169,7 +170,8 @@ extension HostPlacer {
 
     // MARK: Compensating for this host's own delays
 
-    /// Measures the round trip of this host's own heartbeat through its local state replica.
+    /// Handles this host's own heartbeat when it is read back from the local replica of the hosts' shared state, and notes
+    /// whether the round trip was slow.
     mutating func handleOwnHeartbeat(beat: UInt64, at now: MonotonicTime) {
         guard let first = watch.unreturned, (first.number...watch.number).contains(beat) else { return }
         if now - first.sentAt >= Limits.latenessMinimum { watch.wasLate = true }
@@ -206,11 +208,12 @@ extension Limits {
     static let askedHostsMaximum = 16
     /// A host considers itself late if sending its own heartbeat, or receiving that heartbeat back, is delayed by at least this much.
     static let latenessMinimum = MonotonicTime.Duration.milliseconds(500)
-    /// The maximum multiplier for heartbeat timeouts. Each late heartbeat adds 1 to the multiplier. After `punctualBeatsMinimum`
-    /// punctual heartbeats, each punctual heartbeat subtracts 1.
+    /// The limit on the factor by which this host extends heartbeat timeouts. The factor rises by 1 for each of this host's
+    /// heartbeats that is late. After `punctualBeatsMinimum` punctual heartbeats, the factor falls by 1 for each punctual one.
     static let slowdownMaximum: UInt64 = 8
     static let punctualBeatsMinimum = 5
-    /// The largest multiplier that a peer may request, which bounds the time to detect its failure.
+    /// The largest factor by which a peer may ask to extend its heartbeat timeout. This limit bounds the time to detect the
+    /// peer's failure.
     static let statedSlowdownMaximum: UInt64 = 4
     static let statusPausePerHost = MonotonicTime.Duration.milliseconds(5)
     static let statusPauseMaximum = MonotonicTime.Duration.seconds(1)

@@ -8,28 +8,28 @@ struct HostAndSpecIndex: Sendable {
     struct KnownHost: Sendable {
         var hostStatus: HostStatus
         var beat: UInt64
-        /// When the host's heartbeat last changed, or this host began to await it.
+        /// The time of the last new heartbeat from the monitored host, or the time at which the local host began to wait for one.
         var heardAt: MonotonicTime
         /// The factor by which the host has requested longer timeouts; see `HeartbeatProbeRequests.slowdown`.
         var slowdown: UInt64 = 1
         var silenceLimit = Limits.hostSilenceTimeout
-        /// The number of heartbeats received from the host. After a few heartbeats, the stored `HostStatus` is known to be from
-        /// the host's current run.
+        /// The number of heartbeats received from the host. After a few heartbeats, the stored `HostStatus` is known not to date
+        /// from before the host's last restart.
         var beats = 0
         /// The resource usage of the host's instances, from its last heartbeat.
         var usages: [Slot: WorkloadAutoscaler.Usage] = [:]
-        /// The time of the last false alarm: the end of a short gap in heartbeats during which the host was, or would have been,
-        /// wrongly presumed dead.
+        /// When the last false alarm about the host ended. A false alarm is a short gap in heartbeats during which the host was,
+        /// or would have been, wrongly presumed dead.
         var falseAlarmAt: MonotonicTime?
         /// Whether the host has restarted since its last heartbeat. If so, the gap in its heartbeats was a real outage and not a
         /// false alarm.
         var hasRestarted = false
-        /// The last heartbeat from a newly started runner whose host status hasn't arrived yet. The heartbeat is processed when
-        /// the host status arrives.
+        /// The last heartbeat that a newly started runner sent before its `HostStatus` arrived here. The heartbeat is processed
+        /// when the status arrives.
         var earlyBeat: (run: UInt64, beat: UInt64, at: MonotonicTime)?
 
-        /// The time at which the host will be presumed dead unless a heartbeat arrives. Applies if this host is monitoring the
-        /// heartbeats.
+        /// The time at which the other host will be presumed dead unless a heartbeat arrives. Applies if the local host monitors
+        /// that host's heartbeats.
         var deadline: MonotonicTime { heardAt + silenceLimit }
     }
 
@@ -39,21 +39,20 @@ struct HostAndSpecIndex: Sendable {
     private(set) var everywhere: Set<WorkloadName> = []
     /// The autoscaled workloads.
     private(set) var scaled: Set<WorkloadName> = []
-    /// For each instance slot, `claimants` lists the other hosts that have an assignment for the slot, and `askers` lists the
-    /// other hosts that made a reservation for it. Dead hosts are included.
+    /// For each instance (a workload and an instance number), `claimants` lists the other hosts that say they run the instance.
+    /// `askers` lists the other hosts that have asked some host to run the instance. Dead hosts are included.
     private(set) var claimants: [Slot: [String]] = [:]
     private(set) var askers: [Slot: [String]] = [:]
     /// The other hosts that were alive at the last placement decision, and those that were dead.
     var living: Set<String> = []
     var dead: Set<String> = []
-    /// The hosts that send no heartbeats but whose assignments still apply: the hosts in `held`, and hosts known from disk that
-    /// haven't sent a heartbeat yet. A host known from disk may be fine, because this host may be the one that was offline.
+    /// The hosts that send no heartbeats but keep their instances: the hosts in `held`, and hosts loaded from disk that haven't
+    /// sent a heartbeat yet. A host loaded from disk may be fine, because the local host may be the one that was offline.
     var absent: Set<String> = []
-    /// For each host whose heartbeats stopped together with those of many other hosts, the time until which that host's
-    /// assignments stay valid.
+    /// The hosts that fell silent together with many others, each with the time until which it keeps its instances.
     var held: [String: MonotonicTime] = [:]
-    /// The hosts that are presumed to be rebooting: each reserved workloads before shutting down, and has been silent for less
-    /// than `Limits.rebootDuration`.
+    /// The hosts that are presumed to be rebooting. Before shutting down, each asked to keep some of its workloads, and each has
+    /// been silent for less than `Limits.rebootDuration`.
     var rebooting: Set<String> = []
     /// The last time at which a host joined, left, died or came back.
     var changedAt = MonotonicTime(nanoseconds: 0)
@@ -66,15 +65,15 @@ struct HostAndSpecIndex: Sendable {
     var neighbours: Set<String>?
     /// The hosts that run an earlier release, judging by their last heartbeat.
     var earlier: Set<String> = []
-    /// All other hosts in ring order, starting after this host. Computed on demand, and empty until then.
+    /// All other hosts in the order of the heartbeat monitoring ring, starting after this host. Empty until it is computed on demand.
     var ring: [String] = []
     var anyHeardAt = MonotonicTime(nanoseconds: 0)
     /// The multiplier for the timeouts after which a silent host is presumed dead. The value is above 1 while this host's own
     /// heartbeats are running late.
     var slowdown: UInt64 = 1
-    /// The workloads to check for unfilled instance slots, because of changes since the last check.
+    /// The workloads that must be checked for instances without a host, because something has changed since the last check.
     var doubts: Set<WorkloadName> = []
-    /// The instance slots that have been seen serving since their workload was last stopped.
+    /// The instances that have been seen serving since their workload was last stopped, by workload and instance number.
     private(set) var served: Set<Slot> = []
     /// The removed hosts, each with the wall clock time of its removal.
     private var forgotten: [String: UInt64] = [:]
@@ -87,7 +86,8 @@ struct HostAndSpecIndex: Sendable {
         if spec.isAutoscaled { scaled.insert(name) } else { scaled.remove(name) }
         if spec.isForEachHost { everywhere.insert(name) } else { everywhere.remove(name) }
         doubts.insert(name)
-        // Forget which slots have served, so that the next start after a stop counts as a first start.
+        // The workload is stopped or removed. Forget which of its instances have served, so that its next start counts as a first
+        // start.
         if spec.isRemoved || spec.placement.count == .number(0) {
             served = served.filter { $0.workload != name }
         }
@@ -176,12 +176,14 @@ struct HostAndSpecIndex: Sendable {
 
     mutating func markAllWorkloadsForRecheck() { doubts = Set(specs.keys) }
 
-    /// Marks the workloads assigned to `host` for checking. A host that comes or goes affects only its own slots.
+    /// Marks the workloads that run on `host` to be checked for missing instances. A host that comes or goes affects only its own
+    /// instances.
     mutating func markAssignedWorkloadsForRecheck(of host: HostStatus) {
         for slot in host.assignments.keys { doubts.insert(slot.workload) }
     }
 
-    /// Marks the workloads whose slots may have been opened or filled by a change in a host's status.
+    /// Marks the workloads that may have lost or gained an instance through a change in a host's status, so that they are checked
+    /// again.
     mutating func markAffectedWorkloadsForRecheck(oldStatus old: HostStatus?, newStatus new: HostStatus) {
         guard let old else { return markAssignedWorkloadsForRecheck(of: new) }
         guard old.duty == new.duty, old.labels == new.labels else { return markAllWorkloadsForRecheck() }

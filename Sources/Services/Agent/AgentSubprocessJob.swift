@@ -9,7 +9,7 @@ package struct AgentSubprocessJob {
     }
 
     package let key: Key
-    /// The job's description in log messages.
+    /// The text that describes the job in log messages.
     package let subject: String
     /// The delay before retrying after a failure.
     package private(set) var retry: MonotonicTime.Duration

@@ -1,8 +1,8 @@
-// Chooses the home host of a workload that must never run twice. The workload's order names that one host, so that no other host
-// takes over automatically.
+// Chooses the home host of a workload that must never run twice: the one host that may run it. The workload's deployment order
+// names that host, so that no other host takes over automatically.
 //
-// Workloads that share volumes get the same home host. They run where their newest data is, whether or not that host responds.
-// They start without that data only if a user, who has seen the age of the other copy, runs `mesh hosts drain HOST --off` (see
+// Workloads that share volumes get the same home host. They run on the host that has their newest data, whether or not that host
+// responds. They start from an older copy only if a user, who has seen the copy's age, runs `mesh hosts drain HOST --off` (see
 // `ManualFailoverPlan`).
 
 import Identity
@@ -12,18 +12,20 @@ import Workloads
 
 package struct HomeHostSelector {
     package enum SelectionError: Error {
-        /// The host runs a local workload with the same name.
+        /// The named host has its own deployment of a workload with the same name, separate from the domain's deployments.
         case runsAlone(on: String)
-        /// The workload has a mount that must stay on the named host, but its volumes are on another host.
+        /// The workload has a mount that can't leave the host `on`, but the workload's volumes are on another host.
         case fixedMount(on: String)
         case severalHomes([(volume: String, host: String)])
-        /// Too few hosts respond. `holder` is an unresponsive host that may have started the service from its copy.
+        /// Too few hosts respond. `holder` is an unresponsive host that has a copy of the service's volumes, and so may have
+        /// started the service.
         case minority(living: Int, of: Int, holder: String?)
         case newestIsCopy(VolumeRecord, on: String)
-        /// The data is on a host where the workload's config doesn't allow it to run.
+        /// The workload's data is on the host `on`, but the workload's config doesn't allow the workload to run there.
         case barredData(on: String)
         case noHost
-        /// No host suits all services that share the volumes. `host` is the one that the volumes are tied to, if any.
+        /// The listed services share volumes, but no single host can run all of them. `host` is the host on which the volumes
+        /// must stay, if any.
         case noCommonHost([WorkloadName], volumes: [String], host: String?)
         case split(SplitHomeVolume)
     }
@@ -32,8 +34,8 @@ package struct HomeHostSelector {
 
     package init(_ view: VolumePlacementView) { self.view = view }
 
-    /// Assigns the home host of a spec and its group: the host with their data, else the previous home, else the host with the
-    /// fewest workloads.
+    /// Assigns one host to `spec` and the workloads that share its volumes. Prefers the host that has their data, then their
+    /// previous host, then the host with the fewest workloads.
     package func assignHome(
         _ spec: inout WorkloadSpec, former: WorkloadSpec?, _ homes: inout VolumeHomeAssignments
     )
@@ -41,8 +43,8 @@ package struct HomeHostSelector {
     {
         if former == nil { try requireNotRunningElsewhere(spec) }
         if homes.decided[spec.workload] == nil {
-            // Record the previous home host explicitly. In a dry run, the domain's deployment orders don't yet include a local
-            // order that is about to be transferred to the domain.
+            // Record the host that stored the volumes so far. In a dry run, `homes` doesn't know that host if the workload was
+            // deployed on one host alone and is about to be transferred to the domain.
             if let former { homes.recordHome(former.volumes, on: former.placement.home) }
             let group: SharedHomeHostGroup = homes.homeGroup(of: spec)
             let home: String = try chooseCommonHome(of: group, former: former, homes)
@@ -64,7 +66,7 @@ package struct HomeHostSelector {
         if former == nil { homes.chosen[home, default: 0] += 1 }
     }
 
-    /// Assigns home hosts for a rollback. Each spec that is rolled back to gets the host that has the workload's data.
+    /// Returns the `earlier` specs of a rollback. Each spec that needs a fixed host is assigned the host that has the workload's data.
     package func assignHomesForRollback(_ versions: [(earlier: WorkloadSpec, later: WorkloadSpec)])
         throws(SelectionError)
         -> [WorkloadSpec]
@@ -84,8 +86,8 @@ package struct HomeHostSelector {
         return specs
     }
 
-    /// Throws if a new workload might already be running on another host. A partitioned host may have started the workload from a
-    /// copy of its volumes, and after `mesh rm` no deployment order shows whether it did.
+    /// Throws if a new workload might already be running on another host. For example, an unreachable host may have started the
+    /// workload from a copy of its volumes. After `mesh rm`, no deployment order shows whether that happened.
     private func requireNotRunningElsewhere(_ spec: WorkloadSpec) throws(SelectionError) {
         let all: [HostStatusAndLiveness] = view.hosts
         if let other = all.first(where: { $0.hostStatus.details.own.contains(spec.workload) }) {
@@ -126,7 +128,8 @@ package struct HomeHostSelector {
         if let fixed = group.fixedHosts.subtracting([home]).min() {
             throw all.count > 1 ? noCommonHostError(at: fixed) : .fixedMount(on: fixed)
         }
-        // Other services that use the volumes aren't part of this command, so they can't move to another home host.
+        // Services outside this command also use the volumes. This command can't move those services, so the chosen host must be
+        // theirs.
         if !group.others.isEmpty, !group.others.values.contains(home) {
             throw noCommonHostError(at: group.others.values.min())
         }
@@ -149,8 +152,8 @@ package struct HomeHostSelector {
             }
             if host == fixed || firstSuitableHost(in: [host], for: group) != nil { return host }
             if let split { throw .split(split) }
-            // Fail instead of choosing another host. A new bind mount's directory is on `host`, which ties the volume to that
-            // host even before the host reports any data.
+            // Fail instead of choosing another host. The volume must stay on `host` even before that host reports any data,
+            // because the directory of a new bind mount is there.
             if group.currentHomes.isEmpty, view.status(of: host) != nil { throw .barredData(on: host) }
             return try chooseHost(for: group, previousHome: host)
         }
@@ -159,8 +162,8 @@ package struct HomeHostSelector {
             host.isAlive && host.hostStatus.assignments.keys.contains { group.members.contains($0.workload) }
         }.map(\.hostStatus.host)
         let before: String = former?.placement.home ?? ""
-        // For a workload without volumes, prefer the host of its first instance, even if that instance is stopped. The instance's
-        // changes to the image's files are the workload's only data.
+        // A workload without volumes has no data except its changes to the image's files. Prefer the host of the workload's first
+        // instance, which has those changes, even if that instance is stopped.
         let first: [String] = view.hosts.filter { host in
             host.isAlive && group.volumes.isEmpty
                 && host.hostStatus.details.instances?.contains {
@@ -172,8 +175,8 @@ package struct HomeHostSelector {
         return try chooseHost(for: group, previousHome: before, pendingCounts: homes.chosen)
     }
 
-    /// Returns a home host for new volumes: the host that has the rest of their project's data, or else the least loaded host
-    /// that suits the whole project.
+    /// Returns a host to store new volumes: the host with most of the project's other volumes, or else the least loaded host that
+    /// can run the whole project. Returns nil if, for example, too few hosts respond.
     private func homeHostForNewVolumes(
         of group: SharedHomeHostGroup, assignments homes: VolumeHomeAssignments
     ) -> String? {
@@ -184,11 +187,11 @@ package struct HomeHostSelector {
             ?? (try? HomeHostSelector.leastLoadedHost(for: project, view.hosts, pendingCounts: homes.chosen))
     }
 
-    /// Returns the host that has the group's newest data, or else the least loaded eligible host.
+    /// Returns the host with the newest data of the workloads in `group`, or else the least loaded eligible host.
     ///
     /// - Parameters:
-    ///   - former: the group's previous home host.
-    ///   - refused: hosts that can't run the group.
+    ///   - former: the host that has stored the workloads' volumes so far.
+    ///   - refused: hosts that can't run the workloads.
     ///   - chosen: how many workloads each host is about to get.
     package func chooseHost(
         for group: SharedHomeHostGroup, previousHome former: String = "", excluding refused: Set<String> = [],
@@ -199,7 +202,7 @@ package struct HomeHostSelector {
             for: group, view.hosts, excluding: refused, pendingCounts: chosen)
     }
 
-    /// Returns the host with the newest data of the group's volumes, or nil if there is no data yet.
+    /// Returns the host with the newest data of `group.volumes`, or nil if no host has any data yet.
     private func hostWithNewestData(of group: SharedHomeHostGroup, previousHome former: String)
         throws(SelectionError)
         -> String?
@@ -207,7 +210,8 @@ package struct HomeHostSelector {
         guard !group.volumes.isEmpty else { return nil }
         let copies: [VolumeDataRanking.DataLocation] = view.rankedCopies(of: group.volumes, homeHost: former)
             .all
-        // If the previous home host is no longer among the known hosts, assume that it still has the data.
+        // If `former`, the host that has stored the volumes so far, is no longer among the known hosts, assume that it still has
+        // the data.
         guard
             former.isEmpty || view.status(of: former) != nil || copies.contains(where: { $0.host == former })
         else { return former }
@@ -245,12 +249,14 @@ package struct HomeHostSelector {
 }
 
 extension WorkloadSpec {
-    /// Whether the workload needs a fixed home host. That is the case if it has volumes or is exclusive, unless it runs on each host.
+    /// Whether the workload must be tied to one host. True if the workload has volumes or must never run twice, unless it is
+    /// configured to run on every host.
     package var needsHome: Bool {
         placement.count != .eachHost && (placement.isExclusive || !volumes.isEmpty)
     }
 
-    /// Sets the home host and, if the workload has volumes, the ID of the machine that currently has that name.
+    /// Ties the workload to the host named `home`. If the workload has volumes, also records the ID of the machine that currently
+    /// has that host name.
     package mutating func setHome(to home: String, knownHosts hosts: [HostStatusAndLiveness]) {
         placement.home = home
         guard !volumes.isEmpty else { return }

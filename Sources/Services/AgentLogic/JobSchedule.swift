@@ -46,7 +46,8 @@ package struct JobSchedule<Key: Hashable> {
         guard var entry = entries[key] else { return }
         entry.isRunning = false
         let duration: MonotonicTime.Duration = now - entry.startedAt
-        // Delay the next run so that a job with a short interval runs at most 5% of the time. Cap this delay at `renewalInterval`.
+        // Delay the next run, so that a job with a short interval is running at most 5% of the time. The delay is counted from
+        // the job's last start, and is at most `renewalInterval`.
         let earliestRepeat: MonotonicTime =
             entry.startedAt + min(duration * 20, VolumeController.renewalInterval)
         entry.due = max(

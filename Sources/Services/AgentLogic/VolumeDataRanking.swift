@@ -1,8 +1,8 @@
 // Ranks the places that hold a workload's data (volumes and their copies), newest first. Does no I/O.
 //
-// Data is ranked by epoch (a counter that increases with each new home host), then by when it was last in use. For a volume that
-// a program is using, that time is the last contact with the volume's host. A copy is never newer than its source volume. A host
-// of an earlier release doesn't report when a volume was in use, so that host's data ranks oldest.
+// Data is ranked first by its epoch, a counter that increases whenever the volumes get a new host. Within an epoch, data is
+// ranked by the time of its last use. For a volume that a program is using, that time is the last contact with the volume's host.
+// A copy is never newer than its source volume. Hosts of earlier releases don't report times of use, so their data ranks oldest.
 
 import Identity
 import Placement
@@ -15,7 +15,7 @@ package struct VolumeDataRanking {
             case here
             /// The host isn't responding.
             case silent
-            /// An operator has declared the host permanently off.
+            /// An operator has confirmed that the host is permanently powered off.
             case off
         }
 
@@ -23,31 +23,31 @@ package struct VolumeDataRanking {
         package let standing: HostAvailability
         /// When the data was last in use, in seconds since 1970; nil if that is unknown.
         package let usedAt: Int?
-        /// The data's epoch. Nil for a volume that no deployment order has claimed, such as a restored volume. Such a volume is
-        /// ranked by its time alone.
+        /// A counter that increases whenever the volumes get a new host. Nil for a volume that no deployment has used yet, such
+        /// as a restored volume. Such a volume is ranked only by the time of its last use.
         var epoch: UInt64?
-        /// The copy's record; nil if this entry is the volumes themselves instead of a copy.
+        /// The description of the copy, if this location holds a copy; nil if this location holds the volumes themselves.
         package var held: VolumeRecord?
-        /// Whether the volumes were created from a copy and haven't been used since. The move or takeover that created them may
-        /// have been interrupted.
+        /// Whether the volumes were created from a copy and haven't been used since. The volume move or automatic failover that
+        /// created the volumes may have been interrupted.
         var isAdopted = false
-        /// The lineage IDs (random IDs that identify a volume's data) of the volumes that `VolumeDirectoryVerifier` hasn't blocked.
+        /// The random IDs that identify the volumes' data. Omits the volumes that `VolumeDirectoryVerifier` has blocked from use.
         var ids: Set<UInt64> = []
-        /// The volumes that this copy lacks, because they were added to the services after the copy was made. These volumes would
-        /// start empty.
+        /// The volumes that are missing from this copy, because the services gained them after the copy was made. If the services
+        /// started from this copy, these volumes would be empty.
         package var lacking: [String] = []
-        /// If a failover created these volumes from a copy, the time at which that copy was made, in seconds since 1970.
+        /// When the source copy was made, in seconds since 1970. Set if a failover created this location's volumes from a copy.
         var copiedAt: Int?
     }
 
     package let all: [DataLocation]
-    /// The incomplete copies, which lack at least one of the volumes, newest first. Only a user may choose such a copy.
+    /// The copies that lack at least one of the volumes, newest first. A service starts from such a copy only if a user chooses it.
     private let partial: [DataLocation]
     private let now: Int
 
     /// - Parameters:
     ///   - users: the workloads that use one of the volumes.
-    ///   - former: the last statuses of hosts that were declared off.
+    ///   - former: the last statuses of the hosts that an operator has confirmed to be permanently powered off.
     ///   - seen: when each host was last seen, in seconds since 1970.
     package init(
         of volumes: [String], users: Set<WorkloadName>, on hosts: [HostStatusAndLiveness],
@@ -68,8 +68,9 @@ package struct VolumeDataRanking {
                 host: hostStatus.host, standing: standing, usedAt: times.max(), epoch: epoch)
             copy.isAdopted = records.contains { $0.chosenOver != nil }
             copy.ids = Set(records.filter { $0.hold == nil }.compactMap(\.lineage?.id))
-            // Adoption (turning a copy into volumes) removes the copy. If a copy with the same lineage ID remains, then either
-            // that copy is newer, or the adoption was interrupted between two volumes. In both cases, ignore the adopted volumes.
+            // Turning a copy into volumes removes the copy. If the host still has a copy of the same data, then either that copy
+            // is newer, or the conversion was interrupted between two volumes. In both cases, ignore the volumes that came from a
+            // copy.
             let isUnfinished: Bool = hostStatus.details.volumeCopies(containingAnyOf: volumes).contains {
                 held in
                 held.lineages.values.contains { copy.ids.contains($0.id) }
@@ -117,26 +118,26 @@ package struct VolumeDataRanking {
     private static func highestEpoch(
         of volumes: [String], _ records: [VolumeIdentityRecord], on hostStatus: HostStatus
     ) -> UInt64? {
-        // Include the epoch from the volume's lineage (its version history), which is set as soon as the service first
-        // starts. The `VolumeRecord` gets that epoch some seconds later, and only if the deployment order is still current.
+        // Also read the epoch (the counter of host changes) from the volume's version history, which is updated as soon as the
+        // service first starts. The `VolumeRecord` follows some seconds later, and only if the deployment order is still current.
         let started: UInt64 =
             records.filter { $0.hold == nil && $0.chosenOver == nil }.compactMap(\.lineage?.point.epoch)
             .max() ?? 0
-        // Also consider `epochSupersededByRestore`. After a restore on a previous home host, that host's volume record has no
-        // epoch.
+        // Also consider `epochSupersededByRestore`. If a volume is restored on a host that stored it earlier, that host's
+        // `VolumeRecord` has no epoch (counter of host changes).
         let restored: UInt64 = records.compactMap(\.epochSupersededByRestore).max() ?? 0
         return volumes.compactMap { hostStatus.details.volumeRecord(of: $0)?.epoch }.max().map {
             max($0, started, restored)
         }
     }
 
-    /// Returns the highest epoch of a copy and of its volumes' lineages (version histories). The lineages count because `mesh
-    /// volume accept` and a restore give the data a later epoch than its deployment order has.
+    /// Returns the highest epoch (counter of host changes) in a copy or in the version histories of its volumes. The histories
+    /// count because `mesh volume accept` and a restore give the data a later epoch than its deployment order has.
     private static func highestEpochIncludingLineages(of copy: VolumeRecord, allCopies all: [VolumeRecord])
         -> UInt64
     {
-        // A host of release 0.2.0 stores no lineages. For a copy without lineages, use the lineages of earlier copies from the
-        // same home host.
+        // A host of release 0.2.0 stores no version histories (`lineages`). If this copy has none, use the histories of earlier
+        // copies from the same source host.
         let known: [VolumeRecord] =
             copy.lineages.isEmpty
             ? all.filter { $0.source == copy.source && $0.epoch == copy.epoch && $0.time <= copy.time }
@@ -147,9 +148,9 @@ package struct VolumeDataRanking {
     private static func sortedNewestFirst(
         volumes live: [DataLocation], copies held: [DataLocation], home: String
     ) -> [DataLocation] {
-        // If another host's volumes were last used before the home host's last copy was made, cap their epoch at the copy's
-        // epoch. Such stale volumes can have the later epoch: a service that was reapplied while its previous home host was
-        // unresponsive continues in an earlier one.
+        // Volumes on another host are stale if they were last used before the last copy from `home` was made. Cap their epoch
+        // (counter of host changes) at that copy's epoch. Stale volumes can have the later epoch, because a service that was
+        // reapplied while its previous host was unresponsive continues in an earlier epoch.
         let fromHome: DataLocation? = held.filter { $0.held?.source == home }.max {
             $0.usedAt ?? 0 < $1.usedAt ?? 0
         }
@@ -161,8 +162,8 @@ package struct VolumeDataRanking {
         }
         let highest = (live + held).compactMap(epoch).max() ?? 0
         func recencySortKey(_ copy: DataLocation) -> (UInt64, Int, UInt64, Int) {
-            // Adopted volumes were created from a copy and haven't been used since. Rank them just below the original volumes,
-            // because their data is no newer, however recently they were created.
+            // Rank volumes that were created from a copy, and not used since, just below the original volumes. The copied data is
+            // no newer than the original, however recently the volumes were created.
             if copy.isAdopted,
                 let origin = live.first(where: {
                     !$0.isAdopted && $0.standing == .here && !$0.ids.isDisjoint(with: copy.ids)
@@ -190,21 +191,21 @@ package struct VolumeDataRanking {
         all.first { $0.standing == .here && $0.host != host }
     }
 
-    /// Returns whether a host other than `host` has data that is ready for the next start with these volumes. A restore or a
-    /// failover prepares such data.
+    /// Returns whether a restore or a failover has prepared the volumes on a host other than `host`, and no service has used them
+    /// there yet.
     package func hasDataPreparedForStart(excludingHost host: String) -> Bool {
         all.contains { $0.isAdopted && $0.host != host }
     }
 
-    /// Returns the data that a user may accept in place of the data on `host`: the newest complete copy on another live host, or
-    /// else a copy that lacks a volume.
+    /// Returns the data that a user may choose instead of the data on `host`. Prefers the newest complete data on another live
+    /// host, and falls back on a copy that lacks a volume.
     package func bestAcceptableCopy(excludingHost host: String) -> DataLocation? {
         newestOnLiveHost(excluding: host) ?? partial.first { $0.standing == .here && $0.host != host }
     }
 
-    /// Returns the data with which the workload may start after its home host was declared lost, without the user's confirmation.
-    /// Returns nil if an unresponsive host has newer data. Newer data on the lost host `home` is ignored if the config requests
-    /// copies (`isCopied`).
+    /// Returns the data from which the workload may start without asking the user, after its host `home` was declared lost.
+    /// Returns nil if, for example, an unresponsive host has newer data. Newer data on `home` itself is ignored if the workload's
+    /// config requests copies (`isCopied`).
     package func copyForUnconfirmedFailover(lostHome home: String, hasConfiguredCopies isCopied: Bool)
         -> DataLocation?
     {

@@ -4,7 +4,7 @@ import Identity
 import Workloads
 
 package struct VolumeProtectionLoss: Equatable, Sendable {
-    /// A setting that protects all volumes of a group.
+    /// A setting that protects a group of volumes: copies on other hosts, automatic failover (`takeover`), or backups.
     package enum Protection: String, CaseIterable, Sendable {
         case copies, takeover, backup
     }
@@ -17,10 +17,10 @@ package struct VolumeProtectionLoss: Equatable, Sendable {
     /// Whether any service still mounts the volume once the changed specs are applied.
     package let isMounted: Bool
 
-    /// Returns the volumes that lose a protection.
+    /// Returns the volumes that would lose their copies, automatic failover or backups.
     ///
     /// - Parameters:
-    ///   - current: the specs of all current deployment orders.
+    ///   - current: the specs of all deployed workloads.
     ///   - changed: the specs that will replace some of the current specs.
     package static func losses(from current: [WorkloadSpec], to changed: [WorkloadSpec])
         -> [VolumeProtectionLoss]

@@ -20,7 +20,7 @@ package struct ImageTreeDeduplicator {
     private static let depthMaximum = 64
     private static let flags = O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC
 
-    /// The temporary path at which each link is created before it atomically replaces the file.
+    /// The temporary path at which each hard link is created. The link is then renamed over the duplicate file, which is atomic.
     private let draft: String
     private var buffers = ([UInt8](repeating: 0, count: 1 << 16), [UInt8](repeating: 0, count: 1 << 16))
 

@@ -12,7 +12,7 @@ package enum RegistryTagProbe {
         case digest(String)
         /// The registry requires a login, or rejects the one that was sent.
         case refused
-        /// The digest can be determined only by pulling.
+        /// The tag's digest can be determined only by pulling the image.
         case unknown
     }
 

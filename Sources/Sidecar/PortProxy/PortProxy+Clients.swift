@@ -105,8 +105,8 @@ extension PortProxy {
         passToEventLoop(connection, publication: line)
     }
 
-    /// Passes a connection whose published port forwards to another workload to the sidecar's event loop. The event loop handles
-    /// the connection as a flow to that workload.
+    /// Hands a client's connection to the sidecar's event loop. Used when the published port forwards to another workload: the
+    /// event loop then connects the client to that workload.
     private func passToEventLoop(
         _ connection: UnsafeMutablePointer<PortProxyConnection>, publication line: PortPublication
     ) {

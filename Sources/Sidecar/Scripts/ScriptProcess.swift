@@ -30,7 +30,7 @@ enum ScriptProcess {
     private static func enterSandbox() -> String? {
         var listener: Int32 = -1
         var step: UnsafePointer<CChar>?
-        // The descriptor limit leaves one spare, which Landlock needs while its rules are applied.
+        // Set the file descriptor limit so that one descriptor is spare, because Landlock needs one while its rules are applied.
         let result = mesh_sandbox(UInt32(channel) + 2, nil, &listener, &step)
         // Set the parent-death signal again, because changing the user namespace may have cleared it.
         mesh_set_parent_death_signal(SIGKILL)

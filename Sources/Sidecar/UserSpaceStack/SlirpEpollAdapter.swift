@@ -67,9 +67,9 @@ final class SlirpEpollAdapter {
         }
     }
 
-    /// Hides a socket's failure from libslirp, so that it neither writes to the socket nor reads its EOF or error.
+    /// Hides a socket's failure from libslirp, so that libslirp neither writes to the socket nor reads the socket's EOF or error.
     ///
-    /// - Returns: whether libslirp will read from the socket the next time it is served.
+    /// - Returns: whether libslirp will read from the socket when it next handles ready sockets.
     func hideSocketErrorFromSlirp(descriptor: Int32, hasUnreadInput hasInput: Bool) -> Bool {
         let index = Int(descriptor)
         guard index < entries.count else { return false }

@@ -4,23 +4,24 @@ import Identity
 import Primitives
 
 package enum GuestMessage: Hashable, Sendable {
-    /// From a guest to its host: an encoded `TopicBloomFilter` of the topics that the guest subscribes to, and the guest's mesh version.
+    /// A guest (a container that joined without being a host) tells its host which topics it subscribes to, as an encoded
+    /// `TopicBloomFilter`, and which mesh version it runs.
     case listens(topics: [UInt8], version: String)
-    /// From a guest to its host: a tombstone (notice that an instance has ended), which the host publishes if the guest disappears.
+    /// A guest container gives its host a notice that an instance has ended. The host publishes the notice if the container disappears.
     case deposit(tombstone: [UInt8])
-    /// From a host to a guest: whether the host has room for the guest.
+    /// A host tells a connecting guest container whether the host has room for the container.
     case accepted(Bool)
-    /// From a guest's node to its sidecars: the host that has accepted the guest.
+    /// The node in a guest container tells its sidecars which host has accepted the container.
     case connected(host: String)
-    /// Between hosts: a guest has connected to the sender, or has left.
+    /// A host tells other hosts that a guest container has connected to it (`arrived`) or has disconnected (`left`).
     case arrived(KnownGuest)
     case left(issuerKeyID: [UInt8])
-    /// To the `mesh` command: the next page of guests in key ID order, and the hosts whose guests this node can't list. An empty
-    /// page is the last.
+    /// A node sends the `mesh` command the next page of guest containers, sorted by key ID. An empty page is the last.
+    /// `unlistedHosts` are the hosts whose guest containers this node can't list.
     case page([KnownGuest], unlistedHosts: [String])
-    /// From a guest's node to its sidecars: no host accepts the guest at the moment.
+    /// The node in a guest container tells its sidecars that no host currently accepts the container.
     case disconnected
-    /// From a guest to its host: the sidecars that run in the guest.
+    /// A guest container tells its host which sidecars run in the container.
     case runs([KnownGuest.Instance])
     case token(GuestTokenMessage)
 

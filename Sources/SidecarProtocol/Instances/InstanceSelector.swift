@@ -28,7 +28,7 @@ package struct InstanceSelector {
         package var locality: InstanceProximity
         package var version: VersionPrefix?
         package var experience: InstanceStatistics
-        /// The number of other callers' flows at the instance, as the instance reported it.
+        /// The number of connections that other callers have open to the instance, according to the instance's own report.
         package var others: Double
 
         package init(

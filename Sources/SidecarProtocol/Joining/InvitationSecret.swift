@@ -16,9 +16,10 @@ package struct InvitationSecret: Hashable, Sendable {
     package var presharedKey: SecretBytes {
         SecretBytes(copying: deriveKey(forPurpose: "mesh/1 key of an invitation"))
     }
-    /// The key that authenticates the tag in the first handshake message.
+    /// The key for the authentication tag of the first handshake message.
     package var tagKey: [UInt8] { deriveKey(forPurpose: "mesh/1 preamble of an invitation") }
-    /// An opaque ID for this invitation. The first handshake message carries this ID in place of a trust domain's ID.
+    /// An opaque ID derived from this invitation's secret. The first handshake message carries this ID in the field that normally
+    /// identifies the trust domain.
     package var opaqueDomainID: TrustDomainID {
         TrustDomainID(deriveKey(forPurpose: "mesh/1 place of an invitation"))!
     }
@@ -26,17 +27,18 @@ package struct InvitationSecret: Hashable, Sendable {
     /// issuer never sees the secret itself.
     package var proof: [UInt8] { deriveKey(forPurpose: "mesh/1 proof of an invitation") }
 
-    /// The public ID of a guest token with this secret.
+    /// The public ID of this secret's token, if the token is for guests (containers that join without being hosts).
     package var tokenID: [UInt8] { GuestTokenRegistry.Token.tokenID(forProofHash: SHA256.hash(proof)) }
 
-    /// The key pair that signs a guest's requests. Hosts hold its public key as the token's verifier.
+    /// The key pair with which a container that joins with this token signs its requests. Hosts store the public key to verify
+    /// the requests.
     package var guestKey: SigningKeyPair {
         SigningKeyPair(
             seed: SecretBytes(copying: deriveKey(forPurpose: "mesh/1 signing key of an invitation")))
     }
 
-    /// Derives the secret of a guest's join session from the token's public key. Every host can derive this secret, which grants
-    /// access only to the session.
+    /// Derives a session secret from a token's public key, for a container that joins without being a host. Every host can derive
+    /// this secret, which grants access only to the join session.
     package init(sessionOf verifier: SigningPublicKey) {
         let hash: [UInt8] = BLAKE2b.hash(Array("mesh/1 session of a guest token".utf8), key: verifier.bytes)
         bytes = Array(hash.prefix(InvitationSecret.byteCount))

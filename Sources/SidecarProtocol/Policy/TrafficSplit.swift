@@ -47,7 +47,7 @@ package struct ParsedTrafficSplit: Sendable {
         weights = known.map(\.1)
     }
 
-    /// Returns the index of the share that `version` belongs to: the longest prefix that matches it.
+    /// Returns the index of the longest entry of `versions` that is a prefix of `version`, or nil if there is none.
     package func shareIndex(of version: VersionPrefix?) -> Int? {
         guard let version else { return nil }
         return versions.indices.filter { versions[$0].isPrefix(of: version) }

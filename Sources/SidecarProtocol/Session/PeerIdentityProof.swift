@@ -51,7 +51,7 @@ struct PeerIdentityProof {
             guard lowest <= highest else { throw CBORError.unexpected(field: "versions") }
             versions = lowest...highest
             certificate = try fields.bytes(2, "certificate")
-            // The chain must consist of exactly one issuer, because the reader already has the root.
+            // The certificate chain must hold exactly one issuer certificate, because the receiver already has the root certificate.
             let issuers = try fields.byteStrings(3, "chain")
             guard issuers.count == 1 else { throw CBORError.unexpected(field: "chain") }
             issuer = issuers[0]

@@ -6,13 +6,13 @@ package enum SessionEvent: Sendable {
     indirect case established(SessionPeer)
     /// The peer has reauthenticated, and the session's keys have changed.
     indirect case renewed(SessionPeer)
-    /// Authorized stream data, given as a range of the decrypted record.
+    /// Stream data that has passed authorization. The range locates the data in the decrypted bytes.
     case data(StreamID, Range<Int>)
     case datagram(StreamID, Range<Int>)
     case end(StreamID)
     /// The stream has received flow-control credit, and may send again.
     case credit(StreamID)
-    /// This side has reset the stream and notified the peer, because the stream's permit is no longer valid or a limit was reached.
+    /// This side has reset the stream and notified the peer, because the stream is no longer authorized or a limit was reached.
     case cut(StreamID, CloseReason)
     case control(ControlFrame)
     /// The peer has answered the ping with this number. The number is unverified, and may never have been sent.
@@ -24,7 +24,7 @@ package enum SendOutcome: Hashable, Sendable {
     /// The session accepted `taken` bytes of the payload, and has no flow-control credit for the rest. The session wrote
     /// `written` bytes to the output. Small payloads are buffered until `flush`.
     case sent(taken: Int, written: Int)
-    /// The stream's permit is no longer valid. The stream was reset, and the peer will be notified.
+    /// The stream is no longer authorized to send. The stream was reset, and the peer will be notified.
     case notPermitted
     /// The stream doesn't exist, or its sending direction is closed.
     case gone
@@ -37,7 +37,7 @@ package struct SessionCounters: Hashable, Sendable {
     package var bytesSent: UInt64 = 0
     package var bytesReceived: UInt64 = 0
     package var handshakes: UInt64 = 0
-    /// The number of datagrams dropped because their stream wasn't attached in time.
+    /// The number of datagrams dropped because their stream wasn't connected to a local handler in time.
     package var datagramsDropped: UInt64 = 0
 
     package init() {}

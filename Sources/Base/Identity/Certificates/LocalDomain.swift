@@ -11,11 +11,12 @@ package struct IssuerKeyMaterial: Sendable {
     package var issuerCertificate: Certificate
     /// The key pair of the domain's first root. Set only on the host that created a local domain.
     package var rootKey: SigningKeyPair?
-    /// This host's own root key pair, if the host has joined a domain. The key may sign once the trust bundle lists it as a
-    /// manager's root.
+    /// This host's own root key pair, if the host has joined a domain. The key may sign once the domain's list of trusted roots
+    /// names it as the key of a manager (a host that administers the domain).
     package var managerKey: SigningKeyPair?
 
-    /// The root key with which this host acts as a manager; nil if it isn't a manager.
+    /// The root key with which this host administers the domain as a manager; nil if the domain lists none of this host's root
+    /// keys as active.
     package var activeRoot: SigningKeyPair? {
         [rootKey, managerKey].compactMap { $0 }.first { bundle.roster.isRootActive($0.publicKey.keyID) }
     }
@@ -33,7 +34,8 @@ package struct IssuerKeyMaterial: Sendable {
 }
 
 extension IssuerKeyMaterial {
-    /// The first bundle of a new local domain, named `local-<8 hex>` after its root's key.
+    /// Creates the first trust bundle (list of root certificates) of a new local domain. The domain is named `local-` plus the
+    /// first 8 hex digits of the root key's ID.
     package static func makeLocalTrustBundle(
         rootKey: SigningKeyPair, at now: WallTime
     ) throws(CertificateError) -> TrustBundle {
@@ -71,7 +73,7 @@ extension IssuerKeyMaterial {
         return now >= (rootKey == nil && due == life.midpoint ? life.renewalByAnyManagerTime : due)
     }
 
-    /// The component that is inconsistent with the others, and a description of the problem; nil if all are consistent.
+    /// The key or certificate that doesn't match the rest of this key material, with a description of the problem; nil if all match.
     package var inconsistency: (part: KeyMaterialPart, problem: String)? {
         guard issuerCertificate.kind == .issuer, issuerCertificate.trustDomain == bundle.trustDomain,
             bundle.roots.contains(where: { issuerCertificate.isSigned(by: $0.signingKey) })

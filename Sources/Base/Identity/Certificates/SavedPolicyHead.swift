@@ -4,7 +4,8 @@
 import Primitives
 
 package struct SavedPolicyHead: Hashable, Sendable {
-    /// The domain that the head belongs to. Another domain that uses the same disk starts without a head.
+    /// The trust domain that the saved policy version belongs to. Another domain that uses the same disk starts without a saved
+    /// version.
     package let domain: TrustDomainID
     package let head: PolicyEpochAndHash
 

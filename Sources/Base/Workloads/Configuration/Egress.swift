@@ -21,7 +21,7 @@ extension WorkloadConfiguration {
 
         package init(host: String, port: UInt16) { self.init(.host(host), port...port) }
 
-        /// The single host; nil if the destination has several addresses.
+        /// The destination's host name or single address; nil if the destination is a set of addresses.
         package var host: String? {
             if case .host(let host) = destination { return host }
             return nil
@@ -41,8 +41,8 @@ extension WorkloadConfiguration {
 
 // MARK: - Canonical form
 
-/// The canonical encoding of egress entries. A single host and port is encoded as a pair. All other entries go in a separate
-/// list, each with its original index. Earlier versions skip that list, and so deny the destinations that they don't understand.
+/// The canonical encoding of egress entries. An entry with one host and one port is encoded as a pair. All other entries go in a
+/// separate list, each with its original index. Earlier releases skip that list, and so deny the destinations in it.
 extension WorkloadConfiguration.Egress {
     private var encodedHostAndPort: CBOR? {
         guard let host, ports.count == 1 else { return nil }
@@ -62,7 +62,7 @@ extension WorkloadConfiguration.Egress {
         try self.init(host: fields.text(0), port: fields.port(1))
     }
 
-    /// Decodes the entries of the separate list `others`, and inserts them into `lines` at their original indexes.
+    /// Decodes `others`, the entries that aren't encoded as a host and port pair, and inserts each into `lines` at its original index.
     static func decodeAndInsertIndexedEntries(_ others: [CBOR], into lines: inout [Self]) throws(CBORError) {
         var next: UInt64 = 0
         for item in others {

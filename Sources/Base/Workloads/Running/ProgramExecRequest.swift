@@ -18,11 +18,12 @@ package struct ProgramExecRequest: Hashable, Sendable {
     package var directory: [UInt8]?
     /// Whether standard input is a terminal that becomes the program's controlling terminal.
     package var hasTerminal = false
-    /// A probe to run instead of a program. `words` then only names the process.
+    /// A health check of a port, to run instead of a program. If set, `words` only gives the process its name.
     package var probe: HealthCheckPortProbe?
-    /// Selects the workload's program whose files and user the new process uses, by name. Nil selects the workload's first program.
+    /// The name of one of the workload's programs. The new process uses that program's files and user. Nil means the workload's
+    /// first program.
     package var program: String?
-    /// If this request runs a program from the workload's config, that program's name. Nil if the request runs an additional program.
+    /// The name of the program to run, if the workload's config defines that program. Nil for a program that the config doesn't define.
     package var run: String?
     /// The signal that the program gets instead of SIGTERM.
     package var stopSignal: Int32?
@@ -30,7 +31,7 @@ package struct ProgramExecRequest: Hashable, Sendable {
     package var user: String?
     /// Whether the program runs without standard streams, and outlives the connection.
     package var isDetached: Bool = false
-    /// A file transfer to perform instead of running a program. Earlier releases ignore it, and run `words`.
+    /// A file transfer to perform instead of running a program. Earlier releases ignore this field, and run the command in `words`.
     package var transfer: FileTransfer?
 
     package init(words: [[UInt8]]) { self.words = words }
@@ -41,8 +42,8 @@ package enum ProgramControlMessage: Hashable, Sendable {
     case begin
     /// Sends a signal to the program, or with `toGroup` to its whole process group, as a terminal does.
     case signal(Int32, toGroup: Bool)
-    /// Attaches to the named program's current run instead of starting a new one. The requester can then signal the program and
-    /// learn of its exit. The program doesn't stop when the connection closes.
+    /// Attaches to the named program, which is already running, instead of starting a new process. The requester can then signal
+    /// the program and learn of its exit. The program doesn't stop when the connection closes.
     case follow(String)
 }
 
@@ -73,7 +74,8 @@ extension ProgramExecRequest {
         static let run: UInt64 = 64
         static let stopSignal: UInt64 = 66
         static let transfer: UInt64 = 68
-        /// The next two keys are odd numbers, which marks them as critical. Earlier releases therefore reject a request that uses them.
+        /// `user` and `isDetached` have odd key numbers, which mark fields that a reader must understand. Earlier releases
+        /// therefore reject a request that has either field.
         static let user: UInt64 = 67
         static let isDetached: UInt64 = 69
     }

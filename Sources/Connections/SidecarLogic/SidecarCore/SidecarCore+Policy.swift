@@ -23,7 +23,7 @@ import Primitives
 import SidecarProtocol
 
 extension SidecarCore {
-    /// A peer that may have a policy that this sidecar lacks.
+    /// A source of policies that this sidecar may lack: the node, or the session with another sidecar.
     enum PolicySource: Hashable, Sendable {
         case node
         case link(LinkID)
@@ -32,7 +32,7 @@ extension SidecarCore {
     /// The heads (version identifiers) of the policies in force, as reported to peers.
     var policyHeads: [PolicyEpochAndHash] { authorizer.policyHeads }
 
-    /// The policy head (version identifier) that is written into flow records and verdicts.
+    /// The policy version (epoch and hash) that this sidecar names in its flow records and authorization decisions.
     var policyHead: PolicyEpochAndHash? { authorizer.policyHeads.first }
 
     // MARK: Inputs
@@ -68,8 +68,8 @@ extension SidecarCore {
         applyPolicyExchangeEvents(exchange?.verifyBeaconReceivedDuringDownload(at: now) ?? [])
     }
 
-    /// Compiles a policy, reusing an existing index if possible. A policy whose signing key is revoked is compiled as an empty
-    /// policy with the same head, so it denies nothing.
+    /// Compiles a policy, reusing an earlier compilation if possible. If the policy's signing key is revoked, the result is an
+    /// empty policy, which keeps the version identifier but denies nothing.
     private func compilePolicy(_ policy: SignedPolicy) -> CompiledPolicy {
         guard exchange?.store.policies.validPolicies.contains(where: { $0.head == policy.head }) != false
         else {
@@ -85,7 +85,7 @@ extension SidecarCore {
         return CompiledPolicy(policy)
     }
 
-    /// Handles a policy head reported by `peer`.
+    /// Handles a report from `peer` that it has the policy version `head`.
     mutating func handleReportedPolicyHead(_ head: PolicyEpochAndHash, from peer: PolicySource) {
         applyPolicyExchangeEvents(exchange?.handlePeerPolicyHead(head, from: peer, at: now.monotonic) ?? [])
     }
@@ -100,7 +100,8 @@ extension SidecarCore {
 
     // MARK: Minimum policy required by the certificate
 
-    /// Adopts the minimum policy that the certificate requires.
+    /// Adopts the minimum policy version that this sidecar's certificate names. After a renewal, the sidecar gets a grace period
+    /// to fetch that version.
     mutating func adoptPolicyRequiredByCertificate(_ credential: Credential, isFirstCertificate isFirst: Bool)
     {
         if isFirst { exchange = PolicyExchange(domain: credential.bundle.id, readsAside: true) }
@@ -187,7 +188,8 @@ extension SidecarCore {
         }
     }
 
-    /// Sends a policy message. A head is always sent as an ordinary HEAD frame, even in a reply.
+    /// Sends a policy message to a peer. A message that states the policy version is always sent as an ordinary HEAD frame, even
+    /// in a reply.
     private mutating func send(_ message: PolicyMessage, on id: LinkID) {
         guard links[id]?.peer != nil else { return }
         if case .head(let head) = message {
@@ -199,8 +201,8 @@ extension SidecarCore {
 
     private mutating func adoptPolicy(_ policy: SignedPolicy) {
         let asksAgain = authorizer.policy?.requiresBeacons != true && !policy.document.freshnessKeys.isEmpty
-        // Grant a grace period when a new policy starts to require beacons (signed proofs that the policy is current). Flows that
-        // are already open didn't need a beacon before. At startup there are no such flows.
+        // A new policy may start to require beacons (signed proofs that the policy is current). Grant a grace period in that
+        // case, because the connections that are already open didn't need a beacon before. At startup no connections are open.
         if asksAgain, let floor = authorizer.standing?.head, policy.head.epoch > floor.epoch {
             exchange?.startFreshnessGracePeriod(at: now.monotonic)
         }
@@ -276,8 +278,8 @@ extension SidecarCore {
 
     // MARK: Checking that peers have the same policy
 
-    /// Renews the leases of peers that use the policy that this sidecar has just adopted, and that reported so earlier. Each
-    /// lease is counted from the time of the peer's report.
+    /// Extends the authorization of sessions whose peers have already reported the policy that this sidecar has just adopted.
+    /// Each extension is counted from the time of the peer's report.
     private mutating func renewLeasesOfPeersWithSamePolicy() {
         for (id, link) in links {
             guard let peer = link.peer, let head = peer.head else { continue }
@@ -285,8 +287,8 @@ extension SidecarCore {
         }
     }
 
-    /// Renews the session's lease if the peer reports the same policy version (head) as this sidecar. Flows continue with
-    /// differing policies only until the lease expires.
+    /// Extends the time for which the session is authorized (its lease), if the peer reports the same policy version as this
+    /// sidecar. While the versions differ, the session's flows continue only until that time runs out.
     mutating func renewLeaseIfPoliciesMatch(
         peerHead head: PolicyEpochAndHash, statedAt: MonotonicTime, on id: LinkID
     ) {
@@ -307,7 +309,8 @@ extension SidecarCore {
         }
     }
 
-    /// Reauthorizes flows when a time window opens or closes, or a lock or the last beacon expires.
+    /// Checks all flows against the policy again. Called when a rule's time window opens or closes, when a temporary block of an
+    /// identity expires, or when the last signed policy heartbeat expires.
     mutating func handlePolicyChangeTimer() {
         authorizer.invalidateAllFlowPermits()
         reauthorizeFlows()

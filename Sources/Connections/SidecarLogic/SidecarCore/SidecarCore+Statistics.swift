@@ -1,4 +1,4 @@
-// Statistics of instances, gathered from their flows: latency, load, failures.
+// Gathers the latency, load and failures of each called instance from the connections to that instance.
 
 import Identity
 import Primitives
@@ -27,7 +27,7 @@ extension SidecarCore {
             ($0.route.target, $0.route.acceptedAt) = (target, nil)
             ($0.route.isMeasured, $0.route.isReset) = (false, false)
         }
-        // An HTTP upstream flow isn't counted itself, because its requests are counted instead.
+        // Don't count a connection that the HTTP process opens to forward requests, because the requests are counted instead.
         updateInstanceStatistics(of: target, callee: flow.workload) {
             $0.recordFlowStart(id, isCounted: flow.route.connection == nil, at: $1)
         }
@@ -80,7 +80,7 @@ extension SidecarCore {
         {
             return "resets connections"
         }
-        // A missing response is not a failure if no instance ever responds on this port.
+        // Blame the instance for a missing response only if some instance has responded on this port before.
         guard reason != .policy, permit.bytesSent > 0, age >= Limits.answerTimeout,
             hasAnyInstanceResponded(onPortOf: flow)
         else {
@@ -116,7 +116,8 @@ extension SidecarCore {
 
     // MARK: Load
 
-    /// Assigns a sequence number to a calling peer, unless it already has one.
+    /// Gives the caller on session `id` a sequence number, unless the caller already has one. Load reports to the caller include
+    /// that number.
     mutating func numberCallerSessionIfNeeded(_ id: LinkID) {
         guard links[id]?.route.number == nil else { return }
         links[id]?.route.number = callerCount

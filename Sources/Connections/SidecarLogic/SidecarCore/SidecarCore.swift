@@ -37,7 +37,8 @@ package struct SidecarCore {
     package internal(set) var renewalProblem: String?
     /// The virtual address ranges. Set before the first certificate arrives.
     package var ranges = InstanceAddressRanges()
-    /// This instance's addressing information for its peers, if it has its own address. Set before the first certificate arrives.
+    /// The address and DNS information that this instance sends to its peers, if the instance has an address of its own. Set
+    /// before the sidecar's first certificate arrives.
     package var statement: InstanceAddressAndDNSInfo?
     var ownInstanceAddress: UInt32?
     /// The paused connection attempts that are waiting for a session with a target instance, each mapped to the target's virtual
@@ -48,7 +49,8 @@ package struct SidecarCore {
     let restoredAddresses: VirtualAddressTable?
     var endpoints = OwnReachableEndpoints()
     var detours = FallbackRelayInfo()
-    /// The static key used before the last renewal. It is retained because a callback request may have been encrypted to it.
+    /// The sidecar's static key from before the last certificate renewal. Kept because a peer may have used this key to encrypt a
+    /// request to be dialled back.
     var previousStaticKey: X25519KeyPair?
     var handledCallbacks = RecentCallbackIDs()
     var callbackRateLimit = TokenBucket(
@@ -80,7 +82,7 @@ package struct SidecarCore {
     var downPorts: Set<ServicePort> = []
     /// Ports that the program hasn't opened yet, and when the wait for each started.
     var startingPorts: [ServicePort: MonotonicTime] = [:]
-    /// Maps each workload that has called this one to the address to which the caller's name resolves. A reverse DNS lookup may
+    /// For each workload that has called this one, the address that DNS returns for the caller's name. A reverse DNS lookup may
     /// change that address.
     var callers: [WorkloadName: UInt32] = [:]
     var egress: EgressPolicy
@@ -105,8 +107,8 @@ package struct SidecarCore {
     var isLeaving = false
     /// Whether the program has exited, and the sidecar is still delivering the bytes that remain in its flows.
     var isDraining = false
-    /// The authorization data of flows that were cut while handling the current input. Covers the flows whose sockets may still
-    /// deliver received bytes.
+    /// The authorization data of flows that were closed while handling the current input. Kept for those flows whose sockets may
+    /// still deliver bytes that were already received.
     var cutSubjects: [FlowHandle: FlowAuthorizationContext] = [:]
     /// The state of the policy exchange with peers and the node. Nil until the first certificate arrives.
     var exchange: PolicyExchange<PolicySource>?
@@ -125,7 +127,8 @@ package struct SidecarCore {
     /// The sequence number of the last port query.
     var lastPortQuery: UInt64 = 0
 
-    /// When the program's sockets were first scanned, which starts the wait for its listening ports. Nil before that scan.
+    /// The start of the wait for the program to listen on its ports. Set by the first scan of the program's sockets, and nil
+    /// until then.
     var portsAwaitedSince: MonotonicTime?
     /// The program's UDP ports that may belong to client sockets instead of servers, and when each port was first seen.
     var clientPortsSince: [ServicePort: MonotonicTime] = [:]
@@ -133,7 +136,8 @@ package struct SidecarCore {
     var openGatewayPorts: Set<ServicePort> = []
     /// The rules that the port proxy enforces.
     package internal(set) var portProxyRules = PortProxyAdmissionRules()
-    /// Detects stale `portProxyRules`: the `decisionEpoch`, `isBlockedByRecordQueue` and beacon expiry they were computed from.
+    /// The values from which `portProxyRules` were computed, kept to detect stale rules: `decisionEpoch`,
+    /// `isBlockedByRecordQueue`, and the expiry of the signed policy heartbeat.
     private var portProxyInputs: (DecisionEpoch, Bool, MonotonicTime?)?
 
     /// The time of the input that is being handled.
@@ -190,7 +194,7 @@ package struct SidecarCore {
     /// Creates the core for one sidecar process.
     ///
     /// - Parameters:
-    ///   - gate: the decision gate, which is shared only with the permits that this core issues.
+    ///   - gate: the counter that invalidates flows' authorizations. Shared only with the `FlowPermit`s that this core issues.
     ///   - addresses: the address table saved by the previous sidecar process; ignored if malformed.
     package init(
         configuration: WorkloadConfiguration, instance: InstanceID, incarnation: UInt64,

@@ -48,7 +48,8 @@ extension StackPacketFilter {
             return receiveNonSYNSegmentForVirtualIP(
                 segment, packet, in: frame, of: flow, at: now, effects: &effects)
         }
-        // Drop a duplicate of a held SYN, or a SYN while the previous connection is still being reset. The kernel will retransmit it.
+        // Drop the SYN if an earlier copy still awaits the sidecar's decision, or if the previous connection is still being
+        // reset. The kernel will retransmit the SYN.
         if held[flow] != nil || isResetting(flow) { return }
         if openings[flow] != nil { return effects.append(.input(flow)) }
         guard held.count < Limits.stackHeldMaximum, canOpenSocket,
@@ -80,8 +81,8 @@ extension StackPacketFilter {
         }
         // Drop other segments while the SYN is held, because libslirp would reset a connection that it doesn't know.
         guard held[flow] == nil else { return }
-        // Clear the FIN flag during the handshake, because at this stage a FIN can't be withheld for later. The kernel will
-        // retransmit the FIN.
+        // Clear the FIN flag during the handshake, because at this stage the filter can't save a FIN to deliver it later. The
+        // kernel will retransmit the FIN.
         guard openings[flow] == nil || !segment.flags.contains(.fin) else {
             return effects.append(
                 .inject(FrameWriter.copyFrameClearingFlags(.fin, of: packet, in: frame), flow))
@@ -100,8 +101,8 @@ extension StackPacketFilter {
         resetWorkloadAndSlirpSides(of: ends.reversed, sequenceState: numbers, effects: &effects)
     }
 
-    /// Returns the connection between `ends`, whose source is the virtual address. Returns nil if the connection is closed or was
-    /// reset.
+    /// Returns the TCP connection with the endpoints `ends`, or nil if it is closed or was reset. The source of `ends` is the
+    /// virtual address, and the destination is the workload.
     func connection(between ends: FourTuple) -> StackFlowKey? {
         let flow = StackFlowKey(.tcp, sourcePort: ends.destination.port, destination: ends.source)
         return ends.destination.address == configuration.own && connections[flow]?.isReset == false
@@ -120,7 +121,8 @@ extension StackPacketFilter {
         effects.append(.transmit(writer.challengeSYNFrame(ends)))
     }
 
-    /// Applies the sidecar's decision about a held connection, unless the connection is no longer waiting for it.
+    /// Applies the sidecar's decision to accept, refuse or delay a new connection. Does nothing if the connection no longer
+    /// awaits a decision.
     package mutating func handleSidecarAnswer(
         _ id: UserSpaceStackConnectionID, _ answer: UserSpaceStackConnectionVerdict, at now: MonotonicTime,
         effects: inout [PacketAction]
@@ -139,7 +141,8 @@ extension StackPacketFilter {
         }
     }
 
-    /// Prepares libslirp for the connection's SYN. Returns false if the limit on forwarded addresses is reached.
+    /// Prepares libslirp to receive the connection's SYN. Returns false if the destination is new and libslirp already forwards
+    /// the maximum number of destinations.
     private mutating func admitConnection(
         _ flow: StackFlowKey, _ id: UserSpaceStackConnectionID, at now: MonotonicTime,
         effects: inout [PacketAction]
@@ -206,7 +209,7 @@ extension StackPacketFilter {
 
     // MARK: From libslirp
 
-    /// Returns the verdict on a segment that libslirp sends from a virtual address.
+    /// Decides whether to pass, drop or answer a TCP segment that libslirp sends from a virtual address.
     mutating func filterSegmentFromVirtualIP(_ segment: TCPSegment, of flow: StackFlowKey) -> FrameVerdict {
         guard let index = connections.index(forKey: flow) else {
             _ = openings[flow]?.numbers.recordSlirpSegment(segment)
@@ -217,8 +220,8 @@ extension StackPacketFilter {
         return .pass
     }
 
-    /// Returns the verdict on a segment that libslirp sends on a flow that is already closed: answer it with a RST, unless it is
-    /// a RST itself.
+    /// Decides how to handle a segment that libslirp sends on a closed connection. A RST is dropped, and any other segment is
+    /// answered with a RST.
     func verdictForClosedFlow(_ segment: TCPSegment, _ flow: StackFlowKey) -> FrameVerdict {
         guard !segment.flags.contains(.rst) else { return .drop }
         return .answer(

@@ -23,7 +23,7 @@ final class NeighbourLink: ChannelInboundHandler {
     typealias OutboundOut = ByteBuffer
 
     let neighbour: TopicTable.NeighbourConnectionID
-    /// The seed that was dialled; nil for an inbound connection.
+    /// The `host:port` of the node that this node dialled; nil for an inbound connection.
     let seed: String?
     private(set) var session: NodeSession
     private weak var delegate: (any NeighbourLinkDelegate)?

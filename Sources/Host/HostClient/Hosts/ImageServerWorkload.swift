@@ -47,7 +47,7 @@ package enum ImageServerWorkload {
         _ = try? runner.sendRequest(.keep(spec.encoded(), restarts: false))
     }
 
-    /// Returns this host's managed image servers, under its current or any former name.
+    /// Returns the image server workloads that this host runs, including those named after a former name of this host.
     package static func managedImageServerNames(_ runner: RunnerClient) throws(CommandError) -> [WorkloadName]
     {
         try runner.listInstances().map(\.workload).filter {

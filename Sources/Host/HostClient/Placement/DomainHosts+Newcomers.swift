@@ -11,8 +11,8 @@ import SystemIO
 import Workloads
 
 extension DomainHosts {
-    /// Waits up to 30 s for the first status of each new host that may run workloads, so that a command takes all hosts and their
-    /// orders into account.
+    /// Waits up to 30 s until each newly joined host that may run workloads has reported its status. A command can then take all
+    /// hosts and their deployments into account.
     package func waitForNewHosts() throws(CommandError) {
         guard scope == .domain else { return }
         let begin = MonotonicTime.millisecondsExcludingSuspend()
@@ -34,8 +34,8 @@ extension DomainHosts {
         }
     }
 
-    /// Returns whether `answers` lacks a final placement report from a host that has just joined. Such a host sends its first
-    /// status late, and then briefly lacks the key to decrypt the deployment order.
+    /// Returns whether a newly joined host has yet to give its final answer in `answers` about running the workload. A new host
+    /// reports its status late, and then briefly lacks the key to decrypt the deployment order.
     func isAwaitingNewHostReport(_ answers: [HostPlacementDiagnosis]) -> Bool {
         let heard = answers.filter { $0.refusal?.kind != .obstacle }.map(\.host)
         return recentlyJoinedHosts().contains { !heard.contains($0) }
@@ -48,8 +48,8 @@ extension DomainHosts {
         let givenUp = try placedWorkloads().formerStatuses.map(\.host)
         let known = KnownHosts.savedHostsOrEmpty(runner.paths)
         return silent.filter { host in
-            // A host's first announcement lists the workload names that the host may run. The host that created the domain lists
-            // only `*/*`.
+            // `names` are the workload names that the host may run, from the host's first announcement. For the host that created
+            // the domain, the only entry is `*/*`.
             let names = known[host]?.names ?? []
             return !givenUp.contains(host)
                 && (names.allSatisfy { $0 == .everything }

@@ -20,7 +20,8 @@ struct ReplacedInstanceExitWaiter {
         case timedOut(hosts: [String])
     }
 
-    /// The time added to the stop timeout, to allow for the new instance's trial period, the handover and the status updates.
+    /// The time added to the old instance's stop timeout. The margin covers the period in which the new instance may still be
+    /// rolled back, the switch between the instances, and the hosts' status updates.
     static let marginMilliseconds: Int = 30_000
 
     private let begin: Int

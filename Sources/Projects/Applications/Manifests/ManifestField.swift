@@ -10,7 +10,8 @@ package struct ManifestField: Sendable {
         case value
         /// A mapping with these fields, or a list of such mappings.
         case fields([ManifestField])
-        /// A mapping as in `fields`, except that this field's `read` function processes the nested fields itself.
+        /// A mapping with these fields. Unlike with the case `fields`, the parent field's `read` function processes the nested
+        /// fields itself.
         case own([ManifestField])
 
         var nestedFields: [ManifestField] {

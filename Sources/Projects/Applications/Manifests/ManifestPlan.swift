@@ -16,7 +16,8 @@ package struct ManifestPlan {
     /// The files that make up the workloads' volumes.
     package private(set) var files: [ManifestDefinedFile] = []
 
-    /// A function that chooses a free host port in the range for a published port. The choice stays the same from then on.
+    /// A function that chooses a free host port from the given range for a workload's published port. The published port keeps
+    /// that host port from then on.
     package typealias FreePort = (WorkloadName, PortPublication, ClosedRange<UInt16>) -> UInt16?
 
     private var names: Set<WorkloadName> = []
@@ -34,7 +35,7 @@ package struct ManifestPlan {
         for object in objects.all where !object.kind.isWorkload { validateNonWorkloadObject(object) }
         for object in objects.all where object.kind.isWorkload { addWorkloads(object) }
         let instances = AutoscalerAndBudgetConverter(&workloads, callees, objects)
-        // If a field's value has its own finding, drop the field's default finding (`asWritten`).
+        // If a more specific finding exists for a field's value, drop the default finding that the field is applied as written.
         let told = Set(instances.findings.map { "\($0.file):\($0.line) \($0.key)" })
         findings.removeAll { $0.fate == .asWritten && told.contains("\($0.file):\($0.line) \($0.key)") }
         findings += instances.findings
@@ -96,7 +97,8 @@ package struct ManifestPlan {
 
     // MARK: Workloads
 
-    /// Returns the ordinals of an object whose Pods are separate workloads, or nil if the object is a single workload.
+    /// Returns the Pod indexes of a StatefulSet, or of an indexed Job or CronJob. Each of these Pods becomes a separate workload.
+    /// Returns nil for other objects.
     private static func podOrdinals(_ object: ManifestObject) throws(FileLineDiagnostic) -> Range<Int>? {
         let key: String
         switch object.kind {
@@ -177,8 +179,8 @@ package struct ManifestPlan {
         files += reader.files.filter { !files.contains($0) }
     }
 
-    /// Returns and reserves the workload name for an object: its name with its ordinal, plus its kind if an earlier object has
-    /// the same name.
+    /// Returns and reserves the workload name for a Kubernetes object: the object's name, plus the Pod's index if there is one.
+    /// If an earlier object has that name, the object's kind is added.
     private mutating func reserveWorkloadName(for object: ManifestObject, ordinal: Int?)
         throws(FileLineDiagnostic)
         -> WorkloadName
@@ -286,7 +288,7 @@ package struct ManifestPlan {
         caddyfile = proxy.caddyfile
     }
 
-    /// Returns the number of a Service's port `name`, falling back on its first port, or on 80.
+    /// Returns the number of the port called `name` in a Kubernetes Service. Falls back on the Service's first port, and then on 80.
     private func servicePortNumber(_ name: String?, of service: String, _ object: ManifestObject) -> String {
         let ports = objects.object(.service, service, in: object.namespace)?.spec?["ports"]?.items ?? []
         return (ports.first { $0["name"]?.text == name } ?? ports.first)?["port"]?.text ?? "80"

@@ -11,7 +11,7 @@ import Workloads
 struct BindVolumeNaming {
     typealias Root = BindMountRoots.RootDirectory
 
-    /// A bind mount with the `data` role in a current deployment order.
+    /// A bind mount of a deployed service, whose contents mesh treats as the service's data (the role `data`).
     private struct DeployedBindMount {
         let spec: WorkloadSpec
         let origin: Mount.OriginalDataLocation?
@@ -51,7 +51,8 @@ struct BindVolumeNaming {
             volume: taken.contains(usual) ? volumeNameWithServiceSuffix(of: path, spec) : usual, path: path)
     }
 
-    /// Returns the project's existing data bind mounts, with the paths that they have in the checkout at `directory`.
+    /// Returns the project's existing bind mounts that hold service data. Each has the path that it would have if the project
+    /// were checked out at `directory`.
     func existingBindRoots(inCheckout directory: String) -> [Root] {
         let applied = Set(services.map(\.spec.workload))
         let binds: [DeployedBindMount] = deployedBindMounts()
@@ -71,18 +72,20 @@ struct BindVolumeNaming {
             ordered
             + storedBindRootsWithServiceSuffix(in: directory).filter { !orderedPaths.contains($0.path) }
         let ownPaths = Set(own.map(\.path))
-        // Also include the bind mounts of services that were deployed from another checkout, so that a renamed service keeps its data.
+        // Also include the bind mounts of services that were deployed from another checkout of the project. A service that was
+        // renamed then keeps its data.
         let inherited: [Root] = binds.filter { !isOwn($0) }.compactMap { bind in
             inCheckout(bind).flatMap {
                 ownPaths.contains($0.path) || refersToDifferentData(bind, than: $0.path) ? nil : $0
             }
         }
-        // Also include each mount at the path with which it was deployed, because an absolute path refers to the same data in
-        // every checkout.
+        // Also list each deployed bind mount under its original absolute path, because an absolute path refers to the same data
+        // in every checkout of the project.
         return own + inherited + binds.map(\.root) + storedBindRootsOfOtherDirectories(excluding: directory)
     }
 
-    /// Returns the stored bind volumes of services defined in other directories, whose data is retained after `mesh down`.
+    /// Returns the stored bind mount volumes of services that are defined outside `directory`. These volumes keep their data
+    /// after `mesh down`.
     private func storedBindRootsOfOtherDirectories(excluding directory: String) -> [Root] {
         let own = Set(
             services.compactMap { surroundings.serviceDirectories[$0.spec.workload.name] } + [directory])
@@ -126,8 +129,8 @@ struct BindVolumeNaming {
         }
     }
 
-    /// Returns the stored volumes of the services being applied whose names have a service-name suffix. The volumes are found
-    /// even if the services' deployment orders no longer exist.
+    /// For the services being applied, returns the stored bind mount volumes whose names end in a service's name. Finds the
+    /// volumes even if the services are no longer deployed.
     private func storedBindRootsWithServiceSuffix(in directory: String) -> [Root] {
         bindMountPaths(ofServicesDefinedIn: directory).compactMap { spec, path in
             let expected: String = spec.qualifiedName(
@@ -135,8 +138,8 @@ struct BindVolumeNaming {
             let prefix: String =
                 spec.qualifiedName(ofVolume: BindVolumeNaming.defaultVolumeName(of: path, in: directory))
                 + "-"
-            // Otherwise accept a volume with another service's suffix if it is for the same directory, because the service may
-            // have been renamed since its volume was created.
+            // If the expected volume doesn't exist, accept a volume for the same directory whose name ends in another service's
+            // name. The service may have been renamed since its volume was created.
             let title: String? =
                 surroundings.storedVolumes.contains(expected)
                 ? expected
@@ -149,8 +152,8 @@ struct BindVolumeNaming {
         }
     }
 
-    /// Returns whether `bind` holds different data than `path`. That is the case if the bind's volume name has a service suffix,
-    /// or if the bind comes from a project file in another directory on this host.
+    /// Returns whether the deployed mount `bind` holds other data than the directory `path`. True if the mount's volume name has
+    /// a service name as a suffix, or if the mount comes from a project file in another directory on this host.
     private func refersToDifferentData(_ bind: DeployedBindMount, than path: String) -> Bool {
         guard bind.key.map(BindVolumeNaming.volumeName) == bind.root.volume else { return true }
         guard let origin = bind.origin, origin.host.isEmpty || origin.host == surroundings.host else {
@@ -167,8 +170,8 @@ struct BindVolumeNaming {
         directory != "/" && path.isWithin(path: directory) ? "." + path.dropFirst(directory.count) : path
     }
 
-    /// Recovers a bind mount's project-relative path from its volume's name, because a deployment order may keep the paths of an
-    /// earlier checkout. Tries each parent directory as the project directory, and returns nil if none yields the volume's name.
+    /// Recovers a bind mount's path relative to its project. The deployed path may be from an earlier checkout, so this method
+    /// tries each parent directory as the project directory until one yields the volume's name. Returns nil if none does.
     private static func checkoutIndependentPath(of root: Root) -> String? {
         var directory: String = root.path
         while let slash = directory.lastIndex(of: "/"), slash != directory.startIndex {

@@ -1,4 +1,4 @@
-// Checks, before anything is changed, that no applied port or site address is already claimed by a current deployment order.
+// Checks that the ports and site addresses being applied aren't already used by a deployed workload. Runs before anything is changed.
 
 import Applications
 import HostClient
@@ -10,8 +10,8 @@ import Primitives
 import Workloads
 
 enum AddressConflictChecks {
-    /// Throws if a port or site address is taken. If this host can read both of two conflicting sites, the conflict is left to
-    /// `SiteServingPlan`.
+    /// Throws if another workload already uses a port or site address. If this host can read the settings of both conflicting
+    /// sites, `SiteServingPlan` handles the conflict instead.
     ///
     /// - Parameter removed: the workloads that the same command removes.
     static func requirePortsAndSitesFree(

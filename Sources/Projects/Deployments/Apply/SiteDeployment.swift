@@ -18,7 +18,8 @@ package enum SiteDeployment {
     /// How long a site's problem is treated as transient. The site agent checks again within this time, and may find it fixed.
     private static let graceMilliseconds = 4_000
 
-    /// Fills in each site's port, files and password hashes, and allows the workload `mesh/sites` to call the sites' workloads.
+    /// Fills in each website's port, files and password hashes. Also allows `mesh/sites`, the workload that serves the websites,
+    /// to call the workloads behind them.
     ///
     /// - Parameter removed: the workloads that the same command removes. The site addresses of these workloads count as free.
     package static func resolveSiteDetails(
@@ -74,8 +75,8 @@ package enum SiteDeployment {
     ) throws {
         let names = Set(workloads.map(\.spec.workload))
         for (index, route) in routes.enumerated() {
-            // An unchanged site keeps the time at which it first claimed its address. A new or changed site gets no claim time
-            // and counts as the newest, because it must not displace a deployed site.
+            // An unchanged site keeps the time at which it first took its address. A new or changed site gets no such time, and
+            // so counts as the newest. This keeps a new or changed site from displacing a deployed one.
             routes[index].claims = standing.first { $0.id == route.id }?.claims
         }
         let losers = Set(SiteServingPlan(standing).conflicts.filter { names.contains($0.other) }.map(\.site))
@@ -86,8 +87,8 @@ package enum SiteDeployment {
             }
             try throwOrWarnAboutSite(
                 of: workloads[index], problem: conflict.failure.what, fix: conflict.failure.fix)
-            // Remove the conflicting site from the spec, because a host on release 0.2.0 would give the site to the workload
-            // whose name sorts first.
+            // Remove the site that lost the conflict from its spec. Otherwise a host of release 0.2.0 would give the site's
+            // address to the workload whose name sorts first.
             if !names.contains(conflict.other) {
                 workloads[index].spec.placement.sites = workloads[index].spec.placement.sites.compactMap {
                     site in

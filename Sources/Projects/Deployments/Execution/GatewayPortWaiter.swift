@@ -65,7 +65,8 @@ package struct GatewayPortWaiter {
             {
                 let since: Int = refusedSince ?? now
                 refusedSince = since
-                // Wait twice the retry time, because the remote host checks its ports only once a second.
+                // Report the failure only after twice the gateway's retry time, or at the deadline, because the remote host
+                // checks its ports only once a second.
                 if isLate || now - since > 2 * GatewayPortWaiter.retryMilliseconds {
                     failure = .failed("runs, but " + what, fix: "on \(host.host): \(fix)")
                 }

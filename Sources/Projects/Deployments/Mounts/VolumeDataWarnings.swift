@@ -57,7 +57,7 @@ package struct VolumeDataWarnings {
         losses + Set(workloads.flatMap(notesForVolumesEmptiedByRename)).sorted() + largeBindWarnings
     }
 
-    /// Returns a note for each volume that will start empty because it or its project's directory was renamed.
+    /// Returns a note for each volume that will start empty because the volume or the project's directory was renamed.
     private func notesForVolumesEmptiedByRename(of workload: WorkloadToApply) -> [String] {
         let name: WorkloadName = workload.spec.workload
         let former: WorkloadSpec? =
@@ -82,8 +82,8 @@ package struct VolumeDataWarnings {
         }
     }
 
-    /// A warning if the bind mounts are too large for a snapshot. Measures only the mounts that get copies or backups for the
-    /// first time. For the other mounts, a failing copy or backup reveals the problem.
+    /// A warning if the bind mounts are too large for a snapshot. Measures only the mounts for which copies or backups are being
+    /// turned on. If another mount is too large, its copies or backups fail, which reveals the problem.
     private var largeBindWarnings: [String] {
         let protected: [String] = standing.values.filter(\.placement.data.isProtected).flatMap(\.volumes)
         let roots: [String] = workloads.map(\.spec).filter(\.placement.data.isProtected).flatMap { spec in

@@ -8,7 +8,7 @@ import Primitives
 import Workloads
 
 struct RollbackPlanner {
-    /// The longest time between two deployment orders that are considered part of the same `mesh apply`.
+    /// Two deployment orders count as part of the same `mesh apply` if they were issued within this time of each other.
     private static let togetherDuration: MonotonicTime.Duration = .seconds(5)
 
     private let draft: ChangePlanBuilder
@@ -21,7 +21,8 @@ struct RollbackPlanner {
 
     /// Plans the rollback of each workload in `names` to its earlier version.
     ///
-    /// - Parameter grouped: the workloads selected by a file or a pattern. For these, having no earlier version isn't an error.
+    /// - Parameter grouped: the workloads that the user selected by a file or a pattern. If such a workload has no earlier
+    ///   version, that isn't an error.
     func planRollback(of names: [WorkloadName], skippableWorkloads grouped: Set<WorkloadName>)
         throws(PlanRefusal)
     {
@@ -49,8 +50,8 @@ struct RollbackPlanner {
         for spec in earlier { draft.addWorkloadAndPortRelayWaits(for: spec, in: scope, .rolledBack) }
     }
 
-    /// Returns the earlier spec of each pair, adjusted to replace the later one. An earlier spec inherits the current mount
-    /// roles, and the home hosts that currently store its data.
+    /// Returns the `earlier` spec of each pair, adjusted to replace the `later` spec. The result keeps the current roles of the
+    /// mounts, such as `data`, and stays on the host that currently stores the workload's data.
     func rollbackSpecs(_ versions: [(earlier: WorkloadSpec, later: WorkloadSpec)]) throws(PlanRefusal)
         -> [WorkloadSpec]
     {
@@ -77,7 +78,8 @@ struct RollbackPlanner {
             return []
         }
         let own = PlannedDeploymentOrder(name, .run(spec, isStopped: false, turn: turn), because: "rollback")
-        // Roll back the port relay too, if it was changed together with the workload.
+        // A separate workload, the port relay, opens this workload's published ports on hosts of earlier releases. Roll the relay
+        // back too, if it was changed together with this workload.
         guard let relay = draft.facts[scope]?.orders[name.portRelay],
             relay.issuedAt + RollbackPlanner.togetherDuration > last.issuedAt
         else { return [own] }

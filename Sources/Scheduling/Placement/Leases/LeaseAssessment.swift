@@ -1,37 +1,38 @@
-// Derives the state of a service's failover lease from the statuses that the live hosts report, and decides whether the lease
-// needs a new deployment order. Performs no I/O.
+// A service with automatic failover runs only while its host holds a lease. This file derives the lease's state from the live
+// hosts' reports, and decides whether a new deployment order is needed. Performs no I/O.
 
 import Workloads
 
 package struct LeaseAssessment: Sendable {
     package enum LeaseHealth: Hashable, Sendable {
-        /// The home host, which stores the service's volumes, holds the lease or is about to get it.
+        /// The host that stores the service's volumes holds the failover lease, or is about to get it.
         case sound
-        /// Too few voters are responding for any host to get the lease.
+        /// No host can get the failover lease, because too few of the hosts that vote on the lease are responding.
         case noMajority
-        /// The home host's lease has expired, because a majority of the voters hasn't heard from that host for too long. Another
-        /// host may take over.
+        /// The lease has expired, because a majority of the voting hosts hasn't heard from the service's host for too long.
+        /// Another host may take over the service.
         case lapsed
-        /// The lease has a later term that the deployment order was written without knowing, so the voters reject the order.
-        /// `home` is the host with the newest data.
+        /// The voting hosts reject the deployment order, because it was written without knowledge of a later term (period of
+        /// ownership) of the lease. `home` is the host with the newest data.
         case stale(home: String)
     }
 
-    /// The newest set of the lease's voters that any responding host knows.
+    /// The hosts that vote on the failover lease, according to the newest list that any responding host has.
     package let voters: LeaseVoters
-    /// The voters that are responding.
+    /// The hosts that vote on the failover lease and are currently responding.
     package let answering: [String]
     package let isHeld: Bool
     package let verdict: LeaseHealth
-    /// The highest epoch of a lease term (see `LeaseTerm`) that any responding host has voted for.
+    /// The highest term number that any responding host has voted for. A term is one host's period of owning the lease; see
+    /// `LeaseTerm`.
     package let epoch: UInt64
 
-    /// Derives the lease's state.
+    /// Derives the state of a service's failover lease.
     ///
     /// - Parameters:
-    ///   - term: the lease's holder and epoch according to the deployment order.
+    ///   - term: the host that should hold the lease, and the number of its term, according to the deployment order.
     ///   - living: the lease status that each responding host reports.
-    ///   - off: the hosts that an operator has declared powered off.
+    ///   - off: the hosts that an operator has confirmed to be powered off.
     package init(
         _ origin: TakeoverLeaseID, term: LeaseTerm, living: [String: LeaseStatus], off: Set<String>
     ) {

@@ -9,7 +9,7 @@ import Workloads
 extension Runner {
     /// Validates, saves and applies a batch of deployment orders.
     ///
-    /// - Parameter staged: the `stage` and `stageFormer` requests since the connection's last commit.
+    /// - Parameter staged: the requests that added orders to the batch (`stage` and `stageFormer`) since the client's last commit.
     func commitDeploymentOrders(_ staged: [RunnerRequest], to placing: PlacementContext?) -> RunnerResponse {
         guard let placing else {
             return .refused(
@@ -81,7 +81,7 @@ extension Runner {
     private func reconcileAfterDeployment(_ orders: [PlacementOrder], _ placing: PlacementContext) {
         reconcileInstances()
         guard placing.scope == .host else { return }
-        // When an order for this host is applied again, restart its exited programs immediately.
+        // If a workload deployed on this host alone is applied again, restart its exited programs immediately.
         for case .run(let spec, false, _) in orders.map(\.subject) where !spec.schedule.isSet {
             for entry in supervisor.instances(of: spec.workload)
             where entry.isWanted && entry.phase.process == nil && entry.placement.scope == .host
@@ -108,7 +108,8 @@ extension Runner {
             fix: "remove some with mesh rm")
     }
 
-    /// Transfers a local workload to the domain without stopping its instances. Does nothing if the new spec would need a restart.
+    /// Turns a workload deployed on this host alone into a workload of the multi-host domain, without stopping its instances.
+    /// Does nothing if `spec` would need a restart.
     private func transferLocalWorkloadToDomain(_ spec: WorkloadSpec) {
         guard own.currentDeploymentOrder(of: spec.workload)?.spec?.launchVersion == spec.launchVersion else {
             return

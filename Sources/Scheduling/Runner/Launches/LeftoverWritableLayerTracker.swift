@@ -1,5 +1,6 @@
 // Tracks the container file system changes left on disk by instances that ran before a reboot. An instance that returns to this
-// host reuses its changes. Other changes are discarded, and the volumes that their images declare are kept under another name.
+// host reuses its changes. If an instance doesn't return, its changes are discarded, but the volumes that its image declares are
+// kept under another name.
 
 import Glibc
 import Identity
@@ -17,7 +18,7 @@ final class LeftoverWritableLayerTracker {
         self.launch = launch
     }
 
-    /// Finds the slots that have changes on disk but no instance.
+    /// Finds the container file system changes on disk that belong to no current instance.
     func scanForLayersWithoutInstance(_ supervisor: InstanceSupervisor) {
         let top = paths.imageChangesDirectory + "/kept"
         var found: Set<Slot> = []
@@ -36,8 +37,8 @@ final class LeftoverWritableLayerTracker {
         slots = found.subtracting(supervisor.kept.keys)
     }
 
-    /// After a reboot, keeps workloads from moving to other hosts. This applies to a workload that has both leftover file system
-    /// changes and a marker file (`dataOutsideVolumesMarkerFile`) on this host. The reservation ends when the workload runs here, or after
+    /// After a reboot, keeps certain workloads from moving to other hosts: those that have both leftover file system changes and
+    /// a `dataOutsideVolumesMarkerFile` on this host. A workload is held back until it runs here, or for at most
     /// `Limits.claimDuration`.
     func reserveWorkloadsWithLocalLayers(
         _ supervisor: InstanceSupervisor, _ placing: PlacementContext, at now: MonotonicTime
@@ -79,7 +80,7 @@ final class LeftoverWritableLayerTracker {
 }
 
 extension Limits {
-    /// How long an instance stays reserved for a rebooted host that has the instance's file system changes. Other hosts don't
-    /// take the instance during this time.
+    /// How long other hosts leave an instance to a rebooted host, which still has the changes that the instance made to its file
+    /// system.
     fileprivate static let claimDuration: MonotonicTime.Duration = .seconds(60)
 }

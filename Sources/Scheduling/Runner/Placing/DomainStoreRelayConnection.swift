@@ -30,7 +30,7 @@ final class DomainStoreRelayConnection {
 
     func detach() { token = nil }
 
-    /// Sends the pending updates to the relay.
+    /// Sends the runner's pending writes to the relay process, which stores them in the state that all hosts share.
     func sendPendingStoreUpdates(from placing: PlacementContext, at now: MonotonicTime) {
         guard let token, case .client(let client)? = poller.sources[token] else { return }
         if placing.hasSyncedDomainState(at: now) { nodeNotice.sendZone(placing.zone, paths) }
@@ -41,7 +41,7 @@ final class DomainStoreRelayConnection {
         if updates.contains(where: { !DomainStoreState.isTransientMessageKey($0.key) }) {
             storeClock.noteWrite(at: WallTime.current())
         }
-        // If the relay has stalled, disconnect so that it exits. The next relay process resynchronizes.
+        // If the relay process has stalled, disconnect to make it exit. The next relay process resynchronizes with the runner.
         if !client.send(
             updates.map { .tell(key: $0.key, value: $0.value) }, waiting: Limits.relayWaitMilliseconds)
         {
@@ -49,8 +49,8 @@ final class DomainStoreRelayConnection {
         }
     }
 
-    /// Schedules the deletion of this host's replica of the domain's store, if the host wrote to it while the host's clock was
-    /// ahead; see `FutureStoreWriteDetector`. Returns true if the replica must now be restarted.
+    /// Schedules the deletion of this host's replica of the state that all hosts share, if this host wrote to the replica while
+    /// its clock was ahead. See `FutureStoreWriteDetector`. Returns true if the replica must now be restarted.
     func scheduleStoreWipeIfClockWasAhead(_ placing: PlacementContext, at now: MonotonicTime) -> Bool {
         guard !storeClock.startsEmpty, storeClock.isLastWriteInFuture(at: WallTime.current()),
             let heard = placing.store?.otherHostHeardAt, now - heard < Limits.heartbeatInterval

@@ -1,5 +1,5 @@
-// Writes the files embedded in a deployment order to this host's volumes. The files of a frozen volume never replace existing
-// data. A frozen volume is a user's volume whose files an earlier release embedded in the order; see `GeneratedVolumeNaming`.
+// Writes the files embedded in a deployment order to this host's volumes. Earlier releases also embedded the files of some user
+// volumes (see `GeneratedVolumeNaming`). Those files never replace existing data.
 
 import Glibc
 import Identity
@@ -12,7 +12,7 @@ import Workloads
 final class EmbeddedFileWriter {
     private let paths: MeshPaths
     private let log: (String) -> Void
-    /// The volumes that were written from orders, as `NAMESPACE/NAME`.
+    /// The volumes that were created from files embedded in deployment orders, as `NAMESPACE/NAME`.
     private var volumes: Set<String> = []
 
     init(paths: MeshPaths, log: @escaping (String) -> Void) {
@@ -39,8 +39,8 @@ final class EmbeddedFileWriter {
         volumes.formUnion(spec.generatedVolumes.map(spec.qualifiedName(ofVolume:)))
     }
 
-    /// Finds the volumes that a previous runner created from files embedded in deployment orders. These volumes are recognized by
-    /// name, because only a runner gives such names to regular files.
+    /// Finds the volumes that an earlier runner process created from files embedded in deployment orders. A regular file with the
+    /// name of a generated volume is such a volume, because only a runner creates files with those names.
     func discoverVolumesOfPreviousRunner(_ supervisor: InstanceSupervisor) {
         let directory: String = paths.volumesDirectory
         let left: [String] = FileBytes.entryNames(inDirectory: directory).flatMap { namespace in

@@ -1,7 +1,7 @@
-// Keeps this host's gateway in sync with the ports that all deployment orders publish, both host-local and domain-wide ones.
+// Keeps this host's gateway (the sidecar that accepts outside clients) in sync with the ports that workloads publish. This covers
+// both the workloads deployed on this host alone and those deployed to the whole domain.
 //
-// The runner issues a host-local deployment order for `mesh/gateway`. The gateway is then supervised and reloaded like any other
-// workload.
+// The runner deploys the gateway on this host as `mesh/gateway`, which is then supervised and reloaded like any other workload.
 
 import Glibc
 import Identity
@@ -13,11 +13,11 @@ import Workloads
 
 final class GatewayReconciler {
     private let instances: RunningInstanceLocator
-    /// Whether any deployment order has changed since the gateway's own deployment order was written.
+    /// Whether the gateway's config must be recomputed, for example because a workload's deployment has changed.
     private var isOutdated = true
     /// Stopped or removed workloads whose local instances are still closing their connections.
     private var ending: Set<WorkloadName> = []
-    /// When to check the ports again, or nil if all are open.
+    /// When to check again whether the gateway has opened its published ports, or nil if all are open.
     private(set) var nextCheckAt: MonotonicTime?
     /// The gateway's last seen version and launcher process, and when they last changed.
     private var seen: (version: UInt64?, process: Int32?)?
@@ -29,8 +29,8 @@ final class GatewayReconciler {
 
     func markGatewayOutdated() { isOutdated = true }
 
-    /// Updates the gateway's deployment order. This method detects changes by reading `PlacementContext.changed`, so it must run
-    /// before those changes are consumed.
+    /// Updates the gateway's deployment to match the published ports. Call this method before `PlacementContext.changed` is
+    /// consumed, because the method reads that property to detect changes.
     func reconcile(
         _ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext?,
         at now: MonotonicTime
@@ -69,7 +69,7 @@ final class GatewayReconciler {
         let wanted = GatewayConfigBuilder.gatewayConfiguration(
             for: standing.compactMap(\.spec) + ending.map(\.spec), sites: sites, current: current)
         guard wanted != current else { return }
-        // Updating or removing the gateway's deployment order needs no successful disk write, so both work on a full disk.
+        // The gateway can be updated or removed even on a full disk, because neither step needs a successful disk write.
         if let wanted {
             return own.createLocalDeploymentOrder(
                 GatewayConfigBuilder.workloadSpec(forGateway: wanted), isStopped: false, at: now)

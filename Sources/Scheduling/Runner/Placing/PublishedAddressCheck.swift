@@ -1,5 +1,5 @@
-// Checks whether this host has the IP addresses at which one of mesh's own workloads publishes ports. Only the host that has an
-// address opens its ports.
+// A workload that belongs to mesh itself may publish ports at specific IP addresses. This file checks whether this host has those
+// addresses, because only the host that has an address opens the ports on it.
 
 import Glibc
 import Identity

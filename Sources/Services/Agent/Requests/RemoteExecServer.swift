@@ -31,7 +31,7 @@ final class RemoteExecServer {
                 try? ProgramExecRequest(canonical: $0, needsWords: query.kind == .exec)
             })
         else { throw HostMessage.unexpected }
-        // If the instance is given by ID, it must belong to the workload for which the requesting host is authorized.
+        // The requesting host is authorized for `workload`. An instance that is given by ID must therefore belong to that workload.
         let isOfWorkload =
             try InstanceName(instance).workload == workload
             || query.kind == .exec
@@ -109,7 +109,8 @@ final class RemoteExecServer {
         for stream in Set(streams) { close(stream) }
     }
 
-    /// Returns an in-memory file with the spec that the requesting host sent, or nil if the applied version should run.
+    /// Returns an in-memory file with the workload spec that the requesting host sent. Returns nil if the host sent none, in
+    /// which case the deployed spec is used.
     private func makeInMemorySpecFile(from query: HostToHostQuery) throws -> InheritedMemoryFile? {
         guard let text = query.details["spec"].text else { return nil }
         // The spec must be for the workload that the query names, because the peer's key was checked only for that name.
@@ -198,7 +199,8 @@ final class RemoteExecServer {
             let count = bytes.withUnsafeBytes { write(input, $0.baseAddress, $0.count) }
             if count < 0, errno == EAGAIN || errno == EINTR { return }
             guard count > 0 else {
-                // The input has ended, or the program has stopped reading. Send no acknowledgement, so that the peer stops sending.
+                // The input has ended, or the program has stopped reading. Don't acknowledge the pending input, so that the
+                // remote host sends no more.
                 if terminal == nil, input >= 0 { close(input) }
                 input = -1
                 waiting = []

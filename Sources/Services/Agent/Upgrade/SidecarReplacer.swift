@@ -10,9 +10,9 @@ import Workloads
 struct SidecarReplacer {
     let instance: Instance
     let process: pid_t
-    /// Whether other instances of the workload can serve this one's callers.
+    /// Whether the workload has other instances, which can serve callers while this sidecar is replaced.
     let hasOthers: Bool
-    /// The response to `GET /replace`; nil for a sidecar of an earlier release, which can only be killed.
+    /// The sidecar's response to `GET /replace`. Nil for a sidecar of an earlier release, which can be replaced only by killing it.
     private let facts: JSON?
     private let launcher: pid_t
     /// The launcher's children, before the replacement.
@@ -37,7 +37,8 @@ struct SidecarReplacer {
     var isStateLeader: Bool { facts?["role"].text == "leader" }
     private var handsOverListeners: Bool { facts?["hands_over"].bool == true }
 
-    /// The sort key for the order of replacement: gateways come after the workloads that they call, and state leaders last.
+    /// The sort key for replacing sidecars. Ordinary sidecars come first, then the gateways that pass outside clients to them,
+    /// and last the leaders of replicated state stores.
     var replacementOrder: Int { isStateLeader ? 2 : handsOverListeners ? 1 : 0 }
 
     /// Sends a request to the sidecar. Returns nil unless the response has a success status.
@@ -112,11 +113,11 @@ struct SidecarReplacer {
             throw replacementError("isn't ready after \(readySeconds) s")
         }
         if before?["withheld"].bool == true { _ = postToSidecar(path: "/readiness", body: "unready") }
-        // Wait until the new sidecar has restored the old sidecar's sessions. If a callee's sidecar is replaced later, only the
-        // workloads with a session to that callee learn of the replacement and wait for it. Limit the wait here, because a peer
-        // may have exited.
+        // Wait until the new sidecar has reconnected to the old sidecar's peers. If a peer's sidecar is replaced later, only the
+        // callers connected to that peer learn of the replacement and wait for it. Limit the wait, because a peer may have
+        // exited.
         _ = waitUntil(seconds: max(1, readySeconds / 3)) { hasWorkloadExited || peers.isSuperset(of: known) }
-        // Wait until this replica has caught up, because only then may the next replica be replaced.
+        // Wait until the sidecar's replica of the strongly consistent store has caught up. Only then may the next replica be replaced.
         if instance.configuration?.consistency == .strong {
             let wasVoting = ["leader", "follower"].contains(before?["role"].text)
             let seconds = wasVoting ? SidecarReplacer.recoverySeconds : readySeconds

@@ -11,9 +11,10 @@ import Workloads
 
 /// The type byte that starts each message to a host that is reading logs.
 enum LogFrameType: UInt8 {
-    /// Announces a `LogSourceDirectory`, which gets the next origin number.
+    /// Announces a `LogSourceDirectory`. Directories are numbered in the order of these messages, and log entries refer to those
+    /// numbers.
     case origin
-    /// Log entries, one per line, each preceded by its origin's number and a space.
+    /// Log entries, one per line. Each line starts with the number of the entry's log directory and a space.
     case entries
     /// All log lines written so far have been sent. The JSON payload has `written` (whether a log is still being written),
     /// `missed` (whether output was discarded unread), and the host's `time`.
@@ -25,7 +26,7 @@ package final class HostLogReader {
     private let paths: MeshPaths
     private let covers: (String) -> Bool
     private var directories: [LogDirectory] = []
-    /// For each directory, the time before which its lines are skipped.
+    /// For each log directory, the earliest timestamp to show. Older lines are skipped.
     private var starts: [[UInt8]] = []
     private(set) var origins: [LogSourceDirectory] = []
     private var output = MergedLogReader([], last: nil, since: nil)
@@ -55,7 +56,7 @@ package final class HostLogReader {
     var isBeingWritten: Bool { directories.contains(where: \.isBeingWritten) }
     var hasMissed: Bool { output.hasMissed }
 
-    /// Returns the next entry and the number of its origin, or nil if there is none at the moment.
+    /// Returns the next log line and the index of its log directory, or nil if no line is available at the moment.
     func nextLine() -> (line: OutputLine, directory: Int)? {
         while let (line, directory) = output.next() {
             if !line.time.lexicographicallyPrecedes(starts[directory]) { return (line, directory) }
@@ -98,8 +99,8 @@ package final class HostLogReader {
         let kept = candidates.isEmpty ? [] : (try? RunnerClient(paths)?.listInstances()) ?? []
         var found: [LogDirectory] = []
         for directory in candidates {
-            // Match by the writing process, because log directories aren't tied to an instance. A directory without a writer may
-            // belong to any exited instance.
+            // Log directories aren't tied to an instance, so find the instance by the process that writes the log. A directory
+            // that no process writes may belong to any exited instance.
             let writer = directory.writer ?? 0
             let numbers = kept.filter {
                 $0.workload.description == directory.workload && $0.process == writer

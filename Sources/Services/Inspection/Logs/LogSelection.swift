@@ -20,7 +20,7 @@ package struct LogSelection {
     /// If set, only lines before this time are selected. The format is the same as for `since`. The host that requests the logs
     /// applies this limit.
     package var until: String?
-    /// Whether to omit the log output of containers that have been removed or replaced, as Docker does.
+    /// Whether to omit the logs of removed or replaced containers. Docker omits those logs too.
     package var isOfCurrentFiles: Bool = false
 
     package init(
@@ -41,9 +41,9 @@ package struct LogSelection {
         patterns.contains { fnmatch(InstanceName($0).workload, workload, 0) == 0 }
     }
 
-    /// Returns whether a log directory of `workload` matches any of `patterns`.
+    /// Returns whether any of `patterns` selects a log directory that belongs to `workload`.
     ///
-    /// - Parameter numbers: the numbers of the instances to which the directory may belong.
+    /// - Parameter numbers: the instance numbers of the instances that may have written the directory.
     func matchesAnyPattern(workload: String, instanceNumbers numbers: [UInt32]) -> Bool {
         patterns.map(InstanceName.init).contains { name in
             fnmatch(name.workload, workload, 0) == 0 && name.number.map(numbers.contains) ?? true

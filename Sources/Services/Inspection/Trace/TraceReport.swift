@@ -31,8 +31,8 @@ package struct TraceReport {
             "flow \(trace.id): \(flow.workloadNameOrAddress(ofFlowEnd: "src")) -> \(flow.workloadNameOrAddress(ofFlowEnd: "dst")) \(port)"
     }
 
-    /// A summary of the flow's two ends: the source and destination identities, listed once, then the addresses and verdict that
-    /// each end recorded. If the ends disagree on an identity, the list of differences reports that.
+    /// A summary of the connection: the source and destination identities, listed once, then the addresses and the authorization
+    /// decision that each end recorded. If the ends disagree on an identity, the report's list of differences shows that.
     private var endsSummary: String {
         guard let any = trace.latestEntry(.caller) ?? trace.latestEntry(.callee) else { return "" }
         var facts = Table(["", ""])
@@ -51,7 +51,7 @@ package struct TraceReport {
                     + "\(entry.record["verdict"].text ?? "?") by \(entry.record["rule"].text ?? "?")",
             ])
         }
-        // The facts table has no titles, so its header is just a newline.
+        // Drop the table's header line, which is empty because the columns have no titles.
         return String(facts.text.drop { $0 == "\n" })
     }
 

@@ -12,10 +12,10 @@ struct PlacementExplanation {
     private let opinions: [DomainHosts.HostPlacementExplanation]
     private let waiting: [WaitingWorkload]
     private var takeover: TakeoverReport?
-    /// A description of the last takeover (automatic failover).
+    /// A description of the last automatic failover of the workload's volumes to another host.
     private var lastTakeover: String?
 
-    /// Returns nil if this host's runner isn't running in a domain, or `text` doesn't identify exactly one of the domain's workloads.
+    /// Returns nil unless this host's runner is running in a multi-host domain, and `text` names exactly one workload of that domain.
     init?(_ text: String, _ paths: MeshPaths) throws(CommandError) {
         guard let hosts = DomainHosts.connectIfRunning(paths), let name = try hosts.resolveWorkloadName(text)
         else {

@@ -1,12 +1,12 @@
-// Repairs deployment orders from earlier releases that embed a frozen copy of a volume's files, taken when the order was applied
-// (see `GeneratedVolumeNaming`).
+// Repairs deployment orders from earlier releases that embed a volume's files as they were when the order was applied (see
+// `GeneratedVolumeNaming`).
 //
 // Theory of operation
 //
-//   Runners of those releases overwrite the volume with the embedded files, even for an order that restarts nothing. The agent of
-//   a host with an operator key therefore signs the order again without those files. If the workload runs on the volume's home
-//   host, the new order also pins the workload to that host. Any other workload fails `mesh check` until it is moved to that
-//   host, by its next start or by `mesh apply`.
+//   Runners of those releases overwrite the volume with the embedded files, even for an order that restarts nothing. A host that
+//   may sign orders therefore has its agent sign the order again without those files. If the workload runs on the host that
+//   stores the volume, the new order also pins the workload to that host. Any other workload fails `mesh check` until its next
+//   start or `mesh apply` moves it to that host.
 
 import AgentLogic
 import Glibc
@@ -19,8 +19,8 @@ import Primitives
 import Workloads
 
 package enum LegacyEmbeddedFileRepair {
-    /// Returns the volumes whose embedded files are unsafe. That is the case if `spec` isn't pinned to the volume's host, and
-    /// either `spec` writes to the volume or another workload owns it. The remaining volumes are read-only and retain their
+    /// Returns the volumes whose files are unsafe to embed in `spec`. A volume qualifies if it doesn't pin `spec` to its host,
+    /// and either `spec` writes to the volume or another workload owns the volume. Other volumes are read-only and keep their
     /// embedded files.
     static func volumesWithUnsafeEmbeddedFiles(
         of spec: WorkloadSpec, in works: [DeployedWorkloadList.PlacedWorkload]
@@ -35,8 +35,8 @@ package enum LegacyEmbeddedFileRepair {
         }
     }
 
-    /// Returns `spec` without the embedded files of the `volumesWithUnsafeEmbeddedFiles`. Also pins the workload to the home host of
-    /// those volumes, if that causes no restart.
+    /// Returns `spec` without the embedded files that `volumesWithUnsafeEmbeddedFiles` finds unsafe. Also pins the workload to
+    /// the host that stores the affected volumes, if that causes no restart.
     static func removingUnsafeEmbeddedFiles(
         from spec: WorkloadSpec, in works: [DeployedWorkloadList.PlacedWorkload], on hosts: [HostStatus]
     )
@@ -59,8 +59,8 @@ package enum LegacyEmbeddedFileRepair {
             spec.placement.conditions.allSatisfy(home.meetsPlacementConstraint),
             !spec.placement.data.takesOver
         else { return next }
-        // Don't pin a running workload to the host if the workload would then need a failover lease. The program was started
-        // without a lease, and would be restarted.
+        // Don't pin a running workload to the host if its project uses automatic failover there. The workload would then need a
+        // failover lease, and its program would be restarted because it was started without one.
         let hasLease = works.contains {
             $0.homeHost == home.host && $0.workload.namespace == spec.workload.namespace
                 && $0.placement.data.takesOver
@@ -74,8 +74,8 @@ package enum LegacyEmbeddedFileRepair {
         return next
     }
 
-    /// Signs the domain's deployment orders again without their frozen files, and pinned to a host by `LegacyServiceHostPinning` where
-    /// needed. Skips the workloads that this host's operator key doesn't cover.
+    /// Signs the domain's deployment orders again without the outdated volume files that they embed. Where needed,
+    /// `LegacyServiceHostPinning` also pins a workload to its host. Skips the workloads that this host's key may not sign for.
     package static func repairDeploymentOrders(_ hosts: DomainHosts) throws {
         guard let key = hosts.key else { return }
         let works = try hosts.placedWorkloads().works
@@ -104,8 +104,8 @@ package enum LegacyEmbeddedFileRepair {
             let next = orderWithoutUnsafeEmbeddedFiles(order, then: pinned)
             let former = try hosts.deploymentOrder(of: name, previous: true) ?? order
             if next != order { _ = try hosts.sendToRunner(.place(key.signDeploymentOrderAgain(next))) }
-            // The runner now treats the order that was just replaced as the previous deployment. Submit the real previous order
-            // again, because a rollback or fallback needs it.
+            // The runner now regards the unrepaired order as the previous deployment. Submit the real previous order again,
+            // because a manual or automatic rollback needs that order.
             if next != order || orderWithoutUnsafeEmbeddedFiles(former).spec?.files != former.spec?.files {
                 _ = try hosts.sendToRunner(
                     .placeFormer(key.signDeploymentOrderAgain(orderWithoutUnsafeEmbeddedFiles(former))))
@@ -113,8 +113,8 @@ package enum LegacyEmbeddedFileRepair {
         }
     }
 
-    /// Sets aside (renames) the volume directories that the runner has marked as holding a frozen copy of embedded files, once no
-    /// program reads them.
+    /// Renames the volume directories that hold only an old copy of a deployment order's embedded files, once no program reads
+    /// them. The runner has marked these directories.
     package static func setAsideUnusedFrozenVolumes(_ paths: MeshPaths) throws {
         for volume in ManagedVolume.all(in: paths)
         where FileStatus(paths.frozenGeneratedVolumeMarkerFile(of: volume.qualifiedName)) != nil {
@@ -127,8 +127,8 @@ package enum LegacyEmbeddedFileRepair {
         }
     }
 
-    /// Returns a `mesh check` finding for each workload that uses a volume whose data can change, but isn't pinned to that
-    /// volume's host.
+    /// Returns a `mesh check` error for each workload that may see old files. Such a workload uses a volume whose data can
+    /// change, but isn't pinned to the host that stores the volume.
     package static func findingsForUnpinnedWorkloads(_ paths: MeshPaths) -> [CheckFinding] {
         guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
             let works = try? hosts.placedWorkloads().works

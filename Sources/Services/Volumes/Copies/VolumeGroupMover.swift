@@ -1,4 +1,5 @@
-// Carries out the steps of a `VolumeMoveController`, for `mesh volume move`, a drain and `mesh eject`.
+// Moves volumes to another host by carrying out the steps that a `VolumeMoveController` chooses. Used by `mesh volume move`,
+// `mesh hosts drain` and `mesh eject`.
 
 import AgentLogic
 import Glibc
@@ -15,8 +16,8 @@ package struct VolumeGroupMover {
     private let group: VolumeGroup
     private let host: String
     private let hosts: DomainHosts
-    /// A set-aside version of a volume (kept under another name) on the home host. That version replaces the volume while the
-    /// group is stopped.
+    /// The name of an earlier version of a volume, kept on the host that stores the volume. That version replaces the volume
+    /// while the services are stopped.
     var aside: String?
 
     package init(_ group: VolumeGroup, to host: String, _ hosts: DomainHosts) throws {
@@ -48,8 +49,8 @@ package struct VolumeGroupMover {
         }
     }
 
-    /// Returns an error if a mount keeps the group from leaving its home host. That mount is either one of the group's own
-    /// mounts, or another project's mount of the group's data.
+    /// Returns an error if a mount keeps the volumes in `group` from leaving their host. Either the group's services have a mount
+    /// that can't move, or another project mounts the group's data.
     private static func errorIfMountPinsGroup(_ group: VolumeGroup, to home: HostStatus, paths: MeshPaths)
         -> CommandError?
     {
@@ -82,10 +83,9 @@ package struct VolumeGroupMover {
         }
     }
 
-    /// Moves the volume group to the target host, and waits until the group's services run again.
+    /// Moves the volumes to the target host, and waits until their services run again.
     ///
-    /// - Parameter returns: applies to bind mounts that originated on the target host. If true, their data replaces the original
-    ///   directories on that host.
+    /// - Parameter returns: if true, a bind mount whose data first came from the target host replaces its original directory there.
     /// - Returns: a description of the outcome, to be printed after the service's name.
     package func moveAndWaitForServices(replacingOriginalDirectories returns: Bool = false) throws
         -> OutcomeText
@@ -117,8 +117,8 @@ package struct VolumeGroupMover {
         throws -> UInt64
     {
         do {
-            // Omit the list of workloads in the last pass. By then the home host has processed the order to stop the group, which
-            // shows that its deployment orders are current.
+            // The last pass needn't list the workloads. By then the source host has processed the order to stop those workloads,
+            // so its deployment orders are known to be current.
             let answer = try source.requestVolumeCopyUpdate(
                 group.volumes[0], targetHost: host, isFinalPass: isLast,
                 workloads: isLast ? [] : group.workloads)
@@ -168,7 +168,8 @@ package struct VolumeGroupMover {
                     // Ignore termination signals from here on, because Ctrl-C could leave the service stopped.
                     handlers = [SIGINT, SIGHUP, SIGTERM].map { ($0, signal($0, SIG_IGN)) }
                     stoppedAt = MonotonicTime.millisecondsExcludingSuspend()
-                    // Exclude services that are already paused, because `mesh eject` moves services that it has paused itself.
+                    // Leave out the services that are already paused. `mesh eject` pauses its services itself before it moves
+                    // their volumes.
                     let stop = try TemporaryServiceStop(
                         of: current.members.map(\.spec.workload), hosts, includesPaused: false)
                     try sendRequest(group.home, .hold(volume: volume, orders: stop.resumptionOrders))

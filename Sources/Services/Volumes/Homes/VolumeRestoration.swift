@@ -20,7 +20,7 @@ package struct VolumeRestoration {
 
     /// The restored volumes. Each `outcome` is a phrase to be printed after the volume's name.
     package private(set) var restored: [(volume: ManagedVolume, outcome: OutcomeText)] = []
-    /// Whether the restore has taken effect. False if a service continues to use data other than the restored backup.
+    /// Whether the restore has taken effect. False if a backup was restored, but a service still uses other data.
     package private(set) var isInEffect: Bool = true
     package private(set) var remarks: [String] = []
     private var pauses: [TemporaryServiceStop] = []
@@ -47,9 +47,10 @@ package struct VolumeRestoration {
         restored += volumes.map { ($0, outcome) }
     }
 
-    /// Pauses the services whose volumes are snapshotted together with `volumes`.
+    /// Pauses the services whose volumes share a snapshot with `volumes`.
     ///
-    /// - Parameter includesUsers: whether to also pause the services that mount `volumes`. If false, the user has already stopped them.
+    /// - Parameter includesUsers: whether to also pause the services that mount `volumes` themselves. If false, the user has
+    ///   already stopped those services.
     private mutating func pauseServicesInVolumeGroups(
         of volumes: [String], includingMountingServices includesUsers: Bool, _ paths: MeshPaths
     ) throws {
@@ -146,8 +147,8 @@ package struct VolumeRestoration {
         {
             !$0.isEmpty
         }
-        // The restore fails if the service doesn't use a restored backup. An unused archive is no failure: it may be restored for
-        // later use, for example before an apply that assigns the service to this host.
+        // Restoring a backup counts as failed if the service doesn't use the restored data. Restoring an archive doesn't, because
+        // an archive may be restored for later use, for example before `mesh apply` assigns the service to this host.
         isInEffect = isInEffect && (isUsed || !isBackup)
     }
 
@@ -250,8 +251,8 @@ package struct VolumeRestoration {
             try aside.restoreSetAsideVersion(paths)
             return try switchServicesToRestoredVolume(volume, isBackup: false, paths)
         }
-        // Reject the set-aside version only if another host is known to have it. A version that was set aside just now doesn't
-        // appear in any host's status yet.
+        // Reject the saved version of the volume only if another host is known to have that version. A version that was saved
+        // just now doesn't appear in any host's status yet.
         let owners: [String] = try hosts.allHosts().map(\.hostStatus).filter {
             $0.volumes.contains(aside.qualifiedName)
         }
@@ -282,8 +283,8 @@ package struct VolumeRestoration {
                 fix: "specify an archive created by mesh volume backup",
                 exitCode: 64)
         }
-        // Assign new lineage (version history) ids, so that this explicit restore isn't mistaken for an interrupted takeover
-        // (automatic failover).
+        // Give the volumes' version histories new IDs, so that this manual restore isn't mistaken for an interrupted automatic
+        // failover.
         record.lineages = record.lineages.mapValues {
             VolumeLineage(id: .random(in: 0 ... .max), point: $0.point)
         }

@@ -13,7 +13,8 @@ extension Mutation {
         /// Consumer group records have separate kinds, so that release 0.1.0 rejects a log that contains them instead of dropping them.
         case setGroupRecord = 32
         case removeGroupRecord
-        /// Release 0.1.0 can't decode `copy` and `flush`; see StrongReplica+Summaries.swift.
+        /// Release 0.1.0 can't decode the mutation kinds `copy` and `flush`. See StrongReplica+Summaries.swift for how replicas
+        /// of that release are handled.
         case copy = 100
         case flush
     }

@@ -60,7 +60,7 @@ extension IndexPage {
 
 /// The root of a snapshot's index. Its hash is the snapshot's digest.
 struct SnapshotIndexRoot: Equatable {
-    /// The id of each volume's top-level node, by volume name.
+    /// The index's ID for each volume's top-level directory or file, by volume name.
     var volumes: [String: UInt64] = [:]
     var nodes: UInt64 = 0
     /// The size of all files.
@@ -85,7 +85,8 @@ struct SnapshotIndexRoot: Equatable {
 extension SnapshotIndexRoot {
     private static let format: UInt64 = 2
 
-    /// Returns whether `bytes` encode an `SnapshotIndexRoot` instead of a whole `SnapshotIndex`, judging only by the array's first item.
+    /// Returns whether `bytes` encode a `SnapshotIndexRoot` rather than a whole `SnapshotIndex`. Checks only the first item of
+    /// the encoded array.
     static func isEncodedRoot(_ bytes: [UInt8]) -> Bool { bytes.count > 1 && UInt64(bytes[1]) == format }
 
     func encoded() -> [UInt8] {

@@ -1,6 +1,6 @@
-// A connection to the worker process that scans volumes into a snapshot store. On the volumes' home host, the worker may outlive
-// this session in order to keep its directory watches. The next session reaches that worker through a socket in the snapshot
-// store.
+// A connection to the worker process that scans volumes into a snapshot store. On the host that stores the volumes, the worker
+// may outlive this connection, so that it can keep watching directories for changes. The next connection reaches the same worker
+// through a socket in the snapshot store.
 
 import CLinuxShims
 import Glibc
@@ -11,10 +11,9 @@ import SystemIO
 final class VolumeScanSession {
     /// The reason why directory watches can't be used for a volume with many files, or nil if there is no such problem.
     private(set) var obstacle: CommandError?
-    /// The error to report if pausing the programs for a scan is predicted to take so much longer than allowed that it isn't
-    /// worth trying.
+    /// The error to report if a scan isn't worth trying, because it is predicted to pause the programs far longer than allowed.
     private(set) var overrun: CommandError?
-    /// The longest pause that the programs allow.
+    /// The longest time for which the programs that use the volumes may be paused for a scan.
     var pauseSeconds = 1
     private var isWatching = false
     private var isSaved = false
@@ -34,8 +33,8 @@ final class VolumeScanSession {
             if (try? beginSession(roots, workerSocket: socket)) != nil { return }
         }
         unlink(socketPath)
-        // Tie the worker's lifetime to the agent, which is this process's parent, because each round of volume copies runs as a
-        // separate job.
+        // Tie the worker's lifetime to this process's parent, the agent. This process is too short-lived, because each round of
+        // volume copies runs as a separate job.
         let agent = mode == .stay ? mesh_pidfd_open(getppid()) : -1
         defer { if agent >= 0 { close(agent) } }
         let lasting = agent < 0 ? nil : makeSocketsForPersistentWorker()
@@ -93,8 +92,8 @@ final class VolumeScanSession {
         -> SnapshotWorkerMessage.ScanPassOutcome
     {
         isSaved = false
-        // If no program is running, as in the last pass of a volume move, there is time to scan everything instead of trusting
-        // the directory watches.
+        // If no program is running, there is time to scan all files instead of relying on change notifications. That is the case
+        // in the last pass of a volume move, for example.
         let pass = SnapshotScan.PassOptions(
             mapped: writers.writableMappedInodes(),
             open: isWatching ? OpenFiles.inodesOpenForWriting(by: writers.programProcessIDs()) : nil,

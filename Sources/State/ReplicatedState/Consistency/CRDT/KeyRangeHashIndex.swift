@@ -114,9 +114,9 @@ enum RangeHashReply: UInt8, Hashable, Sendable {
     case split, taken
 }
 
-/// The lagging replica's state while it finds out which ranges differ.
+/// The progress of a replica that has fallen behind, while it finds the key ranges in which it differs from a peer.
 struct KeyRangeComparison: Sendable {
-    /// The maximum number of range questions in one message.
+    /// The maximum number of key ranges that one message asks the peer to compare.
     static let questionsMaximum = 3_000
 
     let own: KeyRangeHashIndex
@@ -143,8 +143,8 @@ struct KeyRangeComparison: Sendable {
         round += 1
     }
 
-    /// Processes the peer's answers and prepares the next round of questions. Returns false if the answers are invalid for the
-    /// current round.
+    /// Processes the peer's replies about the compared key ranges, and prepares the next round of queries. Returns false if the
+    /// replies are invalid for the current round.
     mutating func applyRangeHashReplies(_ answers: [RangeHashReply], round: UInt64) -> Bool {
         guard round == self.round, answers.count == asked.count, !isFinished else { return false }
         for (question, answer) in zip(asked, answers) {
@@ -152,7 +152,7 @@ struct KeyRangeComparison: Sendable {
             case .equal: break
             case .taken: taken.append(question.range)
             case .split:
-                // A range at the maximum depth can't be split.
+                // Reject a reply that splits a key range which is already as narrow as possible.
                 guard question.range.depth < KeyHashRange.depthMaximum else { return false }
                 waiting += question.range.subranges
             }
@@ -161,7 +161,7 @@ struct KeyRangeComparison: Sendable {
         return true
     }
 
-    /// Returns the part of the peer's state that needn't be transferred, because it equals the local state.
+    /// Returns the keys that the peer needn't send, because this replica already has identical data for them.
     func keysIdenticalAtPeer() -> KeysIdenticalAtPeer {
         KeysIdenticalAtPeer(own: own.store, taken: taken.sorted())
     }
@@ -169,7 +169,7 @@ struct KeyRangeComparison: Sendable {
 
 struct KeysIdenticalAtPeer: Sendable {
     @Boxed private(set) var own: ReplicatedStore
-    /// The key ranges that the peer transfers, sorted and disjoint.
+    /// The key ranges whose contents the peer sends to this replica. The ranges are sorted and don't overlap.
     let taken: [KeyHashRange]
 
     func localEntryIfIdenticalAtPeer(forKey key: ByteString) -> CRDTKeyEntry? {

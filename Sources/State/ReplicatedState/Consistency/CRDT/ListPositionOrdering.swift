@@ -11,7 +11,8 @@
 //   left one's path. Elements inserted together share a path and differ in `offset`, so that two concurrent runs never
 //   interleave.
 
-/// A list element's position: a `GlobalListPosition` whose dots (change ids) use one store's local replica indices.
+/// A list element's position. Like `GlobalListPosition`, except that its change IDs refer to replicas by their index in one
+/// store's replica table.
 struct LocalListPosition: Sendable {
     struct PathComponent: Sendable {
         var digit: Int64
@@ -20,7 +21,7 @@ struct LocalListPosition: Sendable {
     }
 
     var first: PathComponent
-    /// The steps after the first; nil for most elements.
+    /// The components of the position's path that follow `first`; nil for most list elements.
     var rest: [PathComponent]?
 
     init(first: PathComponent, rest: [PathComponent]? = nil) {
@@ -51,7 +52,7 @@ struct LocalListPosition: Sendable {
 
     var steps: [PathComponent] { [first] + (rest ?? []) }
 
-    /// Returns the position `distance` elements later in the same run of inserted elements.
+    /// Returns the position `distance` elements after this one, among elements that were inserted together.
     func advanced(by distance: Int) -> LocalListPosition {
         var copy = self
         if let last = rest?.indices.last {
@@ -96,8 +97,8 @@ struct ListPositionOrdering {
         return 0
     }
 
-    /// Returns a new position between two adjacent elements (nil at an end of the list), for an insertion by the change `dot` at
-    /// `time`.
+    /// Returns a new position between the adjacent elements `left` and `right`. Either is nil at an end of the list. `dot` and
+    /// `time` are the insertion's change ID and timestamp.
     func positionBetween(
         _ left: LocalListPosition?, _ right: LocalListPosition?, _ dot: CompactChangeID,
         _ time: HybridTimestamp
@@ -115,8 +116,8 @@ struct ListPositionOrdering {
         while common < min(left.count, right.count), compare(left[common], right[common]) == 0 { common += 1 }
         var steps = left.steps
         if common == left.count {
-            // The left path is a prefix of the right path. Append to it a step whose digit is smaller than that of the right
-            // path's next step.
+            // The left path is a prefix of the right path. Extend the left path by a component that sorts before the right path's
+            // next component.
             steps.append(.init(digit: right[common].digit &- 1, dot: dot, offset: 0))
         } else if left.count - 1 > common || right[common].digit &- left[common].digit >= 2 {
             let last = steps.count - 1

@@ -42,7 +42,7 @@ struct PendingRaftReads: Sendable {
         return next
     }
 
-    /// Requeues the reads of all unanswered attempts, so that they are sent again in a new read-index request.
+    /// Requeues the reads whose read-index requests got no answer, so that the reads are sent again in a new request.
     mutating func requeueUnansweredReads(at now: MonotonicTime) {
         waiting = attempts.filter { $0.index == nil }.flatMap(\.ids) + waiting
         attempts.removeAll { $0.index == nil }
@@ -157,7 +157,8 @@ extension RaftCore {
         leaderState?.reads.append(.init(from: from, context: context))
     }
 
-    /// Assigns a read index to the new reads. They share one heartbeat round, which starts after they arrived.
+    /// Assigns a Raft read index to the reads that have none yet. These reads share one round of heartbeats, which starts after
+    /// they arrived.
     private mutating func assignReadIndexToNewReads() {
         guard var leaderState, leaderState.reads.contains(where: { $0.index == nil }),
             commitIndex >= leaderState.first || mutant == .readsBeforeStart
@@ -167,8 +168,8 @@ extension RaftCore {
             let from = leaderState.reads[offset].from
             leaderState.reads[offset].index = commitIndex
             if let peer = leaderState.peerIndex(of: from) { leaderState.peers[peer].awaited = commitIndex }
-            // A follower that asks this leader for a read index hasn't elected another leader. So if the two form a quorum, the
-            // leadership is confirmed, and the read needs no heartbeat round.
+            // A follower that asks this leader for a read index hasn't elected another leader. If the follower and the leader
+            // together form a quorum, that confirms the leadership, and the read needn't wait for a round of heartbeats.
             if highestValueReachedByQuorum(by: { $0 == id || $0 == from ? 1 : 0 }) == 1 { continue }
             if !isRoundNew { leaderState.round += 1 }
             isRoundNew = true
