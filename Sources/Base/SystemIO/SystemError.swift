@@ -2,7 +2,7 @@ import Glibc
 
 /// A failed system call, described as in `bind(198.18.3.7:80): Address already in use`.
 package struct SystemError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// A description of the failed call, with its relevant argument.
+    /// The failed system call with its relevant argument, such as `bind(198.18.3.7:80)`.
     package let stage: String
     /// The call's errno.
     package let code: Int32

@@ -1,4 +1,4 @@
-// The updates that a node has seen, by id, and which neighbours support ids.
+// Tracks the ids of the gossip updates that this node has seen, and which neighbouring nodes can refer to updates by id.
 
 import Identity
 import Overlay
@@ -10,12 +10,14 @@ struct SeenUpdateIndex: Sendable {
         case end(InstanceID)
     }
 
-    /// The gossip state. While the domain is large, the node sends some neighbours only the ids of updates.
+    /// The state of the gossip protocol. In a large domain, this node sends some neighbours only the ids of updates instead of
+    /// their contents.
     var gossip = Gossip(isSparing: false, hurries: true)
-    /// All topics that any host subscribes to, as far as this node knows. In a large domain, every host stores the announcements
-    /// on these topics.
+    /// The topics that at least one host subscribes to, as far as this node knows. In a large domain, every host stores the
+    /// instance announcements that are published on these topics.
     var listened = TopicBloomFilter()
-    /// The subject of each seen update. Superseded updates are included, so that they are recognized if they arrive again.
+    /// For each gossip update seen so far: which instance's announcement or exit it reports. Superseded updates are included, so
+    /// that they are recognized if they arrive again.
     private var subjects: [UpdateID: GossipUpdateSubject] = [:]
     /// The neighbours that haven't sent anything yet, each with the deadline after which it is assumed not to support update ids.
     var silent: [TopicTable.NeighbourConnectionID: MonotonicTime] = [:]
@@ -34,9 +36,10 @@ struct SeenUpdateIndex: Sendable {
 
     func subject(ofUpdate id: UpdateID) -> GossipUpdateSubject? { subjects[id] }
 
-    /// Records what a seen update is about (its subject).
+    /// Records which instance's announcement or exit a gossip update reports.
     ///
-    /// - Parameter held: returns the updates that the node currently stores. A full index is rebuilt from just these updates.
+    /// - Parameter held: returns the updates that the node currently stores. When the index reaches its size limit, it is rebuilt
+    ///   from just these updates.
     mutating func recordSeenUpdate(
         _ id: UpdateID, subject: GossipUpdateSubject,
         storedUpdates held: () -> [(UpdateID, GossipUpdateSubject)]
@@ -55,13 +58,13 @@ struct SeenUpdateIndex: Sendable {
 extension Limits {
     /// The maximum number of update ids in the index: twice the number of updates that a node can store.
     static let updateSubjectsMaximum = 2 * (nodeAnnouncementsMaximum + nodeInstancesMaximum)
-    /// The hysteresis margin, in hosts. Gossip by update ids begins when the host count exceeds `hostsAllConnected`, and ends
-    /// when the count falls to `hostsAllConnected` minus this margin.
+    /// A hysteresis margin, in hosts. Above `hostsAllConnected` hosts, a node starts sending some neighbours only the ids of
+    /// updates. The node stops doing so when the host count falls to `hostsAllConnected` minus this margin.
     static let hostsSparedLess = 4
     /// A neighbour's rate limit for requesting updates: the burst (as many updates as can exist), and the refill per second.
     static let updatesAskedBurst = nodeAnnouncementsMaximum + nodeInstancesMaximum
     static let updatesAskedPerSecond: UInt64 = 64
-    /// A neighbour's rate limit for inventory comparisons: the burst, and the refill per second.
+    /// The rate at which a neighbour may compare its stored updates with this node's: the burst size, and the refill per second.
     static let updatesComparedBurst = 8
     static let updatesComparedPerSecond: UInt64 = 1
 }

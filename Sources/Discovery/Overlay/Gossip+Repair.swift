@@ -1,4 +1,5 @@
-// Gossip repair: digests, requests for missing updates, and faulty neighbours.
+// Recovers gossip updates that this node has missed: handles neighbours' lists of update ids, requests the missing updates, and
+// tracks misbehaving neighbours.
 
 import Primitives
 
@@ -14,8 +15,8 @@ extension Gossip {
                 recordNeighbourHasUpdate(id, neighbourIndex: position, at: now, effects: &effects)
             }
         case .want(let ids):
-            // This neighbour has requested updates, so push future ones to it, unless this node already pushes to the maximum
-            // number of neighbours.
+            // This neighbour has requested updates, so send it future updates unasked. Skip this if the maximum number of
+            // neighbours already get updates that way.
             if peers[position]?.isPushedTo == false, pushedNeighbourCount < Limits.gossipPushesMaximum {
                 peers[position]?.isPushedTo = true
             }
@@ -32,7 +33,8 @@ extension Gossip {
             }
         case .slower: if isSparing { peers[position]?.isPushedTo = false }
         case .later: break
-        // These messages compare two nodes' stored updates. They are handled outside `Gossip`, which doesn't know what is stored.
+        // These two messages compare the updates that two nodes store. `Gossip` doesn't know which updates are stored, so other
+        // code handles them.
         case .sums, .holds: break
         }
     }
@@ -44,7 +46,7 @@ extension Gossip {
         let bit: UInt64 = 1 << UInt64(position)
         if let index = ids.firstIndex(of: id) {
             updates[index].knownBy |= bit
-            // If the update has arrived from only one sender, ask this neighbour to push future updates too, in case that sender fails.
+            // If only one neighbour has sent this update, that sender has no backup. Ask this neighbour to send future updates too.
             if updates[index].copies < Limits.gossipCopiesWanted, nextGraft <= now,
                 now - updates[index].learned >= Limits.gossipGapDuration, let link = peers[position]?.link
             {
@@ -123,14 +125,15 @@ extension Gossip {
         }
     }
 
-    /// Returns the index of one of the neighbours in the bit mask `holders`. The choice varies by update, to spread the requests.
+    /// Returns the index of a neighbour to ask for an update. `holders` is a bit mask of the neighbours that have the update. The
+    /// choice depends on the update's id, to spread the requests.
     private static func chooseNeighbourIndex(amongHolders holders: UInt64, forUpdate id: UpdateID) -> Int {
         var rest = holders
         for _ in 0..<Int(id >> 32) % holders.nonzeroBitCount { rest &= rest - 1 }
         return rest.trailingZeroBitCount
     }
 
-    // MARK: Neighbour faults
+    // MARK: Misbehaving neighbours
 
     /// Counts a fault against a neighbour that has sent a forged update.
     package mutating func recordForgedUpdate(from link: Link, at now: MonotonicTime, effects: inout [Effect])
@@ -147,7 +150,8 @@ extension Gossip {
         recordFault(.floods, at: position, now, effects: &effects)
     }
 
-    /// Counts a request that a neighbour couldn't serve. A few are normal, since the update may just have been superseded.
+    /// Counts an update that this node requested but the neighbour didn't have. A few such cases are normal, because a newer
+    /// update may just have superseded the requested one.
     private mutating func countRequestNeighbourCouldNotServe(
         neighbourIndex index: Int, at now: MonotonicTime, effects: inout [Effect]
     ) {

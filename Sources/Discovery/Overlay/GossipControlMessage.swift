@@ -8,17 +8,17 @@ package typealias UpdateID = UInt64
 package enum GossipControlMessage: Hashable, Sendable {
     /// The sender has these updates.
     case have([UpdateID])
-    /// Requests these updates, and asks the recipient to push new updates to the sender from now on.
+    /// Requests the updates with these ids. Also asks the recipient to send its future updates without waiting for a request.
     case want([UpdateID])
     /// The sender no longer has these requested updates.
     case lack([UpdateID])
-    /// Asks the recipient to stop pushing updates and to send digests instead, because the sender gets updates faster from other
-    /// neighbours.
+    /// Asks the recipient to send only the ids of new updates instead of their contents, because the sender gets the updates
+    /// faster from other neighbours.
     case slower
-    /// The checksum of each part of the sender's inventory of updates.
+    /// Checksums of the updates that the sender stores. The updates are divided into parts, and each part has one checksum.
     case sums([UInt64])
-    /// The sender's update ids in those parts of its inventory whose checksums (see `sums`) differ between the two nodes. `parts`
-    /// is a bit mask of those parts.
+    /// The ids of updates that the sender stores. Stored updates are divided into parts, and the message covers the parts whose
+    /// checksums (see `sums`) differ between the two nodes. `parts` is a bit mask of the covered parts.
     case holds([UpdateID], parts: UInt64)
     /// A message of a later version, which is ignored.
     case later(kind: UInt64)
@@ -27,7 +27,8 @@ package enum GossipControlMessage: Hashable, Sendable {
 // MARK: - Encoding
 
 extension GossipControlMessage {
-    /// The message's CBOR items: its kind as an unsigned integer, a byte string, and for `holds` the bit mask of parts.
+    /// The message as CBOR items: an unsigned integer for its kind, and a byte string with its ids or checksums, if any. A
+    /// `holds` message adds its bit mask `parts`.
     package var items: [CBOR] {
         switch self {
         case .have(let ids): [.unsigned(0), .bytes(GossipControlMessage.packBigEndian(ids))]

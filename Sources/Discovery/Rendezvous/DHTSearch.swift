@@ -30,7 +30,7 @@ struct DHTSearch: Sendable {
     /// The DHT's bootstrap endpoints, which the search queries if it knows too few nodes.
     private var entries: ArraySlice<DHTEndpoint>
     private(set) var asked = 0
-    /// The number of queried nodes whose keys aren't derived from their addresses (BEP-42).
+    /// The number of queried nodes whose DHT key isn't derived from their IP address, as BEP-42 requires.
     private var askedFreely = 0
     private(set) var answered = 0
     private var openEntries: Set<DHTEndpoint> = []
@@ -54,8 +54,8 @@ struct DHTSearch: Sendable {
         if candidates.count > DHTLimits.candidatesMaximum { dropFarthestCandidate() }
     }
 
-    /// Drops the farthest candidate that is unqueried or unresponsive. Prefers nodes whose keys aren't derived from their
-    /// addresses, because an attacker can invent those.
+    /// Drops the farthest candidate that hasn't been queried or hasn't responded. Nodes whose key isn't derived from their IP
+    /// address are dropped first, because an attacker can invent such nodes.
     private mutating func dropFarthestCandidate() {
         func isUnqueriedOrUnresponsive(_ candidate: Candidate) -> Bool {
             candidate.standing == .unasked || candidate.standing == .silent
@@ -76,8 +76,8 @@ struct DHTSearch: Sendable {
                 standing: standing), at: index)
     }
 
-    /// The indices in `candidates` of two sets of nodes: the nodes nearest to the target, and the nearest of those nodes whose
-    /// keys are derived from their IP addresses (BEP-42).
+    /// The indices in `candidates` of the nodes that the search needs answers from. These are the nodes nearest to the target,
+    /// plus the nearest among the nodes whose key is derived from their IP address (BEP-42).
     private var frontier: [Int] {
         var (indices, count, boundCount): ([Int], Int, Int) = ([], 0, 0)
         for (index, candidate) in candidates.enumerated() where candidate.standing != .silent {
@@ -103,8 +103,8 @@ struct DHTSearch: Sendable {
         let frontier = frontier
         let mayAsk = asked < DHTLimits.questionsOfSearchMaximum
         let unasked = frontier.filter { candidates[$0].standing == .unasked }
-        // Prefer nodes whose keys are derived from their addresses, which an attacker can't invent. Other nodes get only a
-        // limited share of the queries.
+        // Prefer a node whose key is derived from its IP address, because an attacker can't freely choose such a key. Other nodes
+        // get only a limited number of the queries.
         let bound = unasked.first { candidates[$0].isBound }
         let free = askedFreely < DHTLimits.questionsToUnboundMaximum ? unasked.first : nil
         if mayAsk, let index = bound ?? free {
@@ -127,8 +127,8 @@ struct DHTSearch: Sendable {
         answered += 1
         openEntries.remove(contact.endpoint)
         if let index = candidates.firstIndex(where: { $0.contact.endpoint == contact.endpoint }) {
-            // If the response has a different key than the candidate's entry, replace the entry, so that the node is ranked by
-            // its actual key.
+            // The node may respond with a different key than the one recorded in `candidates`. In that case, replace its entry,
+            // so that the node is ranked by its actual key.
             if candidates[index].contact.key == contact.key {
                 candidates[index].standing = .answered(token: token)
                 return

@@ -1,6 +1,7 @@
 // Decides how to synchronize a single directory entry between the host's /run and a workload's view of it.
 
-/// The inode numbers of one name in the host's /run and in the workload's view. A number is nil if the name is missing on that side.
+/// The inode numbers that one file name has in the host's /run and in the workload's private /run (its view). A number is nil if
+/// that directory lacks the name.
 package struct RunDirectoryEntryInodes: Equatable, Sendable {
     package var host: UInt64?
     package var view: UInt64?
@@ -12,18 +13,18 @@ package struct RunDirectoryEntryInodes: Equatable, Sendable {
 
     package enum SyncAction: Equatable, Sendable {
         case none
-        /// Put the host's entry into the workload's view, replacing any entry there.
+        /// Put the host's entry into the workload's private /run, replacing any entry of that name.
         case show
         /// Delete the entry from the workload's view, because the host has deleted it.
         case remove
         /// Link the workload's entry into the host's /run.
         case export
-        /// Delete the entry from the host's /run, because the workload has deleted it.
+        /// Delete the entry from the host's /run, because the workload has deleted it from its private /run.
         case withdraw
     }
 
-    /// Returns the action that synchronizes the entry between the host's /run and the workload's view. If both sides have
-    /// changed, the host's entry wins, but a deletion never wins over a new entry.
+    /// Returns the action that synchronizes this entry between the host's /run and the workload's private /run. If both
+    /// directories have changed, the host's entry wins. However, a deletion never wins over a new entry.
     ///
     /// - Parameter last: the inode numbers after the previous action.
     package func syncAction(since last: RunDirectoryEntryInodes) -> SyncAction {
@@ -40,11 +41,11 @@ package struct DeletedRunFileTimestamps {
     /// The file's mtime and ctime.
     package var modified: FileTime
     package var changed: FileTime
-    /// The mtime of the directory that is the workload's view of /run. The deletion happened at or before this time.
+    /// The mtime of the workload's private /run directory. The workload deleted the file at or before this time.
     package var viewModified: FileTime
     /// The file's mtime after the workload's last known write.
     package var ownWrite: FileTime?
-    /// Whether all of the workload's writes are known (`RunDirectoryOpenInterceptor`).
+    /// Whether mesh sees every write that the workload makes to the file. `RunDirectoryOpenInterceptor` detects these writes.
     package var knowsOwnWrites: Bool
 
     package init(
@@ -61,8 +62,8 @@ package struct DeletedRunFileTimestamps {
     package var isFollowedByWrite: Bool {
         // A write sets both timestamps, so an mtime later than the ctime must come from utimensat(2).
         guard modified != ownWrite, modified <= changed else { return false }
-        // The deletion updated only the file's ctime, whereas a write updates both timestamps. So an mtime equal to the ctime
-        // means that a write followed the deletion, or happened in the same clock tick.
+        // The workload's deletion updated only the file's ctime, but a write updates both mtime and ctime. So if the two are
+        // equal, the file was written after the deletion, or in the same clock tick.
         return modified > viewModified || modified == changed && (knowsOwnWrites || ownWrite == nil)
     }
 }

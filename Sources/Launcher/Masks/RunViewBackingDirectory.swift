@@ -49,8 +49,8 @@ final class RunViewBackingDirectory {
     var hasSentinelFiles: Bool { marks.allSatisfy { access("\(top)/\($0)", F_OK) == 0 } }
 
     func recreateSentinelFiles() {
-        // Add sentinel files until readdir returns one of them before `run`. The readdir order depends on the file system: oldest
-        // first, newest first, or by name hash.
+        // Add sentinel files, which reveal a recursive deletion, until readdir lists one of them before `run`. The readdir order
+        // depends on the file system: oldest first, newest first, or by name hash.
         for name in marks { unlink("\(top)/\(name)") }
         marks = []
         for number in 0..<64 where number == 0 || isFirstDirectoryEntry("run") {
@@ -82,8 +82,8 @@ final class RunViewBackingDirectory {
     /// Deletes the views of /run that killed launches have left behind. Host directories that were mounted inside a view are safe
     /// from this deletion, because those mounts don't exist in this process's mount namespace.
     static func removeAbandonedViews() {
-        // Skip the cleanup while another launch is creating a view, because that launch hasn't locked its view yet. A later
-        // launch cleans up instead.
+        // Skip the cleanup while another launch is creating its private /run. That directory isn't locked yet, so it would look
+        // abandoned. A later launch cleans up instead.
         guard Directory.isPrivate(path), let gate = openAndLockDirectory(path, LOCK_EX | LOCK_NB) else {
             return
         }
@@ -91,7 +91,7 @@ final class RunViewBackingDirectory {
         removeUnlockedDirectories(withPrefix: "")
     }
 
-    /// Deletes the views of `instance`. Call this after the launch's init process has exited.
+    /// Deletes the directories that store the private /run of `instance`. Call this after the instance's init process has exited.
     static func removeBackingDirectories(of instance: InstanceID) {
         if Directory.isPrivate(path) {
             removeUnlockedDirectories(withPrefix: directoryNamePrefix(for: instance))
@@ -99,7 +99,7 @@ final class RunViewBackingDirectory {
     }
 
     private static func removeUnlockedDirectories(withPrefix prefix: String) {
-        // Release 0.4 creates temporary hard links next to the view's directory, under a name with this suffix.
+        // Release 0.4 creates temporary hard links next to the directory that stores a private /run. Their names have this suffix.
         let suffix: String = ".new"
         for name in FileBytes.entryNames(inDirectory: path)
         where name.hasPrefix(prefix) && !name.hasSuffix(suffix) {

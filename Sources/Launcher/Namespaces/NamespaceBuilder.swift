@@ -16,9 +16,10 @@ import Workloads
 struct NamespaceBuilder {
     @Boxed private(set) var plan: LaunchPlan
     let signals: InheritedSignals
-    /// The socket to the launcher.
+    /// The socket over which this process, the namespace builder, talks to the launcher.
     let channel: Int32
-    /// A descriptor for the outer user namespace (A), in which the sidecar runs. See `EarlySidecarAndDirectory`.
+    /// A descriptor for the user namespace in which the sidecar runs. This is the outer user namespace, called A in
+    /// `EarlySidecarAndDirectory`.
     let userNamespace: Int32
     /// Init's end of its socket to the launcher.
     let initChannel: Int32

@@ -16,9 +16,9 @@ import Glibc
 import SystemIO
 
 struct ProgramPIDNamespace {
-    /// An image's mount tree before its mounts are locked.
+    /// A container image's mount tree, before a copy into the workload's user namespace makes the kernel lock its mounts.
     struct UnlockedImageMounts {
-        /// A descriptor of the tree's mount namespace, which the outer user namespace owns.
+        /// A descriptor of the mount namespace that holds the image's mounts. The outer (sidecar's) user namespace owns it.
         let mounts: Int32
         /// The mount points of volumes below /proc, which a fresh /proc would hide.
         let processFiles: [String]
@@ -35,7 +35,7 @@ struct ProgramPIDNamespace {
     /// Forks PID 1 of a new PID namespace, and returns once the child has entered the workload's user namespace.
     ///
     /// - Parameters:
-    ///   - user: the workload's user namespace (B), or nil for the workload's first process, which creates it.
+    ///   - user: the workload's user namespace. Pass nil for the workload's first process, which creates that namespace.
     ///   - body: runs in the child after the setup.
     static func forkAsPID1(
         in tree: UnlockedImageMounts, userNamespace user: Int32?, _ body: () -> Never

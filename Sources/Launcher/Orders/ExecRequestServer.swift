@@ -32,9 +32,10 @@ struct ExecRequestServer {
     /// Each program's execution context (namespaces, environment and credentials) by program name, if the workload has several
     /// programs.
     private var contexts: [String: ProgramExecutionContext]
-    /// The signal emulators of the programs that run as PID 1 of their own PID namespace, by program name.
+    /// For each program that runs as PID 1 of its own PID namespace: an emulator of the default signal actions, which the kernel
+    /// doesn't apply to PID 1. The key is the program's name.
     private var firstProcesses: [String: PID1SignalEmulator] = [:]
-    /// The name of the program whose image is the workload's main image.
+    /// The name of the workload's main program, which runs in the workload's main container image.
     private let leader: String?
     private var clients: [Client] = []
     /// The pids of the running programs, which are their session ids, too.
@@ -144,8 +145,8 @@ struct ExecRequestServer {
     private func executionContext(for order: ProgramExecRequest) throws(LaunchFailure)
         -> ProgramExecutionContext
     {
-        // A program from the workload's config that has no image of its own uses the workload's default execution context. That
-        // context stays valid when the main program restarts.
+        // If a configured program has no image of its own, it runs with the workload's default namespaces, environment and
+        // credentials (`context`). These stay valid when the main program restarts.
         guard let program = order.program ?? (order.run == nil ? leader : nil) else { return context }
         if let context = contexts[program] { return context }
         let names = contexts.keys.sorted().joined(separator: ", ")

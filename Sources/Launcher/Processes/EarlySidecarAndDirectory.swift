@@ -59,7 +59,7 @@ struct EarlySpawnedSidecar {
             fix: EarlySpawnedSidecar.userNamespaceAdvice)
         if child == 0 {
             close(gate)
-            // Wait for the ID maps: an exec without them would drop all capabilities.
+            // Wait until the parent has written this process's UID and GID maps. An exec without the maps would drop all capabilities.
             guard case .packet = UnixSocketPacket.receive(from: childGate) else { _exit(ExitCode.ownFailure) }
             mesh_allow_processors_of(getppid())
             spawnPlan.execSidecar()

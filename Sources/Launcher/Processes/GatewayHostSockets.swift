@@ -12,7 +12,7 @@ import Workloads
 
 struct GatewayHostSockets {
     private var sockets: [(line: PortPublication, descriptor: Int32)]
-    /// The socket to `mesh forward`; -1 for other launches.
+    /// The socket to the `mesh forward` command that started this launcher; -1 if the launcher was started in another way.
     let channel: Int32
     /// The path of the file that reports the latest bind results to the runner; nil unless this is a host's gateway.
     private let file: String?
@@ -29,8 +29,8 @@ struct GatewayHostSockets {
         if channel >= 0 { FileDescriptorCleanup.makeNonBlocking(channel) }
     }
 
-    /// Sends the sidecar the socket for a `publish` entry, binding it first if necessary, or reports why that failed. Under `mesh
-    /// forward`, does nothing until the socket has arrived.
+    /// Sends the sidecar the socket for a `publish` entry, binding the socket first if necessary. If binding fails, sends the
+    /// error instead. `mesh forward` supplies its own sockets, so in that case nothing is sent until the socket has arrived.
     mutating func sendPublishedPortSocket(for line: PortPublication, to sidecar: SidecarSupervisor) {
         if let known = sockets.first(where: { $0.line.sharesSocket(with: line) }) {
             return sidecar.sendToSidecar(.port(line, failure: 0), descriptors: [known.descriptor])
@@ -46,7 +46,8 @@ struct GatewayHostSockets {
         sidecar.sendToSidecar(.port(line, failure: 0), descriptors: [socket])
     }
 
-    /// Rewrites the file of bind results, after the instance directory has been recreated.
+    /// Rewrites the file that records the result of binding each published port. Call this after the instance's directory has
+    /// been recreated.
     mutating func rewriteBindResultsFile() { saveBindResults(tried) }
 
     /// Closes all sockets except those of the `publish` entries in `lines`.

@@ -19,11 +19,12 @@ struct GuestCertificateRenewer {
     /// The inode numbers and ctimes of the input files when `mesh join` was last started.
     private var stamps: [Int] = []
 
-    /// How often to check the files, in nanoseconds. The interval is short because removing a manager host waits for guests to notice.
+    /// How often to check the token, policy and trust bundle files for changes, in nanoseconds. The interval is short, because
+    /// the removal of a manager host waits until the containers that joined the domain have noticed it.
     private static let interval: UInt64 = 1_000_000_000
     private static let retryInterval: UInt64 = 5_000_000_000
 
-    /// Returns nil if there is no guest token file, which means that the launch isn't running on a guest.
+    /// Returns nil if there is no guest token file. Only a guest (a container that joined without being a host) has that file.
     init?(for workload: WorkloadName, _ paths: MeshPaths, _ programs: ExecutableLocator) throws(LaunchFailure)
     {
         guard
@@ -31,7 +32,7 @@ struct GuestCertificateRenewer {
                 ?? (MeshDirectorySetup.exists(paths.savedGuestTokenFile) ? paths.savedGuestTokenFile : nil)
         else { return nil }
         guard file.hasPrefix("/") else {
-            // The value isn't shown, because it may be the token itself.
+            // The error omits the variable's value, because the user may have set it to the secret token instead of a path.
             throw LaunchFailure(
                 "\(MeshPaths.joinFileName) is not an absolute path",
                 fix: "set it to the path of a file that contains the guest token")
@@ -58,8 +59,8 @@ struct GuestCertificateRenewer {
         return CertificateLifetime(of: issuer)
     }
 
-    /// Joins the domain unless the certificate is still valid, so a guest with a valid certificate can start while no manager is
-    /// reachable. Call this before the node starts.
+    /// Joins the domain, unless this container's certificate is still valid. So a container with a valid certificate can start
+    /// while no manager host is reachable. Call this before the node process starts.
     mutating func joinDomainUnlessCertificateValid() throws(LaunchFailure) {
         if let lifetime, WallTime.current() < lifetime.end { return }
         guard ChildProcess.wait(for: try startJoinProcess()) == 0 else {
@@ -89,8 +90,8 @@ struct GuestCertificateRenewer {
 
     func cancel() { if let process { kill(process, SIGKILL) } }
 
-    /// The inode numbers and ctimes of the token, policy and trust bundle. The certificate may need renewal if the token is
-    /// replaced, the policy cancels it, or a manager is removed.
+    /// The inode numbers and ctimes of the token, policy and trust bundle files. A change in these files may call for a new
+    /// certificate: the token was replaced, the policy cancels the certificate, or a manager host was removed.
     private var currentStamps: [Int] {
         [tokenFile, paths.policyFile, paths.trustBundleFile].flatMap { (path: String) -> [Int] in
             var status = stat()

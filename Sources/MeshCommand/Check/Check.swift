@@ -82,7 +82,8 @@ struct Check: Command {
         guard !all, isatty(STDOUT_FILENO) == 1 else {
             return CommandOutput(text: Check.tableText(findings), exitCode: exitCode)
         }
-        // Show an `ok` row of the host-loss forecast only if its service has volumes, because other services simply restart elsewhere.
+        // The forecast says what the loss of a host would do to each service. Show its `ok` rows only for services with volumes,
+        // because other services simply restart on another host.
         let costs: [CheckFinding] = forecast.filter { $0.state == .ok && $0.line.group != nil }.map(\.finding)
         let shown: [CheckFinding] =
             findings.filter { $0.state == .bad } + findings.filter { $0.state == .note } + costs

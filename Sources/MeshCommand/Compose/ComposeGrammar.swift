@@ -6,7 +6,7 @@ struct ComposeOption {
     enum OptionHandling {
         case flag(ProjectRequestOption)
         case value(ProjectRequestOption)
-        /// The option is on by default, and `--NAME=false` sets this flag.
+        /// A Boolean option that is true by default. Passing `--NAME=false` sets the associated `ProjectRequestOption`.
         case negation(ProjectRequestOption)
         /// A docker client option that is equivalent to setting this environment variable.
         case variable(String)

@@ -5,24 +5,26 @@ import Primitives
 import SidecarProtocol
 import SystemIO
 
-/// Requests a guest's certificate from one host after another, until one returns a valid answer.
+/// Requests a certificate for a guest: a container that joins the domain without being a host. Asks one host after another, until
+/// one returns a valid answer.
 struct GuestCertificateClient {
     let token: GuestToken
     let key: SigningKeyPair
     let name: String
     let workloads: [WorkloadName]
-    /// The guest's current trust bundle, or nil if it has no saved state.
+    /// This container's saved list of the domain's root certificates, or nil if the container has no saved state.
     let bundle: TrustBundle?
     let revoked: Set<[UInt8]>
 
-    /// The delay between connection attempts, in milliseconds. The delay gives a head start to the manager that created the
-    /// token, so that a guest's certificate rarely depends on another manager's root.
+    /// The delay between connection attempts, in milliseconds. The delay gives a head start to the manager host that created the
+    /// token. So this container's certificate rarely depends on another manager's root certificate.
     private static let interval: Int = 250
 
-    /// Requests the certificate.
+    /// Requests this container's certificate.
     ///
-    /// - Parameter others: the addresses to try after the token's.
-    /// - Returns: the grant, with the newest trust bundle that the guest can verify, and the address that issued it.
+    /// - Parameter others: the addresses to try after the addresses in the token.
+    /// - Returns: the certificate together with the newest list of root certificates that this container can verify, and the
+    ///   address of the host that answered.
     func requestCertificate(fallbackAddresses others: [JoinToken.Address]) throws(CommandError) -> (
         grant: IssuerCertificateGrant, address: JoinToken.Address
     ) {
@@ -32,8 +34,8 @@ struct GuestCertificateClient {
             .init(secret: InvitationSecret(sessionOf: secret.guestKey.publicKey)) {
                 GuestJoinRequest.encoded(request, at: .current(), signedBy: secret.guestKey)
             },
-            // Fall back to the older handshake, because a manager built from commit `fbf1f80b` recognizes only its own tokens, by
-            // their secrets.
+            // Fall back to the older handshake for a manager host built from commit `fbf1f80b`. Such a manager recognizes only
+            // the tokens that it has created itself, and identifies them by their secrets.
             .init(secret: secret) { JoinRequest(request: request, time: .current()).encoded() },
         ]
         var seen: Set<JoinToken.Address> = []
@@ -75,8 +77,8 @@ struct GuestCertificateClient {
                 "it is for \(given.bundle.trustDomain), but this guest is in \(own.trustDomain)",
                 fix: "start the guest with an empty state directory")
         }
-        // Use the newer of the guest's trust bundle and the received one, because a token that was created after a root rotation
-        // comes with a later bundle.
+        // Use the newer of two lists of root certificates: this container's saved one, or the received one. The received list is
+        // newer if the token was created after the domain's roots were rotated.
         let newest: TrustBundle = (own.sequence >= given.bundle.sequence ? own : given.bundle)
             .applyingManagerChangesAsGuest(
                 own.roster.statements + given.bundle.roster.statements + answer.statements)

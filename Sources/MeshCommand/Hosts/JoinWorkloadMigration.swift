@@ -15,7 +15,7 @@ import Workloads
 
 struct JoinWorkloadMigration {
     private let directories: DirectoryOptions
-    /// All workloads that this host runs under its own deployment orders, including mesh's internal ones.
+    /// All workloads that are deployed on this host alone rather than to a domain, including mesh's internal workloads.
     let managed: [WorkloadName]
     private var stopped: [WorkloadName] = []
 
@@ -63,8 +63,8 @@ struct JoinWorkloadMigration {
             }
             try executor.planAndExecute(.change(.restart, WorkloadSelection(names, in: .host)))
             let answer = executor.output(json: false)
-            // Transfer the workloads only once this host has received the domain's state. Before that, this host's deployment
-            // orders could overwrite those of the domain.
+            // Transfer the workloads to the domain only once this host has learned what is deployed there. An earlier transfer
+            // could overwrite the domain's own deployments.
             let domain = hasJoined && taken != nil ? try DomainHosts(own.runner) : nil
             let notes =
                 domain.map {

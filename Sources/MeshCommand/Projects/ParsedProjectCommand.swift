@@ -10,7 +10,7 @@ import Workloads
 struct ParsedProjectCommand {
     enum Verb: String, CaseIterable {
         case plan, apply, down, start, pull, build, run
-        // The subcommands below run as a `ComposeServiceRequest`. `down` and `start` can also run as one.
+        // `ComposeServiceRequest` implements the subcommands below. In some cases it also handles `down` and `start`.
         case stop, restart, rm, kill, wait, ps, top, images, port, volumes, ls
     }
 
@@ -123,7 +123,8 @@ struct ParsedProjectCommand {
             return matchingDockerComposeConventions(
                 try ProjectServicesCommand(try ParsedProjectFiles(self, receiver)).makeOutput())
         case .restart where receiver != nil:
-            // Install the edited files, but don't restart here. The restart follows as a separate `ComposeServiceRequest`.
+            // Only install the edited files that the other machine has sent. A separate `ComposeServiceRequest` then restarts the
+            // services.
             try receiver?.installEdits(paths)
             return CommandOutput(text: "")
         case .run:
@@ -160,7 +161,7 @@ extension ParsedProjectCommand {
         addEnabledFlags([.json: options.json])
     }
 
-    /// Encodes the request for a remote host. File names are omitted, because they are sent with the project.
+    /// Encodes the request for a remote host. The names of the project's files are omitted, because they are sent along with the files.
     func encoded() -> [UInt8] {
         func textOrNull(_ text: String?) -> CBOR { text.map(CBOR.text) ?? .null }
         let rows: [CBOR] = ProjectRequestOption.allCases.filter(has).map {
@@ -186,7 +187,7 @@ extension ParsedProjectCommand {
         }
         (services, command) = try (fields.texts(2), fields.texts(3))
         selection = ComposeCommandLineOptions(profile: try fields.texts(4), projectName: fields[5]?.asText)
-        // Use ".", because the process that receives the request changes its working directory to the project's directory.
+        // Use "." as the project's directory, because the process that receives this request changes into that directory.
         if fields.isTrue(12) { selection.projectDirectory = "." }
         directories = MeshDirectories(runtimeDirectory: fields[6]?.asText, stateDirectory: fields[7]?.asText)
         (givenTrustDomain, host) = (fields[8]?.asText, fields[9]?.asText)

@@ -21,7 +21,7 @@ extension HostPlacer {
                 runAutoscaler(for: name, at: now)
             } else {
                 scalers[name] = nil
-                // Keep this host's instance count in its host status until another live host publishes a count.
+                // Keep publishing the workload's instance count in this host's status until another live host publishes a count for it.
                 if !isNewcomer, instanceCountFromHostStatuses(of: name, excludingSelf: true) != nil {
                     hostStatus.counts[name] = nil
                 }
@@ -34,8 +34,8 @@ extension HostPlacer {
 
     private mutating func runAutoscaler(for name: WorkloadName, at now: MonotonicTime) {
         guard let spec = specs[name], let range = spec.placement.range else { return }
-        // If no host publishes an instance count, as after a runner restart, derive the initial count from the instances that are
-        // assigned to this host.
+        // After a runner restart, for example, no host may be publishing the workload's instance count. In that case, derive the
+        // initial count from the instances that are assigned to this host.
         let found =
             hostStatus.assignments.keys.filter { $0.workload == name }.map { UInt64($0.number) + 1 }.max()
             ?? 0
@@ -56,7 +56,8 @@ extension HostPlacer {
         hostStatus.counts[name] = HostStatus.DesiredInstanceCount(number: count, reason: scaler.reason)
     }
 
-    /// Returns the resource usage of a ready instance, on whichever host it runs.
+    /// Returns the resource usage of the instance `slot`, on whichever host it runs. Returns nil if no host reports usage for the
+    /// instance as ready or as gracefully stopping.
     private func resourceUsage(of slot: Slot) -> WorkloadAutoscaler.Usage? {
         for host in assignedHosts(of: slot) {
             guard let standing = assignment(of: slot, onHost: host)?.standing,

@@ -13,8 +13,9 @@ package struct InstanceStatus: Hashable, Sendable {
     /// clock of the instance's host.
     private var time: WallTime
 
-    /// Creates the status of an instance. If `former`, the previous status, has the same state and nearly the same time, that
-    /// time is reused. Otherwise jitter between the wall and monotonic clocks would change the status each time.
+    /// Creates the status of an instance. Reuses the timestamp of the previous status, `former`, if the state is unchanged and
+    /// the timestamps are nearly equal. Otherwise jitter between the wall and monotonic clocks would change the status on every
+    /// call.
     package init(_ kept: ManagedWorkload, at now: WallTime, after former: InstanceStatus?) {
         row = ManagedWorkload(
             workload: kept.workload, source: "", state: kept.state, process: 0, duration: .seconds(0),

@@ -14,8 +14,8 @@ import Workloads
 
 package struct HomeConflictResolver {
     private let view: VolumePlacementView
-    /// The volume groups whose home hosts conflict. Each key is the workloads of one such group. The value lists all groups that
-    /// are connected to that group through shared volumes or group keys.
+    /// The groups of services that share data but are assigned to different hosts. Each key lists the workloads of one such
+    /// group. The value lists all groups that are connected to it by shared volumes or by being snapshotted together.
     private var divided: [[String]: [VolumeGroup]] = [:]
 
     package init(among groups: [VolumeGroup], _ view: VolumePlacementView) {
@@ -36,7 +36,7 @@ package struct HomeConflictResolver {
         }
     }
 
-    /// Returns the home host that new deployment orders for the volume group should name, or nil if no new orders are needed.
+    /// Returns the host on which to deploy the group's services and volumes again to end a conflict, or nil if no deployment is needed.
     package func homeHostToRedeployTo(for group: VolumeGroup) -> String? {
         guard let whole = divided[group.workloads] else {
             guard HomeConflictResolver.areLeasesConsistent(of: [group], view) else { return nil }
@@ -51,8 +51,9 @@ package struct HomeConflictResolver {
         return winner
     }
 
-    /// Returns a single home host for connected volume groups, if deployment orders and stale leases would otherwise put the
-    /// groups on different hosts. Returns nil if there is no such conflict, or no host wins.
+    /// Returns a single host for all groups of services that share data with `group`, if they would otherwise run on different
+    /// hosts. A service counts as being on the host that its deployment order names. If its failover lease shows that order to be
+    /// stale, the host with the newest data counts instead. Returns nil if there is no such conflict, or no host wins.
     func singleHomeForConnectedGroups(of group: VolumeGroup) -> String? {
         guard let whole = divided[group.workloads] else { return nil }
         let homes: [String] = whole.flatMap(\.members).map { member in
@@ -64,8 +65,8 @@ package struct HomeConflictResolver {
         return Set(homes).count > 1 ? winningHomeHost(of: whole) : nil
     }
 
-    /// Returns whether the volume group is about to be merged with groups on other hosts. Until the merge, every host still needs
-    /// all its volumes.
+    /// Returns whether this group of services is about to be merged with groups that share its data but are on other hosts. Until
+    /// the merge, each of these hosts still needs all its volumes.
     package func isAwaitingMergeWithOtherGroups(_ group: VolumeGroup) -> Bool {
         divided[group.workloads].flatMap(winningHomeHost) != nil
     }
@@ -76,7 +77,7 @@ package struct HomeConflictResolver {
         }
     }
 
-    /// Returns the statuses of the live hosts that were invited to run the group.
+    /// Returns the statuses of the live hosts that are permitted to run all of the group's services.
     private func eligibleLiveHosts(for group: VolumeGroup) -> [HostStatus] {
         view.hosts.filter { $0.isAlive && group.members.map(\.spec.workload).allSatisfy($0.mayRun) }
             .map(\.hostStatus).sorted { $0.host < $1.host }
@@ -84,10 +85,11 @@ package struct HomeConflictResolver {
 
     // MARK: Deployment orders that name a single home host
 
-    /// Returns whether both the home host and another host have used one of the group's volumes in the epoch that the group's
-    /// deployment orders specify.
+    /// Returns whether another host has used one of the group's volumes in the same epoch as the host that the group is assigned
+    /// to. An epoch is a counter that increases whenever the volumes get a new host. A later epoch on the other host counts too,
+    /// if a service's failover lease is held.
     private func hasCompetingHomeHost(_ group: VolumeGroup) -> Bool {
-        // Skip epoch 0. Every volume starts in that epoch, so no restore or move has chosen its home host.
+        // The epoch counts a volume's changes of host, and starts at 0. At 0, no restore or move has chosen a host yet.
         guard group.epoch > 0 else { return false }
         let (hosts, volumes): ([HostStatus], [String]) = (eligibleLiveHosts(for: group), group.dataVolumes)
         let contested: [String] = volumes.filter { volume in
@@ -111,8 +113,8 @@ package struct HomeConflictResolver {
         }
     }
 
-    /// Chooses a home among several hosts that have used the volumes in a later epoch than the current deployment order's. This
-    /// can happen if a stale order has replaced the orders that named those hosts.
+    /// Chooses among several hosts that have used the volumes with a higher epoch (counter of host changes) than the current
+    /// deployment order states. This can happen if a stale order has replaced the orders that named these hosts.
     private func chooseHomeAmongNewerEpochHosts(of group: VolumeGroup) -> String? {
         let volumes: [String] = group.dataVolumes
         guard !group.takesOver, let first = volumes.first,
@@ -130,7 +132,7 @@ package struct HomeConflictResolver {
         return able.contains(group.home) ? group.home : able.first
     }
 
-    // MARK: Orders that name several home hosts
+    // MARK: Services that share data but are assigned to different hosts
 
     private func winningHomeHost(of groups: [VolumeGroup]) -> String? {
         let whole = VolumeGroup(members: groups.flatMap(\.members))
@@ -144,8 +146,8 @@ package struct HomeConflictResolver {
         let latest: [HostStatus] = groups.filter { $0.epoch == whole.epoch }.compactMap {
             view.status(of: $0.home)
         }
-        // Require that the shared volumes were explicitly chosen. An apply can create a second volume with the same name, and the
-        // new volume's data was never meant to replace the original data.
+        // Require that each shared volume's data was explicitly adopted, restored or accepted. `mesh apply` can create a second
+        // volume with the same name, and that new volume was never meant to replace the original data.
         let shared: [String] = volumes.filter { volume in
             Set(groups.filter { $0.volumes.contains(volume) }.map(\.home)).count > 1
         }
@@ -167,8 +169,8 @@ package struct HomeConflictResolver {
         }) {
             return used.host
         }
-        // Volume groups that moved away from a lost home host separately don't compete, even though one group may have adopted an
-        // older copy of another group's volumes.
+        // Groups of services may have moved separately from a lost host to different hosts. These groups aren't in conflict, even
+        // though one of them may have taken over an older copy of another group's volumes.
         return latest.allSatisfy(isComplete) ? able.first?.host : nil
     }
 }
@@ -178,8 +180,8 @@ extension HostStatus {
         volumes.contains(volume) ? details.lineages?[volume] : nil
     }
 
-    /// Returns the epoch in which this host was last the volume's home host, or nil if this host's directory of the volume hasn't
-    /// been used.
+    /// Returns the volume's epoch (a counter of its host changes) from when this host last ran a service on it. Returns nil if
+    /// this host's directory of the volume hasn't been used.
     fileprivate func lastEpochAsHomeHost(of volume: String) -> UInt64? {
         guard let record = lineageRecord(of: volume), record.chosenOver == nil,
             let point = record.lineage?.point
@@ -189,7 +191,8 @@ extension HostStatus {
         return details.volumeRecord(of: volume)?.epoch ?? point.epoch
     }
 
-    /// Returns the lowest epoch in which a program would write to this host's directory of the volume.
+    /// Returns the lowest epoch that the volume would have if a program now wrote to this host's directory of it. The epoch is a
+    /// counter that increases whenever the volume gets a new host.
     func nextWriteEpoch(of volume: String) -> UInt64? {
         lineageRecord(of: volume).flatMap { record in
             record.chosenOver.map { $0 + 1 } ?? record.lineage?.point.epoch

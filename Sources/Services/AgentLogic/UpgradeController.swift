@@ -17,15 +17,15 @@ package struct UpgradeController<Failure: Error> {
         case addDependencies
         /// Test-runs the new executables in the directory where they were unpacked, isolated from the host's workloads.
         case tryNext
-        /// Test-runs the previous executables in the same way as `tryNext`. If they fail too, the failure of `tryNext` says
+        /// Test-runs the previous release's executables, as `tryNext` does for the new ones. If both fail, the failure says
         /// nothing about the new release.
         case tryFormer
         case install
         case tryInstalled
-        /// Finds the processes that aren't running the installed executables.
+        /// Finds mesh's processes that are running other executables than the installed ones.
         case survey
         case restart(Daemon)
-        /// Replaces the sidecar with this index in the last survey.
+        /// Replaces an outdated sidecar. The number is its index in the list that the last `survey` step found.
         case replaceSidecar(Int)
         case restoreExecutables
         /// Starts the daemon unless it is running.

@@ -16,7 +16,8 @@ final class HTTPInspectionRouter {
 
     private let driver: SidecarDriver
     private unowned let service: HTTPProcessController
-    /// The request rules that have been sent to the current HTTP process. Messages refer to them by their index.
+    /// The rules about allowed HTTP requests that the sidecar has sent to its current HTTP process. Messages between the two
+    /// processes identify a set of rules by its index in this array.
     private var grants: [(subject: RequestConnectionInfo, grant: HTTPRequestPermissions)] = []
     private var numbers: [RequestConnectionInfo: Int] = [:]
     private var grantsEpoch: DecisionEpoch?
@@ -36,7 +37,7 @@ final class HTTPInspectionRouter {
         }
     }
 
-    // MARK: Connections
+    // MARK: Routing connections through the HTTP process
 
     /// Routes a flow through the HTTP process on its way to the socket `program`. Returns the flow's local end, or nil if the
     /// flow must be refused.
@@ -121,14 +122,15 @@ final class HTTPInspectionRouter {
         return nil
     }
 
-    // MARK: Grants
+    // MARK: Which HTTP requests a client may make
 
     private func requestPermissions(for subject: RequestConnectionInfo) -> HTTPRequestPermissions {
         driver.core.requestPermissions(for: subject, at: .current())
     }
 
-    /// Sends changed request rules to the HTTP process, once per `DecisionEpoch` (version of the authorization inputs). The
-    /// channel to that process preserves order, so the new rules apply to all data that is sent later.
+    /// Sends the HTTP process the request rules that have changed. Does nothing unless the sidecar's authorization inputs have
+    /// changed since the last call. Messages to that process arrive in order, so the new rules apply to all data that is sent
+    /// later.
     func sendChangedRequestPermissions() {
         guard grantsEpoch != driver.core.decisionEpoch else { return }
         grantsEpoch = driver.core.decisionEpoch

@@ -38,7 +38,7 @@ protocol StateEventLoopDelegate: AnyObject {
     func handleLoopIterationEnd()
     /// Performs work that was deferred until this iteration's replies were written. Returns true if `handleLoopIterationEnd` must be called again.
     func runWorkDeferredUntilRepliesSent() -> Bool
-    /// Whether the loop may postpone reading from clients until posted work or a message from the sidecar arrives.
+    /// Whether the loop may postpone reading from clients until another thread calls `post`, or the sidecar sends a message.
     var canDeferReads: Bool { get }
     /// Whether non-urgent posted work should also wake the loop immediately.
     var wantsImmediateWakeup: Bool { get }
@@ -55,7 +55,7 @@ final class StateEventLoop: @unchecked Sendable {
     private let lock = ThreadLock()
     private var inbox: [() -> Void] = []
     private var isAsleep = false
-    /// Whether only urgent posted work wakes the sleeping thread.
+    /// Whether the loop's thread keeps sleeping when `post` queues work that isn't urgent.
     private var isPatient = false
 
     private let epoll: Int32
@@ -66,7 +66,7 @@ final class StateEventLoop: @unchecked Sendable {
     private var connections: [Connection?] = []
     private var clients: [ClientID: Connection] = [:]
     private var listeners: Set<Int32> = []
-    /// The connections that were accepted while a script was running, and haven't been reported to the owner yet.
+    /// The connections that were accepted while a Redis script was running. The loop's delegate doesn't know of them yet.
     private var early: [(socket: Int32, address: String)] = []
     private var touched: [Connection] = []
     /// The connections from which reading is currently paused.
@@ -101,8 +101,8 @@ final class StateEventLoop: @unchecked Sendable {
     }
 
     static let readBytes = 64 << 10
-    /// The longest delays, in milliseconds: `timeoutMaximum` for running non-urgent posted work, and `readingLaterMaximum` for
-    /// reading from clients.
+    /// Limits on the loop's delays, in milliseconds. Non-urgent work from `post` waits at most `timeoutMaximum`. Reading from
+    /// clients is postponed by at most `readingLaterMaximum`.
     private static let timeoutMaximum: Int32 = 1
     private static let readingLaterMaximum: Int32 = 10
     /// The error and hang-up events, which epoll reports even if they aren't requested. The loop requests them anyway, because an
@@ -184,7 +184,7 @@ final class StateEventLoop: @unchecked Sendable {
         if !isRead { markReadPaused(connection) }
     }
 
-    /// Queues a connection for `addConnection`, which then runs as posted work. Use this while a script is running.
+    /// Queues a connection, and posts a later call of `addConnection` for it. Use this while a Redis script is running.
     func deferAddingConnection(_ socket: Int32, from address: String) {
         if early.isEmpty { post { self.addDeferredConnections() } }
         early.append((socket, address))
@@ -220,7 +220,7 @@ final class StateEventLoop: @unchecked Sendable {
         scheduleWrite(connection)
     }
 
-    /// Rechecks with the owner whether each connection should be read.
+    /// Asks the loop's delegate again, for each connection, whether to read from that connection.
     func resumeReading() { for connection in clients.values { updateEpollInterest(connection) } }
 
     /// Closes the client's connection once its queued output has been sent.
@@ -290,7 +290,7 @@ final class StateEventLoop: @unchecked Sendable {
 
     /// Returns the milliseconds until the owner's next deadline, rounded up so that the loop doesn't wake too early.
     private func pollTimeoutMilliseconds() -> Int32 {
-        // Wake periodically while much output is queued, to detect clients that have stopped reading.
+        // While many reply bytes are queued, wake periodically to detect clients that have stopped reading their replies.
         let most = unsent > Limits.stateOutputPause ? Int32(Limits.stateStallLook.milliseconds) : -1
         guard let deadline = owner?.nextDeadline() else { return most }
         let left = deadline - MonotonicTime.current()
@@ -319,7 +319,7 @@ final class StateEventLoop: @unchecked Sendable {
             if connection.isRead {
                 if readiness.events != UInt32(MESH_READY_OUT) { read(connection) }
             } else if readiness.events & StateEventLoop.alwaysReported != 0 {
-                // The client has disconnected, either with replies unread or before its first request could be read.
+                // The client has disconnected. Either it left replies unread, or the loop hadn't read its first request yet.
                 closeConnection(connection)
             }
         } else if listeners.contains(descriptor) {
@@ -335,8 +335,8 @@ final class StateEventLoop: @unchecked Sendable {
     }
 
     private func read(_ connection: Connection) {
-        // Stop polling a connection only when input arrives that the owner doesn't want yet. Most clients send nothing while they
-        // wait for a reply, so not stopping earlier saves an epoll call.
+        // Stop polling a connection only once input arrives that the delegate isn't ready for. Stopping earlier would cost an
+        // epoll call that is rarely needed, because most clients send nothing while they wait for a reply.
         guard owner?.wantsInput(from: connection.client) == true else {
             return updateEpollInterest(connection)
         }
@@ -439,7 +439,7 @@ final class StateEventLoop: @unchecked Sendable {
 
     /// Closes a connection and notifies the `StateEventLoopDelegate`.
     ///
-    /// - Parameter waited: the number of bytes that `unsent` counts for this connection, if that differs from its queue's size.
+    /// - Parameter waited: the number of bytes to subtract from the `unsent` total; nil for the size of the connection's queue.
     private func closeConnection(_ connection: Connection, unsentByteCount waited: Int? = nil) {
         unsent -= waited ?? connection.output.count
         connection.output = ChunkedSendQueue()

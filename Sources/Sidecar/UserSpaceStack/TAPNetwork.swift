@@ -24,18 +24,19 @@ final class TAPNetwork: StackClientDelegate {
     private var stackCounters = UserSpaceStackFrameCounters()
     /// Whether a process of the user-space stack has exited, which orphans the connections that the process carried.
     private var hasLostStack = false
-    /// Endpoints that were allowed before the stack existed.
+    /// The egress destinations that were allowed before the user-space network stack was set up, each with its expiry, if any.
     private var pendingEndpoints: [(Endpoint, MonotonicTime?)] = []
     private var pendingRanges: [(EgressRange, MonotonicTime?)] = []
-    /// The virtual addresses and ports of other workloads that this workload may connect to with the `slirp` datapath.
+    /// The virtual addresses and ports at which this workload may connect to other workloads. Used with the `slirp` datapath,
+    /// where these connections go through the user-space network stack.
     private var listeners: Set<ListeningEndpoint> = []
 
     init(_ driver: SidecarDriver) { self.driver = driver }
 
     private var isSlirp: Bool { driver.network?.datapath == .slirp }
 
-    /// Prepares the stack, whose process starts on the workload's first frame. Does nothing without a TAP
-    /// device.
+    /// Prepares the user-space network stack. The stack's process starts when the workload sends its first Ethernet frame. Does
+    /// nothing without a TAP device.
     func setUpUserSpaceStack() {
         guard let tap = tapDevice, stack == nil, let own = driver.core.ownAddress?.v4 else { return }
         let path = driver.instanceDirectory + "/" + MeshPaths.stackLogName
@@ -117,7 +118,7 @@ final class TAPNetwork: StackClientDelegate {
             id, stack: stack, attempt: RefusedConnection(source: source, destination: destination, .tcp))
     }
 
-    /// Approves or refuses a connection once its callee has been asked whether it serves the port.
+    /// Asks the destination workload whether it serves the port, and then approves or refuses the connection.
     private func answerConnectionAfterCalleeLookup(
         _ id: UserSpaceStackConnectionID, stack: UserSpaceStackClient, attempt dial: RefusedConnection
     ) {
@@ -126,7 +127,8 @@ final class TAPNetwork: StackClientDelegate {
             if listeners.contains(ListeningEndpoint(dial.destination, .tcp)) {
                 return stack.answerConnectionQuery(id, .open)
             }
-            // A sidecar that has just replaced another may not have reconnected to the callee yet, so retry for a short time.
+            // If this sidecar has just replaced an earlier one, it may not have reconnected to the destination workload yet. So
+            // retry for a short time.
             if driver.launch.incarnation > 1,
                 MonotonicTime.current() - driver.startedAt.monotonic < Self.reconnectionTimeout
             {
@@ -231,10 +233,10 @@ final class TAPNetwork: StackClientDelegate {
         driver.logger.error("the user-space stack exited and will restart on the next packet: \(reason)")
     }
 
-    /// Makes the sidecar answer DNS queries sent to the host's current name servers. Rereads their list at most every 20 ms.
+    /// Makes the sidecar answer DNS queries sent to the host's current name servers. Rereads the list of servers at most every 20 ms.
     ///
-    /// When the host replaces /etc/resolv.conf, a program without an image sees the host's file until init remounts the
-    /// workload's own. Some resolvers then cache the host's servers for seconds.
+    /// A program without an image can learn these servers when the host replaces /etc/resolv.conf. The program sees the host's
+    /// file until init remounts the workload's own, and some resolvers then cache the host's servers for seconds.
     private func refreshHostNameServers() {
         let now = MonotonicTime.current()
         guard driver.core.configuration.image.name.isEmpty, now >= hostNameServersReadAt + .milliseconds(20)

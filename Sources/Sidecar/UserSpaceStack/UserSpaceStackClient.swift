@@ -65,7 +65,8 @@ package final class UserSpaceStackClient {
         var channel: UserSpaceStackChannel
         var startedAt: MonotonicTime
         var isFlushing = false
-        /// The pending connection queries, keyed by the stack process's own numbers, and whether each was approved.
+        /// The connections for which the network stack's process has asked permission and that are still pending, and whether
+        /// each was approved. The key is the number that the process gave its query.
         var questions: [UInt64: (tuple: FourTuple, isOpen: Bool)] = [:]
     }
 
@@ -249,17 +250,19 @@ package final class UserSpaceStackClient {
         if let tuple = FourTuple(source, destination) { sendCommand(.finish(tuple)) }
     }
 
-    /// Allows TCP and UDP flows to `endpoint` until the time `until`, or until revoked if that is nil. Callers pass nil for
-    /// addresses that the configuration lists. Those addresses may also be private, or belong to this host.
+    /// Allows TCP and UDP flows to `endpoint` until the time `until`, or until revoked if `until` is nil. Pass nil for an address
+    /// that the configuration lists. With nil, the address may also be private, or belong to this host.
     ///
-    /// - Returns: false for IPv6, for an address that can't be allowed in this way, or if the allow-list is full.
+    /// - Returns: false if the address is IPv6 or is never allowed, or if the allow-list is full. Also false if `until` is set
+    ///   for a private or local address that isn't on the allow-list yet.
     @discardableResult
     package func allowEgress(_ endpoint: Endpoint, until: MonotonicTime?) -> Bool {
         guard let endpoint = IPv4Endpoint(endpoint) else { return false }
         let wanted = [FlowProtocol.tcp, .udp].map { EgressAllowanceKey(endpoint: endpoint, flowProtocol: $0) }
         switch EgressAddressClass(endpoint.address) {
         case .never: return false
-        // A private address can't be added to the allow-list with an expiry. If the address is already listed, its entry may get one.
+        // Refuse to add a private address to the allow-list with an expiry time. A private address that is already on the list
+        // may be given an expiry time.
         case .inward where until != nil && allowances[wanted[0]] == nil: return false
         case .inward, .outward: break
         }
@@ -347,7 +350,8 @@ package final class UserSpaceStackClient {
                 SocketEventDispatcher.input, of: channel,
                 for: ReadableHandler { [weak self] in self?.readAndHandleStackReports() })
         else { return stopProcess("cannot poll the control socket: \(SystemError("epoll_ctl"))") }
-        // Queue the allow-list before starting the process, because a frame is usually waiting and would otherwise be refused.
+        // Queue the allow-list before starting the stack's process. A frame from the workload is usually waiting already, and the
+        // process would refuse that frame without the list.
         queueInitialCommands()
         guard running != nil else { return }
         do { try settings.starter.startStackProcess(channel: processEnd) } catch {

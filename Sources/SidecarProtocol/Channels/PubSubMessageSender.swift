@@ -51,7 +51,8 @@ package struct PubSubMessageSender {
         }
     }
 
-    /// Queues a message for the subscriber if its channel is permitted and subscribed, and the queue has room.
+    /// Queues a pub/sub message for the subscriber. The message is queued only if this workload may publish on its channel, the
+    /// subscriber wants that channel, and the message fits the size limits and the queue.
     ///
     /// - Parameter isAllowed: returns whether the domain's policy allows the channel.
     package mutating func enqueueIfPermittedAndSubscribed(
@@ -174,6 +175,7 @@ package struct PubSubMessageReceiver {
 }
 
 extension Limits {
-    /// The maximum number of bytes queued for one subscriber's sidecar, in addition to those that flow control has let through.
+    /// The maximum number of bytes waiting to be sent to one subscriber's sidecar. Bytes that flow control has already let into
+    /// the stream don't count.
     package static let channelQueueBytesMaximum = 1 << 20
 }

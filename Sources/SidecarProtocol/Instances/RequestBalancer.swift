@@ -32,8 +32,8 @@ package struct RequestBalancer {
         case request
         /// The first request of a new connection, which prefers the instance with the fewest connections.
         case newConnection
-        /// A request on a connection that already uses these instances. To use another instance, the connection would have to
-        /// give up one of its current instances.
+        /// A request on a client connection that already uses the listed instances and can't add another. Choosing an unlisted
+        /// instance would make the connection give up a listed one.
         case requestNear([LinkID], connections: Int)
     }
 
@@ -48,7 +48,7 @@ package struct RequestBalancer {
         /// The latency estimate in nanoseconds. One fast response lowers it, but only many consecutive slow responses raise it.
         var latency: UInt64 = 0
         var lastDuration: UInt64?
-        /// The request counts since the last summary, or nil if there were no requests or failures.
+        /// This instance's request and failure counts since they were last reported, or nil if there were no requests or failures.
         var summary: InstanceRequestStatistics?
 
         var load: Int { candidate.experience.open }
@@ -85,7 +85,7 @@ package struct RequestBalancer {
 
     private func instanceIndex(of link: LinkID?) -> Int? { members.firstIndex { $0.candidate.link == link } }
 
-    /// Returns the state of the instance on `link`, or nil if the route doesn't list it.
+    /// Returns the availability of the instance that the session `link` leads to, or nil if the balancer doesn't know that instance.
     package func instanceAvailability(onSession link: LinkID?) -> RequestRoutingTable.InstanceAvailability? {
         instanceIndex(of: link).map { members[$0].state }
     }
@@ -97,7 +97,7 @@ package struct RequestBalancer {
     package var openInstanceCount: Int { members.count { $0.state == .open } }
 
     package mutating func transferConnectionCount(from old: LinkID?, to new: LinkID?) {
-        // Don't go below zero, because an instance that has left the route and returned has lost its connection count.
+        // Don't go below zero. If an instance was removed from the balancer and added again, its count restarted at zero.
         if let index = instanceIndex(of: old), members[index].connectionCount > 0 {
             members[index].connectionCount -= 1
         }
@@ -106,7 +106,8 @@ package struct RequestBalancer {
 
     // MARK: Choosing
 
-    /// Returns the session of the instance that should get the request, or nil if no instance is open.
+    /// Chooses the instance that should get the request, and returns the ID of the session to it. Returns nil if no instance is
+    /// available.
     package mutating func chooseInstance(
         for need: RequestConnectionContext = .request, avoiding avoided: LinkID? = nil, at now: MonotonicTime
     ) -> LinkID? {

@@ -65,8 +65,8 @@ package struct JoinToken: Hashable, Sendable {
     }
 
     private static let hostVersion: UInt8 = 0x10
-    /// The format version that marks a guest token. Earlier releases reject this version; if they accepted the token, they would
-    /// join as hosts instead of guests.
+    /// The format version of a guest token, with which a container joins without becoming a host. Earlier releases reject this
+    /// version. If they accepted such a token, they would join as hosts.
     private static let guestVersion: UInt8 = 0x20
 
     private enum HeaderBits {

@@ -24,12 +24,13 @@ package struct HandshakePattern: Hashable, Sendable {
     var usesPresharedKeys: Bool { messages.contains { $0.contains(.psk) } }
 
     // swift-format-ignore: AlwaysUseLowerCamelCase
-    /// The pattern between sidecars, where the initiator knows the responder's static key from its announcement.
+    /// The handshake between two sidecars. The initiator already knows the responder's static key, because the responder has
+    /// announced it.
     package static let XK = HandshakePattern(
         name: "XK", responderPreMessage: [.s], messages: [[.e, .es], [.e, .ee], [.s, .se]])
 
     // swift-format-ignore: AlwaysUseLowerCamelCase
-    /// The pattern between nodes, for seeds that are known only by their address.
+    /// The handshake between two hosts' nodes. A node may know only the address of a seed (its first contact), and not its key.
     package static let XX = HandshakePattern(
         name: "XX", messages: [[.e], [.e, .ee, .s, .es], [.s, .se]])
 

@@ -13,8 +13,8 @@ package struct SignedPolicy: Sendable, Hashable {
     package let certificate: Certificate
     /// The canonical encoding, of at most `Limits.policyBytesMaximum` bytes.
     package let encoded: [UInt8]
-    /// The policy's identifier: its epoch, and the SHA-256 of body and signature. The hash excludes the certificate, so that
-    /// renewing the certificate doesn't change the identifier.
+    /// The policy's identifier: its version counter (epoch), and the SHA-256 of its body and signature. The hash excludes the
+    /// signer's certificate, so that renewing the certificate doesn't change the identifier.
     package let head: PolicyEpochAndHash
 
     package init(canonical bytes: [UInt8]) throws(PolicyError) {

@@ -23,7 +23,7 @@ package struct FlowRecordGap: Hashable, Sendable {
 
     package var cause: Cause
     package var lost: UInt64
-    /// The timestamps of the first and the last lost record.
+    /// `from` is the timestamp of the first lost flow record, and `until` is the timestamp of the last.
     package var from: WallTime
     package var until: WallTime
 

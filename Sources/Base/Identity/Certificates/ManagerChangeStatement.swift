@@ -7,27 +7,28 @@ import Primitives
 
 package struct ManagerChangeStatement: Hashable, Sendable {
     package enum Kind: UInt64, Hashable, Sendable {
-        /// The host is admitted as a manager, and its root certificate is trusted.
+        /// The host becomes a manager, which may deploy, invite and remove hosts. The domain trusts the host's root certificate.
         case admission = 1
-        /// The host may take over as manager once no manager answers. Until then, its root has no authority.
+        /// The host may become a manager once no existing manager answers. Until then, the host's root certificate has no authority.
         case standby = 2
-        /// The host takes over as manager. This statement is signed by the host's own root.
+        /// The host makes itself a manager. The host signs this statement with its own root key.
         case takeover = 3
-        /// The root certificate is removed, but the keys in `kept` stay valid. The root certifies nothing else.
+        /// The domain stops trusting the root certificate. Of the keys that this root has certified, only those in `kept` stay valid.
         case removal = 4
     }
 
     package let kind: Kind
-    /// The root that the statement is about.
+    /// The root certificate of the host whose role as manager this statement changes.
     package let root: Certificate
-    /// The name of the host that `root` belongs to, and the key id of that host's issuer (its certificate authority).
+    /// `host` is the name of the host that owns the certificate `root`. `hostKeyID` is the key id of that host's own certificate
+    /// authority (its issuer).
     package let host: String
     package let hostKeyID: [UInt8]
-    /// For a `removal` statement: the ids of the keys and manager statements that stay valid after the root is removed.
+    /// For a statement that removes a root certificate: the ids of the keys and of other statements that stay valid afterwards.
     package let kept: Set<[UInt8]>
-    /// The key id of the root that signed this statement.
+    /// The id of the root key that signed this statement.
     package let signer: [UInt8]
-    /// The key id of `root`.
+    /// The id of the public key in the certificate `root`.
     package let subject: [UInt8]
     package let id: [UInt8]
     package let encoded: [UInt8]
@@ -92,16 +93,17 @@ package struct ManagerChangeStatement: Hashable, Sendable {
         signed.isValid(context: .managerStatement, signedBy: key) && root.isSigned(by: root.signingKey)
     }
 
-    /// Whether this statement makes its root trusted.
+    /// Whether this statement makes the domain trust the certificate `root`.
     var admitsRoot: Bool { kind == .admission || kind == .takeover }
 
-    /// The first 80 bits of the root's key id, in hexadecimal. A person enters this code on the other hosts to confirm a takeover.
+    /// The first 80 bits of the key id of `root`, in hexadecimal. When a host has made itself a manager, a person confirms that
+    /// by entering this code on the other hosts.
     package var confirmationCode: String { subject.prefix(10).hex }
 }
 
 extension Limits {
-    /// The maximum size of a manager statement, chosen so that a statement fits into one encrypted record of a session between nodes.
+    /// The maximum size of a `ManagerChangeStatement`, chosen so that a statement fits into one encrypted message between two nodes.
     package static let managerStatementBytesMaximum = 4_000
-    /// The maximum number of key ids and statement ids that a `removal` statement can list in `kept` as still valid.
+    /// The maximum number of keys and statements that can stay valid when a manager's root certificate is removed; see `kept`.
     package static let managerKeptMaximum = 200
 }

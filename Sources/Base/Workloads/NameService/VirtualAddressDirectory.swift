@@ -6,7 +6,7 @@ import Primitives
 package struct VirtualAddressDirectory: Sendable {
     package struct AddressOwner: Hashable, Sendable, CustomStringConvertible {
         package let workload: WorkloadName
-        /// The instance's label; nil if the address belongs to the workload as a whole.
+        /// The instance's number, or the name of its host. Nil if the address belongs to the workload as a whole.
         package let label: String?
 
         package var description: String { (label.map { "instance \($0) of " } ?? "") + "\(workload)" }
@@ -56,8 +56,9 @@ package struct VirtualAddressDirectory: Sendable {
         }
     }
 
-    /// Returns a salt from which each instance of the workload derives an unused address. Prefers the `former` salt, because
-    /// changing the salt requires a restart. If every salt causes a collision, returns `former`, or 0 if that is nil.
+    /// Instance addresses are derived from a hash with a salt. Returns a salt that gives each of the workload's instances an
+    /// unused address. Prefers the previous salt, `former`, because a new salt requires a restart. If every salt causes a
+    /// collision, returns `former`, or 0 if `former` is nil.
     package func chooseInstanceAddressSalt(for spec: WorkloadSpec, preferring former: UInt16?) -> UInt16 {
         let own: UInt32 = VirtualAddressTable.preferredAddress(spec.workload, domain: domain)
         func isFree(_ salt: UInt16) -> Bool {
@@ -79,8 +80,8 @@ package struct VirtualAddressDirectory: Sendable {
         }
     }
 
-    /// Returns the owners of a virtual address. Only the last 16 bits matter, so the address may be in either /16 half of any of
-    /// the mesh's /15 ranges.
+    /// Returns the workloads and instances that own a virtual address. Only the address's last 16 bits are compared, so the
+    /// lookup works for both /16 halves of every /15 range that the mesh uses.
     package func owners(of address: UInt32) -> [AddressOwner] {
         holders[VirtualAddressRange.original.first | address & 0xFFFF] ?? []
     }

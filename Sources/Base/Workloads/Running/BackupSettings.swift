@@ -8,7 +8,7 @@ package struct BackupSettings: Hashable, Sendable {
     package var repository = ""
     /// The repository's password; empty if mesh manages the key.
     package var password = ""
-    /// A hash of the key that mesh manages. Set by `mesh`, never by a config file.
+    /// A hash of the backups' encryption key, if mesh manages that key. The `mesh` command sets this value; a config file can't.
     package var keyID = ""
     /// Whether the weekly restore test starts the service on the restored files.
     package var startsOnTrial = true

@@ -1,6 +1,7 @@
-// The compose project that a spec belongs to, with the names that Docker would use.
+// Identifies the compose project that a workload belongs to, with the names that Docker would use.
 //
-// The file STATE/compose/NAMESPACE stores the project's `ComposeProjectIdentity`, and outlives the project's deployment orders.
+// The project's `ComposeProjectIdentity` is stored in the state directory, in the file compose/NAMESPACE. That file remains after
+// the project's deployment orders are gone.
 
 import Identity
 import Primitives
@@ -9,7 +10,7 @@ package struct ComposeProjectIdentity: Hashable, Sendable {
     package var namespace: String
     /// The name by which docker compose knows the project.
     package var name: String
-    /// The project name with which the compose files are read. The names of volumes and networks depend on it.
+    /// The project name that mesh uses when it reads the compose files. The names of volumes and networks depend on this name.
     package var writtenName: String
     /// Whether the project was created by a release that resolved symbolic links in the project's path. If so, links are still
     /// resolved.

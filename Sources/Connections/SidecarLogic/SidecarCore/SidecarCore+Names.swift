@@ -51,8 +51,8 @@ extension SidecarCore {
             return .nameError
         }
         let tag: InstanceAddressHashInput? = addresses?.instanceTag(at: asked)
-        // Remember whether the query was for the caller's mesh address or for that address's loopback form, so that a forward
-        // lookup returns the same form. Programs often follow a reverse lookup with a forward lookup, and compare the addresses.
+        // A calling workload has two forms of address: its mesh address and a loopback form. Remember which form this reverse
+        // lookup used, and return that form in forward lookups. Programs often do both lookups and compare the addresses.
         if callers[workload] != nil, let own = tag == nil ? asked : addresses?.address(of: workload) {
             callers[workload] =
                 tag != nil && VirtualAddressTable.isLoopbackSourceAddress(asked)
@@ -64,8 +64,9 @@ extension SidecarCore {
                 namespace: configuration.workload.namespace))
     }
 
-    /// Expands a short name. An alias in `names` becomes its target, and `db` becomes `db.mesh` if that is a known workload.
-    /// Otherwise, the host's search list is tried for a name that `egress` lists. Any other name is returned unchanged.
+    /// Expands a short DNS name. An alias from the `names` setting becomes its target, and `db` becomes `db.mesh` if that is a
+    /// known workload. Otherwise, the host's search domains are appended in turn, and the first result that `egress` lists is
+    /// used. Any other name is returned unchanged.
     func expandShortDNSName(_ name: String, _ query: DNSQueryID) -> String {
         switch aliasTarget(of: name, query) {
         case .workload(let workload):
@@ -204,7 +205,7 @@ extension SidecarCore {
         effects.append(.answer(query, all.count == 1 ? .address(all[0]) : .addresses(all)))
     }
 
-    /// Returns the single address that represents a workload.
+    /// Returns the virtual address that stands for a workload as a whole, or nil if the workload has none.
     private func primaryAddress(of name: WorkloadName) -> UInt32? {
         guard name == configuration.workload else {
             return callees[name]?.address ?? callers[name] ?? addresses?.address(of: name)
@@ -232,7 +233,7 @@ extension SidecarCore {
 
     // MARK: Listeners on the callees' addresses
 
-    /// Opens and closes the listeners on a callee's address to match the callee's verdicts (which ports it allows).
+    /// Opens and closes the listeners on the virtual address of a called workload, to match the ports that this callee allows.
     mutating func refreshListeners(of name: WorkloadName) {
         guard let callee = callees[name] else { return }
         let wanted = isStopping ? [] : portsThatNeedListeners(for: callee, named: name).union(callee.awaited)
@@ -241,7 +242,8 @@ extension SidecarCore {
         syncSubsetListenersWithVerdicts(of: name)
     }
 
-    /// Updates the listeners on an address, its alias and its IPv6 equivalent.
+    /// Changes the listening ports of a virtual address from `open` to `wanted`. Does the same for the matching address in the
+    /// second virtual range and for the matching IPv6 address, if they exist.
     mutating func openAndCloseListeners(
         at address: UInt32, from open: Set<ServicePort>, to wanted: Set<ServicePort>
     ) {
@@ -283,15 +285,15 @@ extension SidecarCore {
     private func portsThatNeedListeners(for callee: CalleeState, named name: WorkloadName) -> Set<ServicePort>
     {
         if hasPortVerdictsFromAnyInstance(of: name) {
-            // If `calls` lists no port for the callee, open no listener for a port that the callee's program hasn't opened yet.
-            // Connections to that port are then refused. An existing listener stays open while another instance starts.
+            // If `calls` names the callee without ports, listen only on ports that the callee's program has already opened, so
+            // that connections to other ports are refused. But keep an existing listener while another callee instance starts.
             let reported = mostPermissivePortVerdicts(of: name).filter { stated in
                 let isKnown = !stated.isStarting || callee.interest != .anyPort
                 return stated.verdict == .allow && (isKnown || callee.listeners.contains(stated.port))
             }
             return Set(reported.map(\.port).filter(callee.interest.includesPort))
         }
-        // Until verdicts arrive, only configured ports have listeners, and their flows wait.
+        // The callee hasn't reported yet which ports it allows. Listen only on the ports in `calls`, where connections wait.
         guard case .ports(let ports) = callee.interest else { return [] }
         return Set(ports.map { ServicePort($0, .tcp) })
     }
@@ -308,8 +310,8 @@ extension SidecarCore {
         if hasNew { persistVirtualAddressTable() }
         for name in callees.keys.sorted() {
             refreshListeners(of: name)
-            // Connect to some callees now, without waiting for a DNS query, because a program may use a cached address. If
-            // `calls` doesn't list a callee's ports, the sidecar learns them only from the callee's report.
+            // Connect to some callees now instead of on the first DNS query, because a program may use a cached address. For
+            // example, if `calls` names a callee without ports, the sidecar must connect to learn that callee's ports.
             let isPublished = configuration.publish.contains { $0.callee == name }
             if configuration.publish.contains(where: { $0.callee == name && $0.isOnOwnHost }),
                 callees[name]?.routes.subsets[.ownHost] == nil

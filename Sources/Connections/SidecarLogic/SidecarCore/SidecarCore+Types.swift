@@ -10,12 +10,13 @@ extension SidecarCore {
     struct CalleeState {
         var interest: CallerDeclaredPorts
         var address: UInt32
-        /// Whether the sidecar should stay connected to this callee. Becomes true when the callee is first used, or at startup if
-        /// its entry in `calls` lists no port, and then stays true.
+        /// Whether the sidecar should stay connected to this called workload. Becomes true on first use, or at startup if `calls`
+        /// names the workload without ports, for example. The value then stays true.
         var isWanted = false
         var topic: TopicID?
         var providers: [InstanceID: DiscoveredInstance] = [:]
-        /// The sessions that can carry flows, one per callee instance. Among equally good sessions, the earliest in the list wins.
+        /// The usable sessions (encrypted connections between sidecars) to this callee, one for each of its instances. Among
+        /// equally good sessions, the earliest in the list is chosen.
         var sessions: [LinkID] = []
         /// Whether initial discovery is over: the callee's instances have reported which ports they allow, or have timed out.
         var isSettled = false
@@ -35,12 +36,12 @@ extension SidecarCore {
     /// A DNS query whose answer is delayed until the callee has reported which ports it allows.
     struct PendingNameQuery {
         enum QueriedName {
-            /// The workload, with the name as the program queried it.
+            /// The query is for the workload as a whole. The string is the DNS name that was looked up.
             case workload(String)
             case version(VersionPrefix)
             case list
-            /// A single instance, selected by its label. If no instance has that label, the name `otherwise` is resolved outside
-            /// the mesh.
+            /// The query is for the single instance with this label, such as its number. If there is no such instance, the DNS
+            /// name `otherwise` is resolved outside the mesh.
             case instance(String, otherwise: String?)
         }
 
@@ -58,7 +59,8 @@ extension SidecarCore {
         /// The connection that is being dialled to this instance, or nil if no dial is in progress.
         var link: LinkID?
         var failures: UInt64 = 0
-        /// How often this sidecar has asked the instance to dial back, since the last successful connection.
+        /// The number of times that this sidecar has asked the instance to open a connection in the reverse direction. A
+        /// successful connection resets the count.
         var requests: UInt64 = 0
 
         var host: String? { issuer.hostName }
@@ -69,7 +71,7 @@ extension SidecarCore {
         /// A caller's query for the program's listening ports.
         struct ListeningPortsQuery {
             var number: UInt64
-            /// Whether the program's listening ports have been scanned since the query arrived.
+            /// Whether this sidecar has checked which ports its program listens on since the caller's query arrived.
             var isSeen = false
         }
 
@@ -77,9 +79,9 @@ extension SidecarCore {
             case dialling(WorkloadName, InstanceID)
             /// Dialling another instance of this workload.
             case diallingReplica(InstanceID)
-            /// Dialling a channel subscriber.
+            /// Dialling an instance that subscribes to pub/sub messages from this workload.
             case diallingSubscriber(InstanceID)
-            /// Waiting for an instance to call back.
+            /// Waiting for an instance to connect to this sidecar, after asking it to do so.
             case awaitingCallback(WorkloadName, InstanceID)
             case established
         }
@@ -89,8 +91,8 @@ extension SidecarCore {
         var session: SessionPeer?
         var peer: Authorizer.Peer?
         var establishedAt: MonotonicTime
-        /// The number of failed dials before this session was established. The failure count returns to this value if the peer
-        /// refuses this workload.
+        /// The number of failed attempts to connect to the peer before this one succeeded. If the peer then refuses this
+        /// workload, the peer's failure count is restored to this value.
         var earlierFailures: UInt64 = 0
         var path = SessionConnectionKind.direct
         /// The reason why the session isn't a direct connection to the peer, or nil if it is one.
@@ -101,22 +103,23 @@ extension SidecarCore {
         var peerBundle: UInt64?
         /// This workload's ports that the peer lists in its `calls`, or nil until the peer sends that list.
         var interest: CallerDeclaredPorts?
-        /// The peer's pending port query.
+        /// The peer's unanswered query about which ports this workload's program listens on.
         var question: ListeningPortsQuery?
         /// Whether the peer has ever answered a listening-ports query with a reply that echoes the query's number.
         var supportsPortQueries = false
         var sentVerdicts: PortAccessDecisions?
-        /// The peer's latest verdicts (allow, deny or down) for the ports that this workload calls. Nil until the first arrive.
+        /// The peer's latest report on each port that this workload calls: allowed, denied or down. Nil until the first report.
         var verdicts: PortAccessDecisions?
         var liveness = SessionLiveness()
         var initialAddresses = AddressesAtSessionStart()
         var flows: [StreamID: FlowHandle] = [:]
         var route = SessionRoutingInfo()
-        /// The authorization to replicate this workload's state store over the session, or nil if the session carries no state.
+        /// The permission to replicate this workload's Redis-compatible store over the session; nil if the session isn't used for that.
         var replicaPermit: FlowPermit?
-        /// When this sidecar began waiting for a message from the replica at the other end; nil if it isn't waiting.
+        /// When this sidecar began waiting for a replication message from the peer; nil if the sidecar isn't waiting.
         var stateAwaited: MonotonicTime?
-        /// The ports for which a denial was already recorded during `deniedEpoch`.
+        /// The ports whose denial has already been logged. The set is cleared when the version of the sidecar's authorization
+        /// inputs differs from `deniedEpoch`.
         var denied: Set<ServicePort> = []
         var deniedEpoch: UInt64 = 0
     }
@@ -138,15 +141,15 @@ extension SidecarCore {
         var permit: FlowPermit?
         /// Whether the flow's data is held back until an instance accepts the flow, so that another instance can be tried.
         var isOffered = false
-        /// The sessions with instances that have refused the flow. `refusal`, below, is the reason for the last refusal.
+        /// The sessions to the callee instances that have refused this flow. `refusal` is the reason that the last of them gave.
         var refusals: Set<LinkID> = []
         var refusal: CloseReason?
         var rule = ""
         var since: MonotonicTime
         var route = FlowRoutingInfo()
-        /// The `publish` entry that the client connected through, or nil for the program's own flows.
+        /// The `publish` entry through which an outside client connected; nil if the flow isn't from a published port.
         var publication: PortPublication?
-        /// Whether the caller has marked this inbound flow as coming from an outside client.
+        /// Whether the calling sidecar has stated that this inbound connection comes from a client outside the mesh.
         var isMarkedOutside: Bool = false
     }
 }

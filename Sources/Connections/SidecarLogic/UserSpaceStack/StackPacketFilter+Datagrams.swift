@@ -48,8 +48,8 @@ extension StackPacketFilter {
             switch effect {
             case .input(let flow): effects.append(.inject(frame, flow))
             case .hearSidecar:
-                // The last fragment will be processed again after the sidecar's pending messages have been read, so put the
-                // earlier fragments back.
+                // The filter must first read the sidecar's pending messages, and then processes the last fragment again. Put the
+                // earlier fragments back, so that the datagram can be reassembled then.
                 fragments.restorePartialDatagram(from: datagram, without: last)
                 effects.append(effect)
             default: effects.append(effect)

@@ -5,7 +5,7 @@ import Primitives
 import SidecarProtocol
 import Transport
 
-/// The connection of a joining host or guest, which carries one request and one answer.
+/// The connection from a machine or container that is joining the domain. The connection carries one request and one answer.
 final class JoinConnection: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer

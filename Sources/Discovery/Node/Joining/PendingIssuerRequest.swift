@@ -1,4 +1,4 @@
-// Sends the issuer a request about hosts on behalf of the node, and receives the response.
+// Sends a request about hosts from the node to the issuer (this host's certificate authority), and receives the response.
 
 import NIOCore
 import Primitives

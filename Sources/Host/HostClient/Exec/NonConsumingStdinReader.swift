@@ -13,11 +13,11 @@ import HostSupport
 import SystemIO
 
 package final class NonConsumingStdinReader {
-    /// The environment variable that is set when `mesh` runs through ssh. Its value forms the marker that precedes each `StatusByte`
-    /// on standard error.
+    /// The environment variable that is set when `mesh` runs through ssh. The remote `mesh` writes the variable's value before
+    /// each `StatusByte` on standard error, so that the local `mesh` can recognize these bytes.
     package static let markerVariable: String = "MESH_INPUT_MARKER"
 
-    /// The status byte that follows a marker on standard error.
+    /// A report from a remote `mesh` about standard input. The byte is sent on standard error, after the value of `markerVariable`.
     enum StatusByte: UInt8 {
         case supported = 0x73
         case read = 0x72

@@ -12,7 +12,8 @@ package enum RemoteExecFrameType: UInt8 {
     case taken
     /// The program has exited. The payload is its wait(2) status, in two bytes.
     case end
-    /// The program has read from its standard input. Until then, `NonConsumingStdinReader` offered the input without consuming it.
+    /// The remote program has read from its standard input for the first time. Before this frame, the client only peeks at its
+    /// own input; see `NonConsumingStdinReader`.
     case read
 
     /// The maximum size of an input frame, and the maximum number of unacknowledged frames. That much data fits into the

@@ -117,10 +117,10 @@ package struct RunningNodeClient {
         }
     }
 
-    /// Instructs the node to admit a joining host or guest that knows the secret. Retries for 10 s, because the node listens only
-    /// once it has a certificate.
+    /// Instructs the node to admit a machine or container that presents the invitation's secret. Retries for 10 s, because the
+    /// node listens only once it has a certificate.
     ///
-    /// - Parameter message: `invite` or `inviteGuests`.
+    /// - Parameter message: `invite` for a machine that becomes a host, or `inviteGuests` for containers that don't.
     package func registerInvitation(_ message: ClientMessage) throws(CommandError) {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + 10_000
         while true {

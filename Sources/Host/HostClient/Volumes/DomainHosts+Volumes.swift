@@ -14,8 +14,8 @@ extension VolumeGroup {
     package static let placementAdvice: String =
         "no other host may run it: apply it without --on, or allow more hosts in its hosts: or its constraints"
 
-    /// Returns the volume groups of the workloads deployed on this host alone, which have no home host, followed by the domain's
-    /// volume groups.
+    /// Returns all groups of services that share volumes. The groups deployed on this host alone come first, and name no home
+    /// host. The groups deployed to the domain follow.
     package static func localAndDomainVolumeGroups(in paths: MeshPaths) throws -> [VolumeGroup] {
         try localGroups(paths) + (DomainHosts.connectIfDomainStateReceived(paths)?.volumeGroups() ?? [])
     }
@@ -25,10 +25,11 @@ extension VolumeGroup {
         try RunnerClient(paths).map { try DomainHosts(own: $0).volumeGroups() } ?? []
     }
 
-    /// Makes `host` the home host of all workloads in the group, with a volume epoch higher than any host has seen.
+    /// Makes `host` the home of the group's workloads, which is the host that stores their volumes. Also raises the volumes'
+    /// epoch (a counter of home changes) above any value that a host has seen.
     ///
-    /// Changes that other commands have made to a workload since this group was read are preserved, unless they concern the
-    /// workload's home host or volumes. A paused workload resumes if it was running when the group was read.
+    /// Preserves changes that other commands have made to a workload since this group was read, but throws if they concern its
+    /// home or volumes. A paused workload resumes if it was running when the group was read.
     package func setHomeHost(_ host: String, _ hosts: DomainHosts) throws {
         let view: VolumePlacementView = try hosts.fetchDomainVolumeView()
         let epoch: UInt64 = view.highestKnownEpoch(of: self) + 1
@@ -95,8 +96,8 @@ extension DomainHosts {
             members.append(VolumeGroup.Member(spec: spec, isStopped: isStopped, turn: turn))
         }
         if scope == .host {
-            // Compute each workload's snapshot group key here. These groups are local to this host, so no other host has to agree
-            // on the keys.
+            // Compute the keys that say which workloads' volumes are snapshotted together. These workloads are deployed on this
+            // host alone, so no other host has to agree on the keys.
             let keys: [WorkloadName: String] = SharedSnapshotGroupPlanner(among: []).groupKeys(
                 for: members.map(\.spec))
             for (index, member) in members.enumerated() {
@@ -132,7 +133,7 @@ extension DomainHosts {
         try volumeGroups().first { $0.workloads.contains(name.description) }
     }
 
-    /// Whether this host's operator key covers all services of the group.
+    /// Whether this host is authorized to deploy every service of the group.
     package func mayOperateAllServices(in group: VolumeGroup) -> Bool {
         group.members.allSatisfy { mayDeployWorkload($0.spec.workload) }
     }

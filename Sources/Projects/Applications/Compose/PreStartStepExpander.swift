@@ -9,7 +9,7 @@ enum PreStartStepExpander {
         "extra_hosts",
         "profiles",
     ]
-    /// The additional keys that a step inherits if it has no image of its own.
+    /// The additional keys that a `pre_start` step inherits from its service if the step has no image of its own.
     private static let ofImage: Set<String> = ["image", "build", "pull_policy", "user"]
     /// The `x-mesh` keys that a step inherits from its service.
     private static let ofMesh: Set<String> = ["calls", "egress", "names", "hosts", "datapath"]

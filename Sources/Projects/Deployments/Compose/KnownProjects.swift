@@ -1,7 +1,7 @@
-// The compose projects of the machine that a command acts on, and this host's records about them.
+// Finds the compose projects on the machine that a command acts on, and stores two files about each project on this host.
 //
-//   STATE/compose/NAMESPACE          the `ComposeProjectIdentity`
-//                /NAMESPACE.json     the `LocalMetadata`
+//   STATE/compose/NAMESPACE        the `ComposeProjectIdentity`
+//   STATE/compose/NAMESPACE.json   the `LocalMetadata`
 
 import AgentLogic
 import HostClient
@@ -43,7 +43,8 @@ package struct KnownProjects {
         } else if case let settled = loadProjectIdentities().values.filter(choice.canResolveProjectSolely),
             settled.count == 1
         {
-            // Fast path: exactly one recorded project matches, so there is no need to read all deployment orders or query the runner.
+            // Fast path: exactly one project's saved identity file matches. So there is no need to read all deployments or query
+            // the runner.
             known = [addingLocalMetadata(to: KnownProject(settled[0], .recorded))]
         } else {
             known = try all()
@@ -100,7 +101,7 @@ package struct KnownProjects {
         return Set(hosts.flatMap(\.hostStatus.volumes) + ManagedVolume.all(in: paths).map(\.qualifiedName))
     }
 
-    // MARK: Records
+    // MARK: The files stored for each project
 
     private func loadProjectIdentities() -> [String: ComposeProjectIdentity] {
         var found: [String: ComposeProjectIdentity] = [:]

@@ -16,11 +16,11 @@ struct BindMountEditPlanner {
         self.scope = scope
     }
 
-    /// Adds the operations that deliver the user's file edits to the bind mounts of `specs`.
+    /// Adds plan operations that send the user's edits of bind-mounted files to wherever the workloads' data is stored.
     ///
     /// - Parameters:
-    ///   - specs: the specs, with their home hosts already chosen.
-    ///   - checkout: returns the directory of the source file from which the command read a spec.
+    ///   - specs: the workloads' configurations, in which the hosts that store their volumes are already chosen.
+    ///   - checkout: returns the directory of the file from which the command read a workload's configuration.
     func planEditDeliveries(for specs: [WorkloadSpec], checkoutDirectory checkout: (WorkloadSpec) -> String?)
         throws(PlanRefusal)
     {
@@ -43,7 +43,7 @@ struct BindMountEditPlanner {
     }
 
     /// Returns the directory on this host that holds the user's files for a bind mount, or nil if there is none. A path outside
-    /// the project counts only on the mount's origin host, where the mount's data started.
+    /// the project is used only if the mount's data was first stored on this host.
     private func localSourceDirectory(of mount: Mount, checkoutDirectory checkout: String?) -> String? {
         guard let origin = mount.origin, mount.path != nil else { return nil }
         if scope == .host || origin.host == draft.facts.domain?.localHostName && !origin.isOptional {
@@ -52,8 +52,8 @@ struct BindMountEditPlanner {
         return checkout.flatMap { MountRoleAssigner.bindMountDirectory(of: mount, inCheckout: $0) }
     }
 
-    /// Returns whether the volume's data may be stored somewhere other than `directory`. Returns true if this host is the
-    /// volume's home host, because `BindMountEditSender` examines such volumes itself.
+    /// Returns whether the volume's data may be stored somewhere other than `directory`. Also returns true if this host stores
+    /// the volume, because `BindMountEditSender` examines local volumes itself.
     private func mayBeStoredElsewhere(volume: String, thanDirectory directory: String, homeHost home: String)
         -> Bool
     {
@@ -79,8 +79,8 @@ struct BindMountEditPlanner {
             about: edits, of: bind, mount: mount,
             isNewWorkload: draft.facts[scope]?.orders[bind.workload] == nil)
         if !(edits.files + edits.differing).isEmpty { draft.volumesWithOtherFiles.insert(bind.volume) }
-        // Don't reject the plan if the home host is down: the wait for this service fails anyway, and the project's other
-        // services must not be blocked.
+        // Don't reject the plan if the host that stores the volume is down. The later wait for this service to start fails
+        // anyway, and a rejection would block the project's other services.
         if edits.couldNotCompare { return }
         guard edits.obstacle.isEmpty, (edits.conflicts + edits.databases + edits.openFiles).isEmpty else {
             throw .blockedEdits(edits, of: bind, mount)
@@ -131,6 +131,6 @@ struct BindMountEditPlanner {
 }
 
 extension BindMountWithDataElsewhere.LocalEdits {
-    /// Whether the volume's home host couldn't compare the volume's files with the user's, and no file is known to have been edited.
+    /// Whether the user's files couldn't be compared with the volume on the host that stores it, and no file is known to be edited.
     fileprivate var couldNotCompare: Bool { !obstacle.isEmpty && (isFirst || files.isEmpty) }
 }

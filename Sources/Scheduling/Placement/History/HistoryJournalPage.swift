@@ -8,16 +8,16 @@ package struct HistoryJournalPage: Hashable, Sendable {
     package static let keyPrefix = "history:"
 
     package private(set) var entries: [HistoryEntry]
-    /// The ID of the runner process that published the page.
+    /// The ID of the runner process that published this page of history entries to the other hosts.
     package private(set) var writer: UInt64 = 0
-    /// A hash of the public keys for which the page's outputs are encrypted.
+    /// A hash of the public keys of the hosts that can decrypt the program output in this page's entries.
     package private(set) var readers: UInt64 = 0
     /// The encrypted outputs of the entries. Empty if the outputs are in the entries themselves, or there are none.
     private var sealed: [UInt8] = []
 
     package init(_ entries: [HistoryEntry]) { self.entries = entries }
 
-    /// Whether the page has outputs that haven't been decrypted.
+    /// Whether the program output in this page's entries is still encrypted.
     package var isSealed: Bool { !sealed.isEmpty }
 
     package static func storeKey(host: String, page number: Int) -> String { "\(keyPrefix)\(host)/\(number)" }
@@ -84,6 +84,7 @@ package struct HistoryJournalPage: Hashable, Sendable {
 }
 
 extension Limits {
-    /// The maximum size of a published page, including the encryption overhead of 66 bytes per manager.
+    /// The maximum size of a history page that is shared with other hosts. The size includes 66 bytes of encryption overhead for
+    /// each manager host.
     package static let sharedPageBytesMaximum = 16 << 10
 }

@@ -10,21 +10,22 @@ import Workloads
 struct DomainHealthMonitor {
     /// For each silent host: the time at which it fell silent, and the start time of its runner as known at that moment.
     private var silentSince: [String: (time: MonotonicTime, run: UInt64)] = [:]
-    /// For each host that is presumed dead: when a host status with a new runner start time first arrived.
+    /// For each host that is presumed dead: when its status first showed that its runner had restarted.
     private var bootedAt: [String: MonotonicTime] = [:]
-    /// Since when this host has been continuously in sync with the shared store.
+    /// The time since which this host has been continuously in sync with the store that the domain's hosts share.
     private var awakeSince: MonotonicTime?
     private var lookedAt: MonotonicTime?
     /// When alerting resumes after this host was suspended. The delay gives the other hosts time to send heartbeats.
     private var resumesAt = MonotonicTime(nanoseconds: 0)
-    /// For each manager: since when its heartbeat has announced a record revision that hasn't arrived.
+    /// Each manager host publishes a signed record with its alerts, and states the record's revision in its heartbeats. For each
+    /// manager whose latest revision hasn't arrived: the time since which this host has been waiting.
     private var behindSince: [String: MonotonicTime] = [:]
-    /// The last revision number of each manager's record. `cameAt` is when that revision arrived, and is set only while the
-    /// manager is silent.
+    /// For each manager host: the last known revision of the alert record that it publishes. `cameAt` is when that revision
+    /// arrived, and is set only while the manager is presumed dead.
     private var revisions: [String: (number: UInt64, cameAt: MonotonicTime?)] = [:]
     /// The problems inferred from the statuses of hosts that run an earlier release, and when each was last seen.
     private var inferred: [AlertCondition: MonotonicTime] = [:]
-    /// Whether the alert ledger is up to date with the records of all live managers.
+    /// Whether this host knows enough to act on alerts. For example, this host waits for the live managers' latest alert records.
     private(set) var isSettled = false
 
     /// Records that the runner is active. After a long gap since the last call, assumes that this host was suspended and delays
@@ -71,7 +72,7 @@ struct DomainHealthMonitor {
             let silence: (time: MonotonicTime, run: UInt64) = silentSince[host] ?? (now, hostStatus.begun)
             silent[host] = silence
             let loss = DomainHealthMonitor.hostLostCondition(of: hostStatus, placing)
-            // After a host has booted, its host status may arrive some seconds before its heartbeats.
+            // A host that has just rebooted may send its status some seconds before its first heartbeat.
             let isBooting: Bool = silence.run != hostStatus.begun
             if isBooting { bootedAt[host] = bootedAt[host] ?? now }
             if now - (isBooting ? bootedAt[host] ?? now : silence.time)
@@ -95,8 +96,9 @@ struct DomainHealthMonitor {
         return view
     }
 
-    /// Returns how long a host may be silent before it is reported as lost, so that a short partition raises no alert. A host
-    /// that was drained, or hasn't sent a heartbeat since this host started, gets longer because it may be booting.
+    /// Returns how long a host may send no heartbeats before it is reported as lost. The delay keeps a short partition from
+    /// raising an alert. The delay is longer if the other host may be booting: it was drained, or no heartbeat has arrived from
+    /// it since either host started.
     private static func hostLossTimeout(for hostStatus: HostStatus, hasSentHeartbeat isHeard: Bool)
         -> MonotonicTime.Duration
     {
@@ -107,8 +109,8 @@ struct DomainHealthMonitor {
     private static func hostLostCondition(of hostStatus: HostStatus, _ placing: PlacementContext)
         -> AlertCondition
     {
-        // Include the services whose home is the lost host. A host that shuts down gives up its assignments, but remains the home
-        // host of those services.
+        // Also list the services whose volumes the lost host stores. A host that shuts down stops reporting their instances as
+        // its own, but the services are still tied to that host.
         let homed: [WorkloadName] = placing.works.values.filter {
             $0.shouldRun && $0.homeHost == hostStatus.host
         }
@@ -119,8 +121,8 @@ struct DomainHealthMonitor {
         return AlertCondition(.hostLost, on: hostStatus.host, "the host is unreachable; \(work)")
     }
 
-    /// Infers the problems of a host that runs an earlier release, which reports none itself. Such a host's status shows a crash
-    /// loop only between two runs, so each inferred problem is remembered for a while.
+    /// Infers the problems of a host that runs an earlier release, because such a host doesn't report them. The host's status
+    /// shows a crash loop only while the program is between restarts, so each inferred problem is remembered for a while.
     private mutating func inferredAlertConditions(of hostStatus: HostStatus, at now: MonotonicTime)
         -> [AlertCondition]
     {
@@ -131,11 +133,11 @@ struct DomainHealthMonitor {
         return inferred.keys.filter { $0.host == hostStatus.host }.sorted { $0.name < $1.name }
     }
 
-    /// Returns whether a manager that is presumed dead has recently sent a new record. If so, a heartbeat from that manager is
-    /// expected.
+    /// Returns whether a manager host that is presumed dead has recently published a new revision of its alert record. If so, a
+    /// heartbeat from that manager is expected soon.
     ///
-    /// After a partition, the record may arrive before the heartbeat. If this host didn't wait, this host and that manager would
-    /// repeatedly take the alerting duties from each other, and repeatedly report each other as lost.
+    /// After a partition, the record may arrive before the heartbeat. If this host didn't wait for the heartbeat, the two hosts
+    /// would repeatedly take over alerting from each other, and repeatedly report each other as lost.
     private mutating func isAwaitingManagerHeartbeat(
         _ view: AlertIncidentLog.DomainHealthSnapshot, _ managers: ManagerKeyRegistry, at now: MonotonicTime
     ) -> Bool {
@@ -147,9 +149,9 @@ struct DomainHealthMonitor {
         return revisions.values.contains { $0.cameAt.map { now - $0 < Limits.hostSilenceTimeout } == true }
     }
 
-    /// Returns whether a problem can't be considered resolved yet. The problems of a silent host stay open. A problem of a domain
-    /// service is resolved only once an instance is serving, because the service may be moving to another host, or all hosts may
-    /// have given up on it.
+    /// Returns whether an alert must stay open although its problem is no longer reported. A host's alerts stay open while the
+    /// host sends no heartbeats. An alert about a service of the domain stays open until an instance is ready or has completed,
+    /// or the service is stopped. Until then the service may be moving to another host, or all hosts may have given up on it.
     private func mustKeepAlertOpen(
         _ trouble: AlertCondition, _ view: AlertIncidentLog.DomainHealthSnapshot, _ placing: PlacementContext
     ) -> Bool {
@@ -179,7 +181,7 @@ struct DomainHealthMonitor {
             }
         }
         behindSince = behind
-        // The wait is limited, so that a record that never arrives can't suppress the other hosts' alerts.
+        // Wait only a limited time for a manager's alert record, so that a missing record can't suppress the other hosts' alerts.
         return behind.values.allSatisfy { now - $0 >= Limits.returnDuration }
     }
 }

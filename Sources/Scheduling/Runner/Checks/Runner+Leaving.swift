@@ -19,7 +19,8 @@ extension Runner {
             {
                 return supervisor.postponeSIGKILL(of: slot, by: Limits.leavingDuration)
             }
-            // A launcher of an earlier release can't move the instance's callers away, so just mark the instance as not ready.
+            // A launcher of an earlier release can't give clients time to switch to other instances. Mark the instance as not
+            // ready instead, if another instance is serving.
             if hasOtherServingInstance(besides: slot) {
                 instances.sendReadinessToSidecar(ofLauncher: process, isReady: false)
             }

@@ -44,8 +44,8 @@ extension Runner {
         let heard = [own, placing].compactMap { $0 }.filter {
             $0.hasSyncedDomainState(at: now) && !shutdown.isActive
         }
-        // Scheduled runs that wait for the other hosts' statuses are already due, so their delay would be zero. Poll every 250 ms
-        // instead.
+        // A scheduled run may be waiting for the other hosts' statuses. Such a run is already due, so the computed delay would be
+        // zero. Check it every 250 ms instead.
         let least: MonotonicTime.Duration = .milliseconds(placing?.runs.waitsSince == nil ? 0 : 250)
         return ([timetable.next] + heard.map(\.updates.nextUpdateTime)).compactMap { $0 }.min()
             .map { now + min(max(WallTime.current().duration(until: $0), least), .seconds(60)) }

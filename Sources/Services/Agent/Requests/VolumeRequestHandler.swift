@@ -20,10 +20,11 @@ final class VolumeRequestHandler {
     private let paths: MeshPaths
     private let own: AuthenticatedHost
     let hosts: DomainHosts
-    /// The link to the destination host of a move, retained from the first copy pass for the final one.
+    /// The connection to the host that the volumes are moving to. A move copies the data in passes, and the final pass reuses the
+    /// connection of the first.
     private var target: AuthenticatedHostConnection?
     private let move = VolumeMoveSnapshotter()
-    /// The signed deployment orders that restart a paused service. See `TemporaryServiceStop`.
+    /// Signed orders to restart services that were stopped temporarily; see `TemporaryServiceStop`.
     private var resumptions: [[UInt8]] = []
 
     init(_ link: AuthenticatedHostConnection, _ paths: MeshPaths) throws {
@@ -49,8 +50,8 @@ final class VolumeRequestHandler {
         resumptions = orders
     }
 
-    /// Returns the group of services that uses `volume`. Waits up to 5 s for the group to satisfy `isExpected`, because a request
-    /// can arrive before the deployment order that caused it.
+    /// Returns the group of services that uses `volume`. Waits up to 5 s for the group to satisfy `isExpected`, because another
+    /// host's request can arrive before this host has learned of the deployment change behind it.
     ///
     /// - Returns: the current group, even if it doesn't satisfy `isExpected`.
     private func waitForVolumeGroup(containing volume: String, until isExpected: (VolumeGroup) -> Bool) throws
@@ -110,7 +111,8 @@ final class VolumeRequestHandler {
 
     // MARK: Requests to a host that stores a copy
 
-    /// Returns whether this host's copy is the snapshot with this digest. If not, the volume's home host has to offer the snapshot.
+    /// Returns whether this host's copy of the volumes already matches the snapshot with this digest. If not, the host that runs
+    /// the service has to send the snapshot.
     func confirmStoredCopyIsCurrent(_ record: VolumeRecord, snapshotDigest digest: [UInt8]) throws -> Bool {
         let record: VolumeRecord = try validatedCopyRecordFromHome(record)
         return try StoredVolumeCopy(of: record.volumes, paths).storeRecordIfContentUnchanged(
@@ -154,7 +156,7 @@ final class VolumeRequestHandler {
         let records = VolumeRecordStore(paths: paths)
         if records.recordsOfCopies(containing: record.volumes).isEmpty {
             fetchImagesAndProjectFiles(for: record)
-            // Validate again, because the volume's home host may have changed during a long fetch.
+            // Validate the offered copy again, because the volume may have moved to another host during a long fetch of images.
             _ = try validatedCopyRecordFromHome(offered)
         }
         if let newer = records.recordsOfCopies(containing: record.volumes).first(where: {
@@ -175,8 +177,8 @@ final class VolumeRequestHandler {
             }
             try copy.receive(record, digest, over: link)
         }
-        // Remove or set aside older copies that the new copy supersedes, and that were made when the service had a different set
-        // of volumes.
+        // Older copies may date from when the service had a different set of volumes. If the new copy supersedes such a copy,
+        // remove the older copy, or keep its data under another name.
         for older in records.recordsOfCopies(containing: record.volumes) where older.volumes != record.volumes
         {
             guard
@@ -196,20 +198,20 @@ final class VolumeRequestHandler {
             try hosts.fetchDomainVolumeView())
     }
 
-    /// Fetches the images and project files that may exist only on the volume's home host. Once a copy of the volume is listed,
-    /// users expect the service to survive the loss of that host.
+    /// Fetches the service's images and project files, which may exist only on the host that stores the original volume. Once
+    /// this host's copy of the volume is listed, users expect the service to survive the loss of the original host.
     ///
-    /// A failure is only logged, because the data must be copied anyway. The agent's jobs retry fetching both the images and the files.
+    /// A failure is only logged, because the data must be copied anyway. Background jobs retry fetching the images and the files.
     private func fetchImagesAndProjectFiles(for record: VolumeRecord) {
         let namespaces: Set<String> = FailoverImagePrefetcher.namespaces(ofVolumeCopies: [record])
         var home: DomainHosts.Host?
-        // Wait, because a newly joined host may still lack the home host's status, or the encrypted parts of the deployment
-        // orders. Those parts name the images and files.
+        // If this host has just joined, it may still lack the sending host's status, or the encrypted parts of the services'
+        // deployment orders. Wait for both, because the encrypted parts name the images and files to fetch.
         let group: VolumeGroup? = try? waitForVolumeGroup(containing: record.volumes[0]) { group in
             home = try? hosts.allHosts().first { $0.hostStatus.host == record.source }
             return home?.isAlive == true && !group.members.contains(where: \.spec.isOutline)
         }
-        // Skip the fetch if the home host is shutting down, because that host has time only to send its volumes' data.
+        // Skip the fetch if the host that stores the volumes is shutting down, because it has time only to send the volumes' data.
         guard let group, home?.hostStatus.duty != .drained else { return }
         do {
             _ = try ProjectArchiveTransfer(paths).fetchArchives(
@@ -249,8 +251,8 @@ final class VolumeRequestHandler {
         guard let record = records.recordsOfCopies(containing: group.volumes).first, record.time >= time
         else {
             let lineages = VolumeLineageStore(paths: paths)
-            // Several groups of services on the lost home host may have shared one copy. Succeed if these volumes were already
-            // adopted for another of those groups.
+            // Several groups of services on the lost host may have shared one copy of their volumes. Succeed if a request for
+            // another of these groups has already turned the copy into live volumes.
             if isLoss, group.dataVolumes.compactMap(lineages.record).allSatisfy({ $0.chosenOver != nil }),
                 group.dataVolumes.contains(where: { records.record(of: $0)?.takeover?.source == group.home })
             {
@@ -259,13 +261,13 @@ final class VolumeRequestHandler {
             throw CommandError(
                 "the host no longer has that copy of \(group.title)'s data", fix: "see mesh volume list")
         }
-        // Skip the check for a later restore if the volume is blocked on its home host. In that case the user has chosen this
-        // copy, and no move is under way.
+        // Check that no volume was restored here after the copy was made. Skip the check if the original volume is blocked
+        // because it lacks the service's last data. In that case the user has chosen this copy, and no move is under way.
         if !isLoss, try BlockedVolumeDiagnosis(among: group.volumes, home: group.home, hosts) == nil {
             try requireNoVolumeRestored(since: record)
         }
-        // If the home host was lost, adopt the volumes of all its groups of services. Adoption removes the copy, and services
-        // that have just left this group may have no other copy.
+        // If the host that stored the volumes was lost, turn all of its volumes in this copy into live ones, not just this
+        // group's. This step removes the copy, and services that have just left this group may have no other copy.
         let wanted: [String] =
             isLoss
             ? try hosts.volumeGroups().filter { $0.home == group.home }.flatMap(\.volumes) : group.volumes
@@ -308,9 +310,9 @@ final class VolumeRequestHandler {
         try VolumeDataVerifier(group, paths).acceptCurrentVolumeContents(scope: acceptance)
     }
 
-    /// Deletes this host's copies of a volume, or sets them aside under another name.
+    /// Deletes this host's copies of a volume, or keeps their data under another name.
     ///
-    /// - Parameter lineages: the version history of each volume on the home host; empty if a user requested the deletion.
+    /// - Parameter lineages: the version history of each original volume; empty if a user requested the deletion.
     func removeOrSetAsideCopies(of volume: String, homeLineages lineages: [String: VolumeLineage]) throws {
         let peer: AuthenticatedHost = link.peer
         let home = (try? hosts.volumeGroup(withVolume: volume))?.home
@@ -343,8 +345,8 @@ final class VolumeRequestHandler {
         return BindMountSourceDirectory.moveDataBackToOriginalPaths(of: group, paths)
     }
 
-    /// Applies file edits to a volume, even if the workload isn't deployed yet. An operator could make the same changes by
-    /// deploying a workload that mounts the volume.
+    /// Applies file edits to a volume, even if the workload isn't deployed yet. This grants no extra access: the peer must be
+    /// authorized to deploy the workload, so it could deploy one that mounts the volume and makes the same changes.
     func applyFileEdits(to volume: String, of workload: String, _ edits: [UInt8]) throws -> [UInt8] {
         let managed = ManagedVolume(volume, in: paths)
         guard link.peer.mayOperateAll([workload]), workload.hasPrefix(managed.namespace + "/"),
@@ -380,8 +382,8 @@ final class VolumeRequestHandler {
         }
         try CommandError.withHostPrefix(host) { try sender.offerAndSendSnapshot(over: link) }
         if isLast {
-            // Ignore errors, because a full disk may have no space for the move's receipt file. Without the receipt, the moved
-            // volumes are set aside (kept under another name) instead of being removed.
+            // Write a receipt file, which records that the destination has received all data. Ignore errors, because the disk may
+            // be full. Without the receipt, this host keeps the moved volumes under another name instead of removing them.
             try? KeyFiles.writeAtomically(
                 VolumeCopySender.volumeMoveReceiptPath(group, paths),
                 sender.volumeMoveReceiptContents(from: host))

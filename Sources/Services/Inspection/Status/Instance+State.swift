@@ -4,8 +4,8 @@ import Primitives
 import SystemIO
 
 extension Instance {
-    /// The state to display: `ready`, `starting` or `draining`; `waits` if the state store is unavailable; `silent` or `broken`
-    /// if the sidecar gave no report.
+    /// The instance's state for display. Normally `ready`, `starting` or `draining`. The state is `waits` if the instance's
+    /// Redis-compatible store is unavailable, and `silent` or `broken` if its sidecar gave no report.
     var state: String {
         switch status {
         case .success(let report):

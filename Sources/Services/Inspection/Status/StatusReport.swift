@@ -20,8 +20,8 @@ package enum StatusReport {
             + (isDetailed ? zip(instances, programs).map(StatusReport.instanceDetailsText).joined() : "")
     }
 
-    /// Returns text that lists the protections that an instance lacks because it was started with `mesh-launch --beside`. Returns
-    /// an empty string for other instances.
+    /// Returns a list, as text, of the protections that an instance lacks because it was started with `mesh-launch --beside`.
+    /// Returns an empty string if the instance wasn't started that way.
     private static func missingProtectionsText(_ instance: Instance) -> String {
         let exposed: [String] = instance.report["exposed_ports"].list.compactMap(\.text).map {
             "port \($0) is open to the network now; make the program listen on 127.0.0.1"

@@ -17,18 +17,19 @@ struct BindMountListing: Equatable {
     private static let checkoutPrefix: String = ".checkout-"
 
     var directory: String
-    /// The marker ID that identifies the directory after a rename, or nil if the directory has no marker.
+    /// The ID in the extended attribute that marks the directory as a volume's, or nil if there is no such attribute. The ID
+    /// identifies the directory after a rename.
     var markerID: UInt64?
-    /// A program last used the directory at this time or later. The time is in nanoseconds since 1970.
+    /// A lower bound on the time when a program last used the directory, in nanoseconds since 1970.
     var usedAt: Int
     /// The files' states by relative path, or nil if the directory has too many files to compare.
     var entries: [String: FileFingerprint]?
-    /// Files that were edited before the listing was made, and whose earlier state is unknown.
+    /// The files that the user had already edited when the directory was scanned. Their state before the edit is unknown.
     var edited: Set<String> = []
     /// For each file, when an edit was last delivered from this directory to the volume's home host, in nanoseconds since 1970.
     var deliveries: [String: Int] = [:]
-    /// The files for which the user has chosen the service's version over the local one. Such a file isn't compared until an edit
-    /// to it is next delivered to the volume's home host.
+    /// The files for which the user has chosen the service's version over the local one. mesh doesn't compare such a file again
+    /// until it has sent a later edit of the file to the host that stores the volume.
     var discarded: Set<String> = []
 
     private static func originalDirectoryListingPath(for volume: String, paths: MeshPaths) -> String {
@@ -78,7 +79,8 @@ struct BindMountListing: Equatable {
         }
     }
 
-    /// Saves the listing of the volume's original directory. Errors are ignored, because this listing can be rebuilt.
+    /// Saves this file listing as the listing of the directory in which the volume's data started. Errors are ignored, because
+    /// the listing can be rebuilt.
     func saveIgnoringErrors(for volume: String, _ paths: MeshPaths) {
         try? save(for: volume, isCheckout: false, paths: paths)
     }
@@ -125,8 +127,8 @@ extension BindMountListing {
         discarded = Set((try? fields.texts(6)) ?? [])
     }
 
-    /// Loads the stored listing of the bind mount's directory, or else scans the directory now. Returns nil if the directory
-    /// isn't known to have held the volume's data.
+    /// Loads the saved list of the files in the bind mount's directory, or scans the directory if no list is saved. Returns nil
+    /// if the directory isn't known to have ever held the volume's data.
     init?(of bind: BindMountWithDataElsewhere, _ paths: MeshPaths) {
         let id: UInt64? = VolumeMarkerAttribute.readVolumeMarker(at: bind.directory)?.id
         if let stored = BindMountListing.loadSavedListing(for: bind.volume, paths: paths) {
@@ -155,7 +157,8 @@ extension BindMountListing {
             return lstat(path, &status) == 0 ? status.st_ctim.tv_sec * second + status.st_ctim.tv_nsec : nil
         }
         guard ManagedVolume(bind.volume, in: paths).linkTarget == bind.directory else {
-            // Use the time at which the volume's symlink was set aside (renamed), because earlier releases recorded nothing else.
+            // The volume's symlink to this directory was renamed to `NAME@…` when the directory went out of use. Use the time of
+            // that rename, because earlier releases recorded no other time.
             let links: [ManagedVolume] = ManagedVolume.all(in: paths).filter {
                 $0.qualifiedName.hasPrefix(bind.volume + "@") && $0.linkTarget == bind.directory
             }
@@ -167,15 +170,15 @@ extension BindMountListing {
             let own = view.status(of: view.list.host), let noted = own.details.volumeTimes[bind.volume]
         else { return nil }
         let used: Int = Int(clamping: noted) * second
-        // Use the runner's start time for the upper bound. A program that died with its host has no recorded exit time, but must
-        // have exited before the runner restarted.
+        // The upper bound is at least the runner's start time. A program that died with its host has no recorded exit time, but
+        // must have exited before the runner restarted.
         return (used, max(used + second, Int(clamping: own.begun) * 1_000_000))
     }
 }
 
 extension BindMountWithDataElsewhere {
-    /// Saves a listing of each user directory that holds the group's data. Call this during a move, after the group's programs
-    /// have exited.
+    /// Saves a list of the files in each bind-mounted directory on this host that holds data of the group's services. Call this
+    /// while the data moves to another host, after the group's programs have exited.
     package static func saveDirectoryListingsDuringMove(of group: VolumeGroup, paths: MeshPaths) {
         for bind in bindMountsOriginatingOnThisHost(of: group, paths: paths)
         where ManagedVolume(bind.volume, in: paths).linkTarget == bind.directory {

@@ -26,8 +26,8 @@ final class HTTPWorker {
     private var syncs: [Bool] = []
     /// The request counts not yet reported to the sidecar.
     private var counts: [RequestCounterKey: RequestCounts] = [:]
-    /// The number of requests refused since `refusalsSince`, keyed by the connection's grant number. Used to limit the rate of
-    /// refusal reports.
+    /// The number of requests refused since `refusalsSince`, for each client and port. The key is the index of the connection's
+    /// request rules. The counts limit the rate of refusal reports.
     private var refusals: [Int: Int] = [:]
     private var refusalsSince: MonotonicTime
 
@@ -192,7 +192,8 @@ final class HTTPWorker {
 }
 
 extension Limits {
-    /// The maximum number of refusals recorded per client and port in each period, so that a scanner can't displace all other records.
+    /// The maximum number of refused requests that are logged per client and port in each `requestRecordsPeriod`. The limit keeps
+    /// a scanner's requests from displacing all other log records.
     static let requestRecordsMaximum: Int = 100
     static let requestRecordsPeriod: MonotonicTime.Duration = .seconds(10)
 }

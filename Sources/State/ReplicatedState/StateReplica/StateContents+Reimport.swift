@@ -8,12 +8,12 @@
 import Primitives
 
 extension StateLogContents {
-    /// Rewrites the visible data as the log of a new replica.
+    /// Returns the log of a new replica, in which that replica writes all data that clients can see in these contents.
     ///
     /// - Parameters:
     ///   - name: the new replica's name, which must never have been used for a write.
     ///   - seed: a random seed for hashing keys.
-    /// - Returns: A log of that replica's first epoch, without a snapshot.
+    /// - Returns: A log without a snapshot. The replica's ID in the log has the first value of its restart counter (epoch).
     /// - Throws: `UnreadableStateError` if these contents can't be decoded.
     package func rewrittenAsNewReplicaLog(
         named name: [UInt8], at now: Now, seed: UInt64

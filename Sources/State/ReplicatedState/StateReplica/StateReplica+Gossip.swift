@@ -17,19 +17,20 @@ extension StateReplica {
         movePendingEffects(into: &effects)
     }
 
-    /// Starts gossip with the peers that connected while the log was being read from disk. The store is now fully loaded, and has
-    /// its epoch.
+    /// Starts gossip with the peers that connected while the log was being read from disk. By now the store is fully loaded, and
+    /// the epoch (restart counter) in its replica ID is known.
     mutating func startGossipWithPeersSeenDuringLoad(at now: Now) {
         for peer in early { passInputToGossip(.peerUp(peer), at: now) }
         early = []
     }
 
-    /// Handles a message that another replica has emitted with its `send` effect.
+    /// Handles a message from another replica. The sending replica produced the message as a `send` effect.
     package mutating func receive(
         _ message: [UInt8], from peer: InstanceID, at now: Now, effects: inout [Effect]
     ) {
         guard isServing, let kind = message.first else { return }
-        // If the disk is backlogged or writes are refused, drop the message as if it were lost. Important messages are sent again.
+        // Drop the message, as if the network had lost it, while the disk is behind or this replica refuses writes. The peer
+        // sends important messages again.
         guard !isDiskBacklogged, server.writeRefusal == nil else { return }
         switch kind {
         case MessageKind.gossip, MessageKind.farewell:
@@ -40,7 +41,8 @@ extension StateReplica {
         movePendingEffects(into: &effects)
     }
 
-    /// Processes a gossip input while no background job holds the store. A message still starts with its `MessageKind` byte.
+    /// Processes an event of the gossip protocol, such as a peer's message. Call this only while no background job is using the
+    /// store. A message in `input` must include its leading `MessageKind` byte.
     mutating func handleGossipInput(_ input: StateGossip.Input, at now: Now) {
         guard case .message(let peer, let message) = input else {
             switch input {
@@ -66,8 +68,8 @@ extension StateReplica {
         static let gossip: UInt8 = 1
         /// A published message: the channel's length (4 bytes, big-endian), the channel, and the payload.
         static let published: UInt8 = 2
-        /// A message that lists the replicas that have shut down cleanly, each with the number of its last change. The values 3
-        /// to 5 are skipped because `StrongReplica` uses them.
+        /// A message that lists the replicas that have shut down cleanly, each with the number of its last change. The kind bytes
+        /// 3 to 5 are skipped, because `StrongReplica` uses them for its messages.
         static let farewell: UInt8 = 6
     }
 
@@ -160,7 +162,8 @@ extension StateReplica {
     }
 }
 
-/// The pub/sub messages that clients have published during one event loop turn. The server's hook adds them while a command runs.
+/// The pub/sub messages that clients have published during one iteration of the event loop. The Redis server adds each message
+/// through a callback while the publishing command runs.
 final class PublishedMessageQueue {
     var messages: [(channel: ByteString, message: ByteString)] = []
 

@@ -33,7 +33,7 @@ struct LogWriter {
         var operations: [DiskOperation] = []
         var through: UInt64
         var syncs = false
-        /// The last record that becomes durable through this job's sync of the previous segment.
+        /// If this job starts a new segment file, it syncs the previous one. This is the last log record that the sync makes durable.
         var closed: UInt64 = 0
         var frameBytes = 0
         var segment: StateLogSegment?
@@ -76,8 +76,8 @@ struct LogWriter {
 
     // MARK: Building disk jobs
 
-    /// Returns the operations of the next disk job. Returns nil if there is nothing to do, a job is in progress, or a needed
-    /// spare segment isn't ready.
+    /// Returns the next batch of disk operations. Returns nil if there is nothing to do, or a batch is in progress. Also returns
+    /// nil if the log needs a new segment, and the preallocated file for it isn't ready.
     mutating func nextJob(at now: MonotonicTime) -> [DiskOperation]? {
         guard flight == nil else { return nil }
         var flight = InFlightJob(through: given)
@@ -117,7 +117,8 @@ struct LogWriter {
         }
     }
 
-    /// Turns the spare into a new segment. The old segment is synced first, because the new header records where it ended.
+    /// Turns the preallocated spare file into the log's next segment. The previous segment is synced first, because the new
+    /// segment's header records where the previous one ended.
     private mutating func beginSegment(for bytes: Int, _ flight: inout InFlightJob) {
         if end != nil, let old = segments.last {
             flight.operations.append(.sync(file: old.file))
@@ -162,7 +163,8 @@ struct LogWriter {
                 sequence: given, lag: UInt32(clamping: given - durable), type: record.type,
                 payload: record.payload)
             if let checksum = record.checksum, needed > Limits.stateBatchBytesMaximum {
-                // Write a large record with a precomputed checksum as a batch of its own, without copying or reading its payload.
+                // This log record exceeds the batch limit and has a precomputed checksum. Write it alone, without copying or
+                // reading its payload.
                 var offset = start
                 for piece in frame.encodedPieces(seed: segment.seed, payloadChecksum: checksum)
                 where !piece.isEmpty {
@@ -185,7 +187,7 @@ struct LogWriter {
         flight.end = start + bytes.count
     }
 
-    // MARK: Handling job outcomes
+    // MARK: Handling the results of disk operations
 
     /// Handles the outcome of the job in progress.
     ///
@@ -196,7 +198,8 @@ struct LogWriter {
             let failed = flight.operations.dropFirst(outcome.answers.count).first
             if case .sync? = failed { return DiskFailure(.failed, detail: failure.detail) }
             guard failure.kind == .noSpace else { return failure }
-            // Until the new segment has been renamed, retry the whole job, because the spare may be a different file by then.
+            // Retry only the remaining operations, unless the job starts a new segment and hasn't renamed the spare file yet. In
+            // that case retry the whole job, because the spare file may have been replaced by then.
             let done = flight.operations[..<outcome.answers.count]
             if flight.segment == nil || done.contains(where: \.isRename) {
                 flight.operations.removeFirst(done.count)

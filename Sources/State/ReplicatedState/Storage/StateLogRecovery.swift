@@ -103,8 +103,8 @@ struct StateLogRecovery {
         }
     }
 
-    /// Whether the current segment is rewritten as it is read. This applies to the last segment, unless a clean shutdown marker
-    /// shows that it was synced.
+    /// Whether recovery writes the current segment back to disk while reading it. Recovery does so for the last segment, unless
+    /// the marker file of a clean shutdown shows that the segment was synced.
     private var rewritesCurrentSegment: Bool { marker == nil && index == entries.count - 1 }
 
     private var openResult: StateLogOpenResult {
@@ -323,8 +323,8 @@ extension StateLogRecovery {
         return readLog(&effects)
     }
 
-    /// Handles a segment whose valid frames end at `reader.offset`, before record `cursor`. That is damage if a later segment
-    /// exists, and otherwise may be the end of the log.
+    /// Handles a segment whose valid data ends at `reader.offset`, before the record numbered `cursor`. If a later segment
+    /// exists, the log is damaged. Otherwise this may just be the end of the log.
     private mutating func handleEndOfSegmentData(
         _ reader: FrameReader, cursor: UInt64, _ writes: [DiskOperation], _ effects: inout [StateLogEffect]
     ) -> NextAction {
@@ -343,8 +343,8 @@ extension StateLogRecovery {
             }
             return finishRecovery()
         }
-        // The frames from the most recent read must be rewritten in place too. Appending no bytes to the reader returns the raw
-        // bytes of those frames.
+        // Recovery writes the last segment back in place, and the frames from the most recent read are still unwritten. Get their
+        // raw bytes by appending an empty array to the reader.
         var reader = reader
         let taken = reader.appendAndTakeConsumedBytes([])
         repairs.append(.write(file: reader.file, offset: taken.offset, taken.bytes))
@@ -399,7 +399,7 @@ extension StateLogRecovery {
     private mutating func handleDamage(_ damage: StateFileDamage) -> NextAction {
         guard configuration.repair == .keepPrefix else { return .refused(.damaged(damage)) }
         self.damage = damage
-        // Keep the current segment file if it may contain records that precede the damage.
+        // Keep the segment file that is being read if it may contain log records from before the damaged position.
         let isPartlyKept = index < entries.count && (entries[index].segment?.first ?? .max) <= found.next
         let lost = index < entries.count ? entries[(index + (isPartlyKept ? 1 : 0))...].map(\.file) : []
         damagedFiles += lost

@@ -65,8 +65,8 @@ struct SnapshotSender {
                     }
                 }
             case .done:
-                // A draft (an inconsistent snapshot) isn't a valid copy, so the receiver answers it with an error. Read and
-                // discard that error.
+                // A draft is a snapshot of volumes that were being written. The receiver can't use a draft as a valid copy, so it
+                // answers with an error. Read and discard that error.
                 if isDraft { _ = try? link.awaitResponse() }
                 return
             default: throw HostMessage.unexpected

@@ -3,7 +3,7 @@ struct CRDTCellCollection<Value: CRDTCellValue>: Sendable {
     private(set) var cells: [ByteString: CRDTCell<Value>] = [:]
     /// The number of cells that are invisible to clients.
     private(set) var hollow = 0
-    /// The number of cells that aren't a single plain value, because they have sums of increments or several concurrent values.
+    /// The number of fields or members that hold more than a single plain value: counter increments, or several concurrent values.
     private(set) var compound = 0
 
     var visibleCount: Int { cells.count - hollow }
@@ -70,8 +70,8 @@ struct CRDTCellCollection<Value: CRDTCellValue>: Sendable {
 
     var names: [ByteString] { cells.keys.sorted() }
 
-    /// Returns the current value of each running sum of increments in the cells. An operation that removes the collection carries
-    /// these values, so that other replicas keep the increments that were concurrent with the removal.
+    /// Returns the current totals of the counter increments in this collection. An operation that removes the collection includes
+    /// these totals. Other replicas can then keep the increments that were concurrent with the removal.
     func currentIncrementSums(_ replicas: ReplicaIndexTable) -> [ObservedCounterTotal] {
         var resets: [ObservedCounterTotal] = []
         for (_, cell) in cells {

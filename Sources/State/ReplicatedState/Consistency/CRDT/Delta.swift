@@ -2,7 +2,7 @@
 
 import Primitives
 
-/// The consecutive changes `from` through `to` of one replica, with one operation per change.
+/// A batch of consecutive changes that one replica has made, numbered `from` through `to`. Each change is one operation.
 package struct Delta: Hashable, Sendable {
     package static let version: UInt8 = 1
 
@@ -16,7 +16,8 @@ package struct Delta: Hashable, Sendable {
     let operations: [CRDTOperation]
     /// The sorted replicas that the delta refers to, except its origin.
     let others: [ReplicaID]
-    /// The sorted subset of `others` whose seal the origin had already seen. A seal is a replica's final change.
+    /// The sorted replicas in `others` that the delta's author already knew to be sealed. A replica is sealed once it has left
+    /// and the others have agreed on its last change.
     let sealed: [ReplicaID]
 
     package var to: UInt64 { from &+ UInt64(operations.count) &- 1 }
@@ -62,7 +63,7 @@ extension Delta {
         return out.bytes
     }
 
-    /// Returns the origin, followed by every other replica that the delta refers to, in sorted order.
+    /// Returns the replica that made the delta, followed by the other replicas that the delta refers to, in sorted order.
     private func replicaTable() -> [ReplicaID] { [origin] + others }
 
     private static func referencedReplicas(

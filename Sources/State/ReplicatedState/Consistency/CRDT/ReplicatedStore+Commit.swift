@@ -1,4 +1,4 @@
-// Turns the changes of local commands into a delta.
+// Turns the changes that local commands have made into a delta: a batch of operations to send to the other replicas.
 
 import Primitives
 
@@ -37,9 +37,9 @@ extension ReplicatedStore {
         }
     }
 
-    /// Moves the string assignments (`setString`) at the start of `mutations` into the next `commit`. Doing so now is faster,
-    /// because the command's data is still in the processor's cache. The replica's version vector doesn't include the assignments
-    /// until that commit.
+    /// Takes the `setString` mutations from the start of `mutations`, and adds them to the delta of the next commit. Adding them
+    /// now is faster, because the command's data is still in the processor's cache. The replica's version vector doesn't count
+    /// these mutations until that commit.
     ///
     /// - Parameter positions: for the first mutations, a guess at each key's index in `entries`. A correct guess saves a lookup.
     mutating func stageLeadingSetStringMutations(
@@ -75,15 +75,15 @@ extension ReplicatedStore {
     }
 
     mutating func beginBuildingDelta(at now: Now) -> DeltaBuilder {
-        // No other draft may be open, because two changes would then get the same dot (change ID).
+        // Build only one delta at a time. Otherwise two changes would get the same change ID.
         precondition(open == nil, "what was absorbed is committed before anything else is drafted")
         var draft = DeltaBuilder(from: seen[0] + 1, time: clock.nextTimestamp(at: now.wall), now: now)
         swap(&draft.strings, &room)
         return draft
     }
 
-    /// Updates or drops the pending corrections (writes that align the keyspace with the store) for the values that `mutation`
-    /// has changed again.
+    /// Updates or drops the entries of `corrections` whose key `mutation` has changed again. A correction is a pending write that
+    /// makes the value that clients see match this CRDT store.
     private mutating func refreshPendingCorrections(after mutation: Mutation) {
         corrections = corrections.compactMap { correction in
             guard let key = correction.key, mutation.key == nil || mutation.key == key else {
@@ -100,7 +100,7 @@ extension ReplicatedStore {
         }
     }
 
-    /// Deletes keys that have expired on this replica, if another replica should have sent their deletion by now. Returns the
+    /// Deletes expired keys for which this replica has waited long enough for another replica's deletion. Returns the resulting
     /// delta, or nil if no key was deleted.
     package mutating func deleteExpiredKeysPastGracePeriod(at now: Now) -> Delta? {
         guard let first = hidden.first, first.due <= now.wall else { return nil }
@@ -118,8 +118,8 @@ extension ReplicatedStore {
         return finishDelta(draft)
     }
 
-    /// Writes a no-op change if this replica has made no change yet. Without a change, this replica would appear in no log, and
-    /// replicas that know of it only indirectly couldn't wait for it.
+    /// Writes a no-op change if this replica has made no change yet. The change puts this replica into the other replicas' logs.
+    /// Without it, a replica that knows of this one only indirectly couldn't wait for it.
     package mutating func writeNoOpIfNeverWritten(at now: Now) -> Delta? {
         guard seen[0] == 0 else { return nil }
         return writeNoOp(at: now)
@@ -132,8 +132,8 @@ extension ReplicatedStore {
         return finishDelta(draft)
     }
 
-    /// Writes a seal operation for each dot (change ID) in `seals`. A seal declares that change to be the last one of the replica
-    /// that made it.
+    /// Writes a `seal` operation for each change ID in `seals`. The operation declares that the replica that made this change has
+    /// made no later one.
     mutating func commitReplicaSeals(_ seals: [Dot], at now: Now) -> Delta? {
         var draft = beginBuildingDelta(at: now)
         for dot in seals {
@@ -142,8 +142,8 @@ extension ReplicatedStore {
         return finishDelta(draft)
     }
 
-    /// Encodes the draft as a delta into `committed`, and appends it to the log. Returns the delta without the pre-encoded
-    /// `strings`, or nil if the draft is empty.
+    /// Finishes the delta that `draft` has collected: stores its encoding in `committed` and in the retransmission log. Returns
+    /// the delta without the already encoded operations in `draft.strings`, or nil if `draft` is empty.
     mutating func finishDelta(_ draft: DeltaBuilder) -> Delta? {
         let count = draft.stringCount + draft.operations.count
         guard count > 0 else { return nil }
@@ -165,12 +165,12 @@ extension ReplicatedStore {
         let from: UInt64
         let time: HybridTimestamp
         let now: Now
-        /// The string assignments at the start of the draft, which are encoded immediately. They refer to no replica. Once the
-        /// draft has another kind of operation, later string assignments go into `operations` instead.
+        /// The already encoded string assignments at the start of the delta, which refer to no replica. Once the delta has
+        /// another kind of operation, later string assignments go into `operations` instead.
         var strings = CompactWriter()
         var stringCount = 0
         var operations: [CRDTOperation] = []
-        /// Whether any operation in the draft may refer to other replicas.
+        /// Whether any operation collected so far may refer to other replicas.
         var namesOthers = false
 
         mutating func appendSetStringOperation(key: ByteString, isFresh: Bool, value: ByteString) {
@@ -227,8 +227,8 @@ extension ReplicatedStore {
     /// - Returns: whether the key is new to the keyspace.
     private mutating func purgeIfExpiredReturningIsNew(key: ByteString, draft: inout DeltaBuilder) -> Bool {
         if isExpiredLocally(key) {
-            // Write an `expire` operation instead of a `delete`. A replica that has extended the key's expiry restores the key
-            // after an `expire`, but not after a DEL.
+            // Write an `expire` operation instead of a `delete`. Another replica may have extended the key's expiry. That replica
+            // restores the key after an `expire`, but not after a `delete`.
             applyLocalOperation(
                 CRDTOperation(
                     key: key,
@@ -239,7 +239,7 @@ extension ReplicatedStore {
         return entries[key]?.kind == nil
     }
 
-    /// Applies the operation locally, and appends it to the draft.
+    /// Applies the operation to this store, and appends it to the delta that `draft` is building.
     mutating func applyLocalOperation(_ operation: CRDTOperation, _ draft: inout DeltaBuilder) {
         let counter = seen[0] + 1
         var none: [Mutation] = []
@@ -296,7 +296,7 @@ extension ReplicatedStore {
         return entries[index].value.isPlain
     }
 
-    /// Stores a plain string, and appends its operation to the draft.
+    /// Stores a plain string value, and appends the matching operation to the delta that `draft` is building.
     ///
     /// - Parameter index: the index of the key's entry, which must hold only a plain string; nil if the key is new.
     private static func storePlainString(
@@ -331,8 +331,8 @@ extension ReplicatedStore {
             &draft)
     }
 
-    /// Returns whether the replica at `index`, which set a key's expiry, is another live replica. If so, that replica is
-    /// responsible for deleting the key.
+    /// Returns whether the replica at `index` is live, and is neither this replica nor an earlier ID of it. If such a replica set
+    /// a key's expiry, that replica is responsible for deleting the key.
     private func isOtherLiveReplica(_ index: Int) -> Bool {
         let owner = replicas.names[index]
         return owner != replica && !owner.isEarlierEpoch(of: replica) && isLive(replicaAt: index)
@@ -349,8 +349,8 @@ extension ReplicatedStore {
     // The functions that read a key's contents are separate from those that change them. Holding a reference to the contents
     // during a change would force a copy.
 
-    /// Returns the action for a mutation that writes or increments, or nil for other mutations. For an increment, `expected`
-    /// holds the value that the keyspace now has.
+    /// Returns the CRDT action for a mutation that writes or increments a value, or nil for other mutations. For an increment,
+    /// `expected` holds the resulting value that local clients now see.
     private func actionForWrite(
         _ mutation: Mutation, _ key: ByteString
     ) -> (CRDTOperation.Action, expected: Mutation?)? {
@@ -388,8 +388,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// Returns an increment by `amount`. The increment extends this replica's running sum of increments to the cell's visible
-    /// value, or begins a new sum if there is none.
+    /// Returns an operation that increments `cell` by `amount`. Each replica keeps a running sum of its increments to a value.
+    /// The operation continues this replica's sum for the cell's visible value, or begins a new sum if there is none.
     private func makeSumIncrement<Value>(on cell: CRDTCell<Value>?, by amount: UInt64) -> SumIncrement {
         let shown = cell?.winningValue(replicas: replicas)?.dot ?? .none
         let base = shown == .none ? nil : replicas.globalDot(shown)
@@ -401,7 +401,7 @@ extension ReplicatedStore {
         return SumIncrement(start: seen[0] + 1, base: base, amount: amount, before: 0)
     }
 
-    /// Records a correction for the keyspace if the store's visible value differs from the keyspace's.
+    /// Queues a write in `corrections` if this CRDT store's value differs from `expected`, the value that local clients see.
     private mutating func queueCorrectionIfStoreDiffers(from expected: Mutation) {
         guard let key = expected.key, let contents = entries[key]?.contents else { return }
         switch expected {
@@ -488,6 +488,6 @@ extension ReplicatedStore {
 }
 
 extension [ObservedCounterTotal] {
-    /// The sums of increments, sorted by the change that began each sum. The sums come from dictionaries, which have no stable order.
+    /// The counter totals, sorted by the ID of the change that began each. They come from dictionaries, whose order isn't stable.
     var sortedByStart: [ObservedCounterTotal] { count < 2 ? self : sorted { $0.start < $1.start } }
 }

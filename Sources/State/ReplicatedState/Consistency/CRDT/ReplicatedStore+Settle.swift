@@ -3,8 +3,8 @@
 extension ReplicatedStore {
     /// Records the version vector that another replica reports, and collects garbage.
     ///
-    /// The report is ignored until this store has received all of the reporting replica's own changes that the vector counts.
-    /// Those changes may include removals that were made before that replica had seen everything in the vector.
+    /// The report is ignored while it counts changes of the reporting replica that this store hasn't received. Such a change may
+    /// be a removal that the reporting replica made before it had seen everything in the vector.
     package mutating func recordPeerVersion(_ version: VersionVector, of replica: ReplicaID) {
         guard let position = registerReplica(replica), position != 0, seen[position] >= version[replica]
         else {
@@ -17,9 +17,10 @@ extension ReplicatedStore {
             raiseSeenCounter(of: position, forOrigin: other, to: entry.counter)
         }
         if coversAllSeenChanges(version) {
-            // A peer that has seen all changes of unretired replicas has also seen all changes of retired replicas. Each retired
-            // replica was sealed by a change that depends on all of its changes, and every chain of such seals ends at an
-            // unretired replica.
+            // Retired replicas have left, and version vectors no longer list them. A peer that has seen all changes of the
+            // unretired replicas has also seen those of the retired ones. The reason is that each retired replica was closed by a
+            // `seal` change that depends on all of that replica's changes, and every chain of such seals ends at an unretired
+            // replica.
             for (other, standing) in standings.enumerated() where standing.isRetired {
                 raiseSeenCounter(of: position, forOrigin: other, to: .max)
             }
@@ -48,8 +49,8 @@ extension ReplicatedStore {
                     keepingBytes: absentLogBytesMaximum)
             }
         }
-        // Retire departed replicas after trimming the logs, so that a peer that needs a retired replica's changes finds none in
-        // the logs.
+        // Trim the logs first, and only then drop departed replicas from the version vectors (retire them). A peer that needs a
+        // retired replica's changes then finds none in the logs.
         retireReplicasWithAcknowledgedSeals()
         if away.isEmpty { unsettled.resumeDeferredCollection() }
         for _ in 0..<2 {
@@ -69,8 +70,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// Returns the highest change counter of the replica at `index` that all other live replicas are known to have seen. The
-    /// replicas in `away` aren't considered.
+    /// Returns how many changes of the replica at `index` every live replica is known to have seen. The replicas in `away` aren't
+    /// considered.
     private func highestCounterSeenByAll(ofReplica index: Int, exceptReplicas away: Set<Int> = []) -> UInt64 {
         var least = seen[index]
         for other in seen.indices.dropFirst() where isLive(replicaAt: other) && !away.contains(other) {
@@ -93,8 +94,8 @@ extension ReplicatedStore {
         modifyEntry(at: index) { $0.dropRemovedSumsAndUnusedExpiry() }
     }
 
-    /// Garbage-collects a key while the replicas in `away` are absent. Drops only the fully removed `IncrementSum`s of the
-    /// replicas that are present, and retains the key's other metadata.
+    /// Garbage-collects part of a key's metadata while the replicas in `away` are absent. Drops a running sum of increments if a
+    /// present replica made it and all its increments have been removed. Retains the key's other metadata.
     private mutating func collectKeyGarbage(_ key: ByteString, absentReplicas away: Set<Int>) {
         guard let index = entries.index(of: key), !entries[index].value.isPlain else { return }
         let present = Set(standings.indices.filter { isLive(replicaAt: $0) && !away.contains($0) })
@@ -113,7 +114,7 @@ extension CRDTKeyEntry.Contents {
         if kind == nil { expiry = nil }
     }
 
-    /// Drops each `IncrementSum` whose increments have all been removed, if `isOf` returns true for the index of the sum's replica.
+    /// Drops the running sums whose increments have all been removed. `isOf` selects, by index, the replicas whose sums may be dropped.
     fileprivate mutating func dropFullyRemovedCounterSums(ofReplicasWhere isOf: (Int) -> Bool) {
         string?.dropFullyRemovedCounterSums(ofReplicasWhere: isOf)
         if string?.isEmpty ?? false { string = nil }

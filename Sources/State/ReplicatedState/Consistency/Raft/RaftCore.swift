@@ -47,11 +47,11 @@ package struct RaftCore: Sendable {
     var installing: RaftSnapshot?
     var requests: PendingRaftRequests
     var reads: PendingRaftReads
-    /// For each delayed learner, the earliest time at which it may become a voter.
+    /// For each learner (non-voting member) whose promotion is delayed: the earliest time at which it may become a voter.
     var learnersUntil: [RaftNodeID: MonotonicTime] = [:]
     /// Replicas whose link is down.
     var disconnected: [RaftNodeID] = []
-    /// Replicas whose link the transport reports as congested. They are sent no entries and no retries.
+    /// The replicas whose connection the transport reports as congested. This replica sends them no log entries and no retries.
     package var congested: [RaftNodeID] = []
     /// Whether no leader has been heard from yet, or the previous leader is known to be disconnected.
     var isLeaderless = true
@@ -190,7 +190,7 @@ package struct RaftCore: Sendable {
 
     // MARK: Messages
 
-    /// Sends a message, or holds it back until the disk record numbered `record` is durable.
+    /// Sends a message once the disk write with the sequence number `record` is durable. Until then, the message is held back.
     mutating func send(_ body: RaftMessage.Body, to: RaftNodeID, afterDurableRecord record: UInt64 = 0) {
         let message = RaftMessage(term: hardState.currentTerm, body)
         if record <= durable || mutant == .speaksBeforeDisk {

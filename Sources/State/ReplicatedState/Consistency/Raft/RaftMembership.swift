@@ -32,7 +32,8 @@ package struct RaftMembership: Hashable, Sendable {
 
     package var isJoint: Bool { !outgoing.isEmpty }
 
-    /// Whether the witness counts toward the commit quorum, which is the case while only one voter is left.
+    /// Whether the witness (a member that stores no data) counts toward the commit quorum. The witness counts while only one
+    /// voter is left.
     var isWitnessCounted: Bool { witness != nil && voters.count == 1 }
 
     func isVoter(_ id: RaftNodeID) -> Bool { voters.contains(id) || outgoing.contains(id) }
