@@ -52,7 +52,8 @@ package enum Launcher {
             close(input)
         }
         let programs = try ExecutableLocator.forCurrentExecutable()
-        // Open the exit notice before the launcher switches to the workload's user.
+        // Open the FIFO that reports the program's exit to the runner. This must happen before the launcher switches to the
+        // workload's user.
         let exitNotice: ProgramExitNoticeWriter? = ProgramExitNoticeWriter()
         let preparation = LaunchPreparation(arguments: arguments, programs: programs, handed: inherited.kept)
         let configuration = try preparation.loadConfiguration()

@@ -126,7 +126,7 @@ extension PeerLink: SessionSocketHandler {
     private func dispatchSessionEvent(_ event: SessionEvent, recordOffset base: Int) {
         switch event {
         case .data(let id, let range):
-            // Check the stream again, because handling an earlier event may have closed it or revoked its permit.
+            // Check the stream again, because handling an earlier event may have closed the stream or revoked its authorization.
             guard let stream = streams[id], stream.permit.isValid,
                 let payload = plaintext.getSlice(at: base + range.lowerBound, length: range.count)
             else { return }

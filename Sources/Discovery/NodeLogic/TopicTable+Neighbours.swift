@@ -22,7 +22,7 @@ extension TopicTable {
     ) {
         neighbours[neighbour] = NeighbourState(host: host, came: now.monotonic)
         sentChains[neighbour] = []
-        // A guest sends nothing until its host has accepted it.
+        // If this node runs in a container that joined without being a host (a guest), send nothing until the host has accepted it.
         guard !isGuest else { return }
         let isToldAll = sendChecksumsOrRequireFullSync(
             to: neighbour, hostName: host, at: now, effects: &effects)
@@ -30,7 +30,7 @@ extension TopicTable {
         sendOwnGuests(to: neighbour, effects: &effects)
         assumeAllTopicsIfUndeclared(by: host, topicSubscriberSnapshot(at: now.monotonic), at: now.monotonic)
         if isToldAll { return sendFullState(to: neighbour, at: now, effects: &effects) }
-        // Send this host's announcement, from which the neighbour learns this host's topics.
+        // Send this host's own announcement, which tells the neighbouring node which discovery topics this host listens to.
         for entry in store?.hostAnnouncements ?? [] where entry.announcement.identity == ownHost {
             sendToNeighbour(neighbour, entry, at: now, effects: &effects)
         }
@@ -39,7 +39,7 @@ extension TopicTable {
     mutating func sendFullState(to neighbour: NeighbourConnectionID, at now: Now, effects: inout [Effect]) {
         let host = neighbours[neighbour]?.host
         let listeners = topicSubscriberSnapshot(at: now.monotonic)
-        // Send host announcements first, because the neighbour learns this host's topics from them.
+        // Send the hosts' announcements first, because they tell the neighbouring node which discovery topics this host listens to.
         sendHostAnnouncements(to: neighbour, at: now, effects: &effects)
         for burial in store?.storedTombstones ?? [] {
             sendTombstone(to: neighbour, burial, effects: &effects)
@@ -106,8 +106,8 @@ extension TopicTable {
         }
     }
 
-    /// Updates a neighbour whose trusted roots have changed. Sends the policy versions (heads) again, and then all stored updates
-    /// if the rate limit allows.
+    /// Updates a neighbouring node whose trusted root certificates have changed. Tells it again which policy versions this node
+    /// has. Then sends all stored updates, if the rate limit allows.
     private mutating func resendFullState(
         _ neighbour: NeighbourConnectionID, at now: Now, effects: inout [Effect]
     ) {
@@ -142,10 +142,11 @@ extension TopicTable {
         }
     }
 
-    /// Stores and forwards a tombstone. The tombstone's certificate chain must have arrived first. Other hosts' tombstones aren't
-    /// persisted, because the neighbours send them again after this node restarts.
+    /// Stores and forwards a tombstone (an instance's signed exit notice). The certificate chain of its signer must have arrived
+    /// first. Tombstones from other hosts aren't saved to disk, because the neighbouring nodes send them again after this node
+    /// restarts.
     ///
-    /// - Parameter neighbour: the sender; nil for a tombstone that a guest container left with this node.
+    /// - Parameter neighbour: the sender; nil if a container that joined without being a host left the tombstone with this node.
     mutating func acceptTombstone(
         _ bytes: [UInt8], from neighbour: NeighbourConnectionID?, at now: Now, effects: inout [Effect]
     ) {
@@ -179,8 +180,8 @@ extension TopicTable {
         let topic = announcement.topic
         guard let entry = store?.entry(announcement.instance, on: topic) else { return }
         guard !isGuest else { return sendGuestAnnouncementToHost(entry, at: now, effects: &effects) }
-        // Don't send host announcements to guests here. `recordAnnouncedHost` sends those, and only when the announced host has
-        // changed.
+        // Don't forward a host's announcement to guests (containers that joined without being hosts) here. `recordAnnouncedHost`
+        // does that, and only when the announced host has changed.
         if topic != store?.hostsTopic {
             notifyGuests(of: announcement, except: sender, at: now, effects: &effects)
         }
@@ -203,8 +204,9 @@ extension TopicTable {
         }
     }
 
-    /// Returns whether the neighbour is sent every update in full, because it doesn't support update IDs. Returns false while
-    /// this node still waits for the first message, which shows whether the neighbour supports them.
+    /// Returns whether the neighbouring node doesn't understand update IDs, and so must be sent every update in full. Returns
+    /// false while this node still waits for the neighbour's first message, which shows whether the neighbour understands the
+    /// IDs.
     func lacksUpdateIDSupport(_ neighbour: NeighbourConnectionID) -> Bool {
         !updates.supportsUpdateIDs(neighbour) && updates.silent[neighbour] == nil
     }

@@ -23,8 +23,8 @@ enum ConfigurationCache {
         }
         let bundle = FileBytes.read(paths.trustBundleFile, limit: Limits.trustBundleBytesMaximum) ?? []
         let kept = paths.compiledConfigCachePath(fileContent: content, trustBundle: bundle)
-        // Try the cache first, then a compiled config stored next to the config file. That compiled config arrives with another
-        // host's deployment order, and is valid only for this config file.
+        // Try the cache first, then a compiled config stored next to the config file. The second file arrives when another host
+        // deploys the workload, and is valid only for this config file.
         for file in [kept, MeshPaths.compiledConfigSiblingPath(cachePath: kept, configPath: path)] {
             if let bytes = FileBytes.read(file, limit: Limits.configurationBytesMaximum),
                 let configuration = try? WorkloadConfiguration(canonical: bytes)

@@ -62,8 +62,8 @@ struct ComposeServiceRequest {
             ).identity)
     }
 
-    /// Returns the outline of a project that was selected with `-p` and without `-f`. In that case docker compose reads no file,
-    /// but mesh reads the compose file if it can, to learn which volumes aren't `external`.
+    /// Returns the summary of a project that the user selected by name (`-p`), without a file (`-f`). docker compose reads no
+    /// file in that case. mesh reads the compose file if it can, to learn which volumes aren't `external`.
     private static func outlineWithAllProfiles(named name: String, _ request: ParsedProjectCommand) throws
         -> ComposeProjectSummary
     {

@@ -26,8 +26,8 @@ struct DockerConflictCheck {
         return try? DockerClient(unchecked: request.dockerCommand)
     }
 
-    /// Throws if the project's containers are in docker rather than in mesh. In that case `stop` must not report success, and
-    /// `start` must not add a second writer to the bind mounts.
+    /// Throws if the project's containers are in docker rather than in mesh. Otherwise `mesh stop` would report success while
+    /// they keep running, and `mesh start` would start a second set of containers that writes to the same bind mounts.
     func rejectProjectInDocker(_ outline: ComposeProjectSummary) throws(CommandError) {
         let name: String = ComposeProjectIdentity.normalized(outline.name)
         guard request.verb != .ls, !name.isEmpty, let client else { return }
@@ -36,8 +36,8 @@ struct DockerConflictCheck {
         }
         guard existing.allSatisfy(hasStoredStopOrder) else { return }
         let filter: String = "label=com.docker.compose.project=\(name)"
-        // For `restart`, count docker's stopped containers too, because `restart` would start them. If the project has ever been
-        // applied in mesh, the stopped containers are leftovers, so ignore them.
+        // For `restart`, count docker's stopped containers too, because the user expects `restart` to start them. The exception
+        // is a project that has ever been applied in mesh, whose stopped docker containers are leftovers.
         let countsStopped: Bool =
             request.verb == .restart && existing.isEmpty
             && KnownProjects(request.paths).localMetadata(ofNamespace: outline.namespace).typedDirectory

@@ -42,7 +42,8 @@ extension Explain {
             }
             return explanation
         }
-        // Use the most permissive exit code, because the question is whether any subscriber may receive the message.
+        // Each subscriber's explanation has its own exit code. Use the most permissive one, because the command asks whether any
+        // subscriber may receive the message.
         let exitCode =
             all.map(\.exitCode).min { Explain.restrictivenessRank($0) < Explain.restrictivenessRank($1) } ?? 1
         let json = all.count == 1 ? all[0].json : .object(["explanations": .list(all.map(\.json))])

@@ -6,7 +6,8 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// Implements `mesh check` on a guest, where a host's checks of placement, data and neighbours don't apply.
+/// Implements `mesh check` in a container that joined the domain without being a host (a guest). The checks of scheduling, data
+/// and neighbouring hosts don't apply there.
 enum GuestChecks {
     static func runAllChecks(issuer: Certificate, _ paths: MeshPaths) -> [CheckFinding] {
         let namespaces: [CheckFinding] = NamespaceChecks.findings(NamespaceProbe.run()).map {

@@ -55,7 +55,8 @@ struct PolicyApply: Command {
         }
         notes += draft.notes
         let rollout = try LocalPolicyDistribution(try draft.signed(), paths, within: within)
-        // Check support again, because a sidecar may not have responded to the first check, or may have started since.
+        // Check again that the sidecars support the policy's request rules. A sidecar may not have responded to the first check,
+        // or may have started since.
         if let problem = try RequestRuleCompatibility.messageNamingIncompatibleHosts(
             for: file.rules, paths: paths)
         {
@@ -67,9 +68,9 @@ struct PolicyApply: Command {
 }
 
 extension CompiledPolicyFile {
-    /// Carries entries of the current policy, such as revocations and locks, over into this one.
+    /// Copies entries of the policy in force into this new policy, such as revocations and temporary blocks (locks).
     ///
-    /// - Parameter replaces: whether `--replace` was given, which keeps only the cancellations of guest tokens.
+    /// - Parameter replaces: whether `--replace` was given. If so, only the cancellations of containers' guest tokens are copied.
     /// - Returns: notes about the entries that were kept.
     mutating func carryOverCurrentPolicyEntries(paths: MeshPaths, onlyTokenRevocations replaces: Bool)
         throws(CommandError)

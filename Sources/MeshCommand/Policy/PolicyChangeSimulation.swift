@@ -9,7 +9,8 @@ import SidecarProtocol
 import Workloads
 
 struct PolicyChangeSimulation {
-    /// A caller, callee and port that both workloads' configurations permit, and for which the policy's verdict changes.
+    /// A possible connection that the new policy allows and the current one denies, or the reverse. The configurations of both
+    /// workloads permit the connection.
     struct FlowVerdictChange {
         let from: WorkloadName
         let to: WorkloadName
@@ -49,7 +50,7 @@ struct PolicyChangeSimulation {
                 of: domain, epoch: (current?.head.epoch ?? 0) + 1, at: KeyFiles.nowInWholeSeconds()), paths)
     }
 
-    /// Computes the changes from having no policy to the current policy.
+    /// Computes the effect of the current policy, compared with having no policy.
     init(of current: SignedPolicy, _ paths: MeshPaths) throws(CommandError) {
         try self.init(from: nil, to: current.document, paths)
     }
@@ -113,7 +114,8 @@ struct PolicyChangeSimulation {
         pairs.sort { ($0.from, $0.to, $0.port) < ($1.from, $1.to, $1.port) }
     }
 
-    /// Returns a policy query for each distinct caller, callee and port that both ends' configurations permit.
+    /// Returns the policy queries for the connections that the configurations of both the caller and the callee permit. Each
+    /// combination of caller, callee and port is considered once.
     private func queriesForFlowsAllowedByConfigs(among configurations: [WorkloadConfiguration])
         -> [PolicyQuery]
     {
@@ -205,7 +207,8 @@ extension AuthorizationPreview {
 }
 
 extension FlowRecordJSON {
-    /// Whether the flow carries pub/sub messages between state stores. True if a `publishes` or `subscribes` rule permits the flow.
+    /// Whether this connection carries pub/sub messages between two workloads' state stores. Such a connection is recognized by
+    /// the rule that permits it: a `publishes` or `subscribes` rule.
     var carriesChannels: Bool {
         json["rule"].text.map { $0.hasPrefix("publishes[") || $0.hasPrefix("subscribes[") } ?? false
     }

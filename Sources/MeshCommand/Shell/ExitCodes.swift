@@ -46,8 +46,8 @@ enum ExitCodes {
         StandardError.write(cells.map { Table.sanitizedLines(String($0)) }.joined(separator: "\t") + "\n")
     }
 
-    /// Converts one of mesh's exit codes to 1 if `followCompose` is set. 0 is kept, and so are 126 and 127, which concern the
-    /// user's program.
+    /// Returns 1 in place of `code` if `followCompose` is set, because docker compose exits with 1 on any failure of its own. The
+    /// codes 0, 126 and 127 stay unchanged; the last two concern the user's program.
     static func exitCodeAdjustedForCompose(_ code: Int32) -> Int32 {
         followCompose && ![0, 126, 127].contains(code) ? 1 : code
     }

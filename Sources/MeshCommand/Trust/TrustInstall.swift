@@ -76,12 +76,12 @@ struct TrustInstall: Command {
                 fix: "create and sign a new request")
         }
         let root = given.issuer.issuerKeyID.hex
-        // Run the preflight check (dry run) for the new issuer's root only if this host already trusts that root. The check is
-        // needed because peers may not have received the root yet.
+        // Peers may not have received the root certificate that signed the new certificate yet, so check that first (a dry run).
+        // Run the check only if this host already trusts that root.
         let isKnown = current?.roots.contains { $0.signingKey.keyID == given.issuer.issuerKeyID } == true
         let instances = try Instance.allRunning(in: paths)
-        // If the trust bundle has a single root, accept peers whatever the sequence number of their bundle, because older bundles
-        // may contain that root too.
+        // `since` is the oldest version of the trust bundle (the list of root certificates) that a peer may have. Unless a root
+        // rotation has added a second founding root, accept any version, because older versions may contain the root too.
         let since = current.map { $0.roster.founding.count > 1 ? $0.sequence : 0 } ?? 0
         if isKnown,
             let answer = try rehearsal.reportIfDryRunOrRejected(
@@ -137,10 +137,10 @@ struct TrustInstall: Command {
         return answer
     }
 
-    /// Renews the signatures of the policy and the deployment orders that depend on a removed root. This works only if a
-    /// remaining root certifies this host's keys.
+    /// Signs the policy and the deployments again if their signatures depend on a root certificate that was removed. This works
+    /// only if one of the remaining roots certifies this host's keys.
     ///
-    /// - Returns: a note about the workloads that this host couldn't sign again.
+    /// - Returns: a note about the workloads whose deployments this host couldn't sign again.
     private func signPolicyAndOrdersAgain(under bundle: TrustBundle, paths: MeshPaths) throws(CommandError)
         -> String
     {

@@ -25,13 +25,14 @@ package struct PlacementOrder: Hashable, Sendable {
 
     /// The trust domain that the order applies to, or nil if it is only for the local host.
     package var domain: TrustDomainID?
-    /// The time of issue, in milliseconds. The issuer chooses a time after that of every order it knows, so the time also serves
-    /// as a sequence number.
+    /// The time at which the order was issued, in milliseconds. The issuing host chooses a time later than that of every order it
+    /// knows, so the time also serves as a sequence number.
     package var issuedAt: WallTime
     package var subject: DeploymentAction
     /// The host that issued the order and the orders that preceded it. Nil in orders of earlier releases.
     package var origin: IssueHistory?
-    /// Whether the order stops the workload only until a command has finished. Published ports stay open, and new connections wait.
+    /// Whether the workload is stopped only temporarily, until a `mesh` command has finished. Meanwhile the workload's published
+    /// ports stay open, and new connections wait.
     package var isPause = false
     /// Overrides the spec's stop timeout for the instances that this order stops. With 0, they get SIGKILL immediately.
     package var stopTimeout: MonotonicTime.Duration?
@@ -40,14 +41,15 @@ package struct PlacementOrder: Hashable, Sendable {
     /// Whether a workload's single instance restarts on its current host, so that the changes it has made to the image's files
     /// are preserved. Applies only to domain-wide orders.
     package var restartsInPlace: Bool = false
-    /// In an order that removes a host, the key ID of that host's issuer, because another machine may reuse its name later.
+    /// Set in an order that removes a host: the key ID of the removed host's certificate authority. The host's name alone isn't
+    /// enough, because another machine may reuse the name later.
     package var hostKeyID: [UInt8]?
-    /// In an order that removes a lost host, the time at which that host's runner last started. The time is from the lost host's
-    /// clock, which may have been months ahead.
+    /// Set in an order that removes a lost host: the time at which the `mesh-runner` process last started on that host. The time
+    /// is from the lost host's clock, which may have been months ahead.
     package var hostRun: UInt64?
 
-    /// For an order that removes a lost host, the cutoff in milliseconds since 1970. The removal applies to any runner of the
-    /// lost host that started at or before the cutoff.
+    /// If this order removes a lost host, the removal applies to each `mesh-runner` process that started there at or before this
+    /// time. In milliseconds since 1970.
     package var lostHostCutoffMilliseconds: UInt64 {
         max(UInt64(clamping: issuedAt.milliseconds), hostRun ?? 0)
     }
@@ -55,10 +57,10 @@ package struct PlacementOrder: Hashable, Sendable {
     package struct IssueHistory: Hashable, Sendable {
         /// The host on which the order was issued.
         package var host: String
-        /// For each host that issued an earlier deployment order in this history, the issue time of its latest such order.
+        /// Maps each host that issued a predecessor of this order to the time of the last predecessor that the host issued.
         package fileprivate(set) var predecessors: [String: WallTime] = [:]
 
-        /// Creates the origin of an order issued on `host` that replaces the order `last`.
+        /// Creates the history for a new order that `host` issues to replace the order `last`.
         package init(host: String, after last: PlacementOrder?) {
             self.host = host
             guard let last, let origin = last.origin else { return }
@@ -87,7 +89,8 @@ package struct PlacementOrder: Hashable, Sendable {
     package static let keyPrefix = "order:"
     /// The prefix of the store key for a workload's previous deployment order, which was in effect before the spec last changed.
     package static let formerPrefix = "former:"
-    /// The scheduling status of a host that was removed from the domain. The statuses that the host published earlier no longer apply.
+    /// The scheduling status that marks a host as removed from the domain. Any status reports that the host published earlier no
+    /// longer apply.
     package static let removedDuty = "removed"
 
     package var version: UInt64 {
@@ -98,8 +101,8 @@ package struct PlacementOrder: Hashable, Sendable {
     /// The workload's spec, or nil if the order removes a workload or concerns a host.
     package var spec: WorkloadSpec? { subject.spec }
 
-    /// The issue time of this order's fallback: a pre-signed deployment order that rolls back to the previous spec. If the new
-    /// version fails during its trial period, a host can activate the fallback without a signing key.
+    /// The issue time of the rollback order, which is signed in advance and restores the workload's previous version. If the new
+    /// version fails during its trial period, a host can activate the rollback order without a signing key.
     package var fallbackTime: WallTime { issuedAt + .milliseconds(1) }
 
     /// Returns whether the order concerns a different machine that previously had this host's name.
@@ -107,16 +110,16 @@ package struct PlacementOrder: Hashable, Sendable {
         hostKeyID.map { $0 != issuerKeyID } ?? false
     }
 
-    /// Returns whether `current` is the deployment order that the author of this order expected to replace.
+    /// Returns whether `current` is the order that this order was meant to replace.
     ///
-    /// - Parameter digest: the expected order's `subject.digest`. Encoded bytes and issue times can't be compared, because both
-    ///   change when an order is encrypted or signed again.
+    /// - Parameter digest: the `subject.digest` of the order to be replaced. Encoded bytes and issue times can't be compared
+    ///   instead, because both change when an order is encrypted or signed again.
     package func isReplacingExpectedOrder(_ current: PlacementOrder?, expectedDigest digest: UInt64) -> Bool {
         (current?.subject.digest ?? 0) == digest
     }
 
-    /// Returns whether this order overwrites a concurrent change: `other` has a different spec, was issued on another host, and
-    /// was unknown to this order's author.
+    /// Returns whether this order would overwrite a concurrent change. That is the case if `other` configures the workload
+    /// differently, was issued on another host, and was unknown to the host that issued this order.
     package func overwritesConcurrentSpecChange(_ other: PlacementOrder) -> Bool {
         guard let origin, let host = other.origin?.host, host != origin.host, hasDifferentSpec(from: other)
         else {
@@ -125,7 +128,8 @@ package struct PlacementOrder: Hashable, Sendable {
         return origin.predecessors[host].map { $0 < other.issuedAt } ?? true
     }
 
-    /// Returns whether this order's spec differs from `other`'s, ignoring stops, restarts and moves of the home host.
+    /// Returns whether this order and `other` configure the workload differently. Stopping it, restarting it or moving its
+    /// volumes to another host doesn't count as a difference.
     package func hasDifferentSpec(from other: PlacementOrder) -> Bool {
         guard let new = spec, let old = other.spec else { return subject != other.subject }
         var placement = new.placement
@@ -143,7 +147,7 @@ package struct PlacementOrder: Hashable, Sendable {
 
 /// The hosts that an order is for.
 package enum DeploymentOrderScope: String, Hashable, Sendable, CaseIterable {
-    /// Only the host on which the order was issued.
+    /// The order applies only to the host on which it was issued.
     case host
     case domain
 }
@@ -155,7 +159,7 @@ extension PlacementOrder {
         static let domain: UInt64 = 2
         static let issuedAt: UInt64 = 3
         static let subject: UInt64 = 4
-        /// The keys from here on are optional, and are ignored by hosts that don't know them.
+        /// This field and the following ones are optional. A host that doesn't know such a field ignores it.
         static let origin: UInt64 = 64
         static let isPause: UInt64 = 140
         static let hostKeyID: UInt64 = 162
@@ -254,8 +258,8 @@ extension PlacementOrder {
         else { throw .notSigned }
         guard !certificate.revocableKeyIDs.contains(where: { revoked.contains($0) }) else { throw .revoked }
         for certificate in [root, certificate] {
-            // A redacted order (outline) is exempt from `notBefore`, because a newer key may sign the outline long after the
-            // original order was issued.
+            // An order with a redacted spec (outline) may be older than the certificate, because a newer key may sign the
+            // redacted form long after the original order was issued.
             guard issuedAt >= certificate.notBefore || spec?.isOutline == true,
                 issuedAt < certificate.notAfter
             else { throw .outOfTime }
@@ -264,7 +268,7 @@ extension PlacementOrder {
             switch subject {
             case .run(let spec, _, _): certificate.contents.names.contains { $0.matches(spec.workload) }
             case .remove(let name): certificate.contents.names.contains { $0.matches(name) }
-            // A key may sign orders about hosts only if its certificate permits deploying every workload.
+            // A key may change a host's labels or scheduling status only if its certificate permits deploying every workload.
             case .host: certificate.contents.names.contains(IdentityPattern(namespace: .any, name: .any))
             }
         guard isPermitted else { throw .notPermitted }
@@ -308,14 +312,14 @@ extension PlacementOrder.DeploymentAction {
 
     package var isStopped: Bool { if case .run(_, true, _) = self { true } else { false } }
 
-    /// A hash of the subject. A removal has the digest 0, the same as the absence of an order.
+    /// A hash of this action. Removing a workload has the digest 0, which also stands for a workload without any order.
     package var digest: UInt64 { if case .remove = self { 0 } else { item.shortHash } }
 
     fileprivate var item: CBOR {
         switch self {
         case .run(let spec, let isStopped, let turn):
-            // Give a redacted spec (outline) a separate type tag, 4, so that earlier releases reject the order and never start
-            // the workload.
+            // A redacted spec (outline) lacks the encrypted fields. Give it the separate type tag 4, so that earlier releases
+            // reject the order and never start the workload.
             .array([
                 .unsigned(spec.isOutline ? 4 : 1), .bytes(spec.encoded()), .bool(isStopped), .unsigned(turn),
             ])
@@ -371,7 +375,7 @@ package enum PlacementOrderError: Error, Equatable, Sendable, CustomStringConver
 }
 
 extension Limits {
-    /// The length of a new version's trial period, counted from its deployment order. During the trial, the fallback order for
-    /// the previous spec may be activated.
+    /// The trial period of a workload's new version, counted from when the version was deployed. During this period, a host may
+    /// roll the workload back to its previous version.
     package static let trialDuration = MonotonicTime.Duration.seconds(600)
 }

@@ -1,4 +1,5 @@
-// Placement of unassigned slots: making reservations, and accepting them.
+// Finds hosts for the instances that no host runs yet. A host asks another to run an instance by making a reservation, which the
+// other host accepts.
 
 import Identity
 import Primitives
@@ -29,7 +30,7 @@ extension HostPlacer {
         return orders
     }
 
-    /// Assigns this host its instance of each per-host workload. These need no reservation.
+    /// Takes on this host's instance of each workload that runs on every host. No other host has to request such an instance.
     private mutating func assignPerHostInstances() -> [RunnerInstruction] {
         var orders: [RunnerInstruction] = []
         for name in knowledge.everywhere.sorted() where hostStatus.assignments[Slot(name)] == nil {
@@ -64,8 +65,8 @@ extension HostPlacer {
             openSlots[name] = nil
             guard let spec = specs[name], spec.count > 0 else { continue }
             let open = (0..<spec.count).map { Slot(name, $0) }.filter { slot in
-                // A workload bound to a home host starts only after each previous host has given up the slot, or is fenced: that
-                // host's programs stop when its lease expires.
+                // If a workload must run on the host that stores its volumes, start the instance only after each previous host
+                // has given it up. A previous host needn't be awaited if it stops its programs by itself when its lease expires.
                 guard spec.placement.home.isEmpty else {
                     return hostStatus.assignments[slot] == nil
                         && (knowledge.claimants[slot] ?? []).allSatisfy {
@@ -79,13 +80,14 @@ extension HostPlacer {
         knowledge.doubts = []
     }
 
-    /// Returns whether the workload's assignment on `host` may be ignored, because that host's programs stop when its lease expires.
+    /// Returns whether `host` stops the workload by itself when its lease (a time-limited right to run the workload) expires. If
+    /// so, the host's report that it still runs the workload may be ignored.
     func stopsWhenLeaseExpires(_ name: WorkloadName, on host: String) -> Bool {
         facts.leased.contains(name) && knowledge.hosts[host]?.hostStatus.details.leases.isEmpty == false
     }
 
-    /// Returns whether the next instance in `slot` replaces a lost instance, and so needn't wait for its dependencies. That is so
-    /// if an instance has served in the slot before, and no instance of an older version still holds the slot.
+    /// Returns whether starting the instance `slot` replaces a lost instance, in which case it needn't wait for its dependencies.
+    /// That is so if this instance has served before, and no host still runs an older version of it.
     private func isReplacementForLostInstance(_ slot: Slot, spec: SchedulingSpec) -> Bool {
         knowledge.served.contains(slot)
             && !assignedHosts(of: slot).contains { assignment(of: slot, onHost: $0)?.version != spec.version }
@@ -93,10 +95,10 @@ extension HostPlacer {
 
     // MARK: Reservations
 
-    /// Returns whether this host should run the slot now. If this host coordinates the workload's placement, it may reserve
-    /// another host for the slot instead.
+    /// Returns whether this host should run the instance `slot` now. If this host coordinates the workload's placement, it may
+    /// ask another host to run the instance instead.
     ///
-    /// - Parameter mayStart: whether the workload's dependencies are satisfied. A reservation implies that they are.
+    /// - Parameter mayStart: whether the workload's dependencies are satisfied. A request to run the instance implies that they are.
     private mutating func shouldAssignToThisHost(
         _ slot: Slot, spec: SchedulingSpec, dependenciesAreMet mayStart: Bool, loads: inout HostLoads?,
         at now: MonotonicTime
@@ -107,8 +109,8 @@ extension HostPlacer {
             return mayStart
         }
         let epoch = epochAboveKnownAssignments(of: slot)
-        // Withdraw this host's reservation if its epoch is older than `epoch`, because that reservation has already led to an
-        // assignment.
+        // Withdraw this host's request (reservation) for the instance if its counter is below `epoch`, because a host has then
+        // already taken the instance.
         if let own = hostStatus.reservations[slot], own.epoch < epoch { withdrawReservation(slot) }
         func rankForSlot(_ host: String) -> UInt64 { HostRanking.rendezvousHash(ofHost: host, for: slot) }
         let reservations = (knowledge.askers[slot] ?? []).compactMap {
@@ -134,9 +136,9 @@ extension HostPlacer {
             == hostStatus.host
     }
 
-    /// Keeps waiting for the reserved host, or reserves another.
+    /// Keeps waiting for the host that was asked to run the instance `slot`, or asks another host.
     ///
-    /// - Returns: the host that should run the slot, or nil if none can.
+    /// - Returns: the host that should run the instance, or nil if none can.
     private mutating func keepOrMakeHostReservation(
         for slot: Slot, spec: SchedulingSpec, epoch: UInt64, loads: inout HostLoads?,
         at now: MonotonicTime
@@ -156,7 +158,7 @@ extension HostPlacer {
         }
         withdrawReservation(slot)
         guard let host = chooseHost(slot, spec, timedOutHosts, &loads) else {
-            // Try again later, because the hosts that timed out may respond by then.
+            // No host is available now. Try again later, because the hosts that didn't accept the instance in time may respond by then.
             if !timedOutHosts.isEmpty { scheduleNextDecision(at: now + Limits.reservationTimeout) }
             return nil
         }
@@ -167,16 +169,16 @@ extension HostPlacer {
         return host
     }
 
-    /// Returns how long a reserved host has to accept. The timeout grows under overload, because a skipped host may only be slow
-    /// and still start the instance.
+    /// Returns how long a host has to accept a request to run an instance. The timeout grows under overload, because a host that
+    /// is passed over may only be slow, and may still start the instance.
     private func reservationAcceptTimeout(timedOutHosts: Set<String>) -> MonotonicTime.Duration {
         Limits.reservationTimeout * max(knowledge.slowdown, 1 << UInt64(min(timedOutHosts.count, 3)))
             + minimumStatusInterval
             * 2
     }
 
-    /// Returns whether `host` may run the instance `slot`. A host on which the workload has failed may retry if the workload has
-    /// failed on all hosts and runs nowhere.
+    /// Returns whether `host` may run the instance `slot`. A host on which the workload has failed may try again, but only if no
+    /// host runs the instance and no live host is otherwise eligible.
     func mayRunSlot(_ slot: Slot, _ spec: SchedulingSpec, _ host: HostStatus) -> Bool {
         if isEligible(host, for: spec) { return true }
         guard hasVersionFailed(of: spec, on: host), assignedHosts(of: slot).isEmpty else { return false }
@@ -185,15 +187,19 @@ extension HostPlacer {
         return isEligible(healthy, for: spec) && !livingHosts.contains { isEligible($0, for: spec) }
     }
 
-    /// Returns an epoch higher than that of every known assignment of the slot.
+    /// Returns the next epoch for the instance `slot`. The epoch is a counter that increases when a host takes the instance, and
+    /// the result exceeds every value known for the instance.
     private func epochAboveKnownAssignments(of slot: Slot) -> UInt64 {
         let claims = (knowledge.claimants[slot] ?? []).compactMap { assignment(of: slot, onHost: $0)?.epoch }
         return 1 + max(claims.max() ?? 0, hostStatus.assignments[slot]?.epoch ?? 0)
     }
 
-    /// Returns the epoch for a new assignment to this host. The epoch also exceeds this host's epochs from before a restart. A
-    /// host that has received no heartbeats can't know whether another host took the slot over, so it uses its start time as the
-    /// epoch. That makes it lose any conflict with a host that took over, or with an isolated host that started earlier.
+    /// Returns the epoch (takeover counter) with which this host takes the instance `slot`. The result also exceeds the epochs
+    /// that this host used before a restart.
+    ///
+    /// A host that has received no heartbeats can't know whether another host has taken the instance, so it uses its start time
+    /// as the epoch. This host then loses any conflict with a host that took the instance over, or with an isolated host that
+    /// started earlier.
     private func epochForNewLocalAssignment(of slot: Slot) -> UInt64 {
         max(
             epochAboveKnownAssignments(of: slot), 1 + (previousEpochs[slot] ?? 0),
@@ -209,9 +215,9 @@ extension HostPlacer {
         }
     }
 
-    /// Chooses an eligible host with room for the instance `slot`, or returns nil. Hosts under resource pressure come last. The
-    /// first choice is this host if `prefersThisHostForLiveFiles` is true, and the second is a host on which the instance is stopped. In a
-    /// tie, the host with the fewest instances of the workload wins, and then the host with the lowest load.
+    /// Chooses an eligible host with room for the instance `slot`, or returns nil. The order of preference is: this host if
+    /// `prefersThisHostForLiveFiles` is true, a host on which the instance is stopped, and any other host. Hosts under resource
+    /// pressure come last. Ties go to the host with the fewest instances of the workload, and then to the lowest load.
     func chooseHost(
         _ slot: Slot, _ spec: SchedulingSpec, _ timedOutHosts: Set<String>, _ loads: inout HostLoads?
     ) -> String? {
@@ -225,7 +231,7 @@ extension HostPlacer {
         let unpressured = eligible.filter { $0.details.pressure == nil }
         let preferred =
             prefersThisHostForLiveFiles(slot) ? unpressured.filter { $0.host == hostStatus.host } : []
-        // Prefer the host of a stopped instance, which still has its changes to the image's files.
+        // Prefer a host on which this instance is stopped, because that host still has the instance's changes to its container's files.
         let former: [HostStatus] = unpressured.filter {
             $0.details.instances?.contains { $0.slot == slot && $0.isStopped } == true
         }
@@ -251,7 +257,8 @@ extension HostPlacer {
         ownReservations[slot] = nil
     }
 
-    /// Withdraws the reservations for slots that were taken or are no longer wanted.
+    /// Withdraws this host's requests (reservations) to run instances that are no longer wanted. A request for an instance that a
+    /// host has taken is withdrawn after a delay.
     private mutating func expireReservations(at now: MonotonicTime) {
         for slot in hostStatus.reservations.keys where openSlots[slot.workload]?.contains(slot) != true {
             guard let spec = specs[slot.workload], slot.number < spec.count else {

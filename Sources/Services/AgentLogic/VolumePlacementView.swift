@@ -9,9 +9,9 @@ import Workloads
 package struct HostStatusAndLiveness: Sendable {
     package let hostStatus: HostStatus
     package let isAlive: Bool
-    /// The seconds since the host's last heartbeat. See `HostStatusWithLiveness.silence`.
+    /// For a host that is presumed dead, the seconds since its last heartbeat. See `HostStatusWithLiveness.silence`.
     package let silence: UInt64?
-    /// The workloads that the host was invited to run; empty if that isn't known.
+    /// The patterns of the workloads that the host may run, as set when it was invited to the domain. Empty if they aren't known.
     package let names: [IdentityPattern]
 
     package init(hostStatus: HostStatus, isAlive: Bool, silence: UInt64? = nil, names: [IdentityPattern] = [])
@@ -39,8 +39,8 @@ package struct VolumePlacementView {
     {
         self.list = list
         self.hosts = hosts
-        // Prefer the time of a host's last heartbeat to the time in `seen`. A node considers a host present until the connection
-        // to that host times out, which is much later than the last heartbeat.
+        // Prefer the time of a host's last heartbeat to the time in `seen`. The times in `seen` can be much too late, because a
+        // node considers a host present until the connection to that host times out.
         let heard: [(String, Int)] = hosts.compactMap { host in
             host.silence.map { (host.hostStatus.host, now - Int(clamping: $0)) }
         }
@@ -49,8 +49,9 @@ package struct VolumePlacementView {
         former = list.formerStatuses
     }
 
-    /// Returns the view that the other hosts would have if the host `lost` had been missing for the duration of a takeover lease,
-    /// and no lease had been renewed yet.
+    /// Simulates the loss of the host `lost`, and returns the view that the other hosts would then have. Assumes that `lost` has
+    /// been missing long enough for its leases (its time-limited rights to run services) to expire, and that no lease has been
+    /// renewed yet.
     func simulatingLoss(ofHost lost: String) -> VolumePlacementView {
         var list: DeployedWorkloadList = self.list
         let terms: [(WorkloadName, LeaseTerm)] = list.works.filter { $0.placement.data.lease != nil }.map {
@@ -74,8 +75,8 @@ package struct VolumePlacementView {
         hosts.first { $0.hostStatus.host == host }?.hostStatus
     }
 
-    /// The hosts that an operator declared permanently off, but that are connected again. Such a host reports itself as cordoned
-    /// once it has received the order that declares it off.
+    /// The hosts that are connected again, although an operator had declared them permanently shut down. Once such a host learns
+    /// of the declaration, it reports itself as cordoned (taking no new workloads).
     package var returnedHosts: [String] {
         former.filter { $0.duty == .cordoned && seen[$0.host].map { now - $0 <= 5 } == true }.map(\.host)
             .sorted()
@@ -90,9 +91,9 @@ package struct VolumePlacementView {
         hosts.contains { $0.hostStatus.host == host && $0.isAlive }
     }
 
-    /// Returns the locations of these volumes and their copies, including those on lost hosts.
+    /// Returns the locations of these volumes and of their copies, including locations on lost hosts.
     ///
-    /// - Parameter home: the host where the workload last ran, which ranks first among equally old data.
+    /// - Parameter home: the host where the workload last ran. If several hosts have equally old data, this one ranks first.
     package func rankedCopies(of volumes: [String], homeHost home: String) -> VolumeDataRanking {
         let users = list.works.filter { work in work.volumes.contains { volumes.contains($0) } }
         return VolumeDataRanking(
@@ -100,8 +101,8 @@ package struct VolumePlacementView {
             now: now)
     }
 
-    /// Returns the volume copy from which the group can fail over automatically if its home host is lost. Returns nil if a user
-    /// has to decide.
+    /// Returns the copy from which the services in `group` can restart automatically if the host that stores their volumes is
+    /// lost. Returns nil if a user has to decide.
     package func copyForAutomaticFailover(of group: VolumeGroup) -> VolumeDataRanking.DataLocation? {
         guard group.fixedMount == nil,
             let copy = rankedCopies(of: group.volumes, homeHost: group.home).copyForUnconfirmedFailover(
@@ -114,8 +115,8 @@ package struct VolumePlacementView {
         return copy
     }
 
-    /// Returns the copy that `mesh volume restore` uses. This is the newest copy that contains the writes that the home host
-    /// lacks and is waiting for. If no copy contains those writes, returns the newest copy.
+    /// Returns the copy that `mesh volume restore` uses. The host that stores the volumes (`home`) may be waiting for writes that
+    /// it lacks. The result is the newest copy with those writes, or the newest copy of all if none has them.
     package func bestCopyToRestore(of volumes: [String], homeHost home: String)
         -> VolumeDataRanking.DataLocation?
     {
@@ -125,8 +126,8 @@ package struct VolumePlacementView {
         return held.first { !lacksWritesAwaitedByHomeHost($0, of: volumes, homeHost: home) } ?? held.first
     }
 
-    /// Returns whether the home host is waiting for newer writes that `copy` doesn't contain. Such a copy can exist because a
-    /// home host whose disk was rolled back or lost may send a copy before learning of the newer writes.
+    /// Returns whether the host that stores the volumes (`home`) is waiting for newer writes that `copy` lacks too. Such a copy
+    /// can exist if the disk of `home` was rolled back or lost, and `home` sent the copy before learning of the newer writes.
     private func lacksWritesAwaitedByHomeHost(
         _ copy: VolumeDataRanking.DataLocation, of volumes: [String], homeHost home: String
     )
@@ -144,8 +145,8 @@ package struct VolumePlacementView {
         }
     }
 
-    /// Returns the highest epoch (the counter of home host changes) known for the volume group. Considers the group's deployment
-    /// orders, its takeover leases, and its volumes and copies on any host.
+    /// Returns the highest known epoch of the group's volumes. The epoch is a counter that increases when the volumes move to
+    /// another host. Looks at the services' deployments, their failover leases, and the volumes and copies on any host.
     package func highestKnownEpoch(of group: VolumeGroup) -> UInt64 {
         let promised: [UInt64] = group.members.compactMap {
             list.takeoverLeaseState(of: $0.spec.workload, hosts: hosts)?.epoch
@@ -155,9 +156,9 @@ package struct VolumePlacementView {
         return max(group.epoch, stored, promised.max() ?? 0)
     }
 
-    /// Returns whether a deployment order with an epoch after `epoch` has moved one of these volumes from this host to another
-    /// home host. A service that shares the volume may then have a stale deployment order, and must not start its program until
-    /// the stale order is repaired.
+    /// Returns whether a deployment newer than `epoch` (a counter of volume moves) has moved one of these volumes from this host
+    /// to another. If so, the deployment of a service that shares the volume may be stale. That service must not start its
+    /// program until its deployment is repaired.
     package func hasAnyVolumeMovedToAnotherHost(_ volumes: [String], afterEpoch epoch: UInt64) -> Bool {
         func reportedLineageID(of volume: String, on host: String) -> UInt64? {
             status(of: host)?.details.lineages?[volume]?.lineage?.id
@@ -176,7 +177,8 @@ package struct VolumePlacementView {
             }
             for volume in work.volumes where volumes.contains(volume) {
                 guard let own = reportedLineageID(of: volume, on: list.host) else { continue }
-                // The deployment order may arrive before the new home host's status lists the volume.
+                // Also treat the volume as moved if its new host doesn't list it yet. The deployment may arrive here before that
+                // host's updated status.
                 let isUntold: Bool =
                     status(of: work.homeHost)?.details.lineages.map { $0[volume] == nil } ?? false
                 if isUntold || own == reportedLineageID(of: volume, on: work.homeHost) { return true }
@@ -185,8 +187,8 @@ package struct VolumePlacementView {
         return false
     }
 
-    /// Returns the live hosts, except those in `served`, whose copy of the group's volumes is more than ten minutes old. Younger
-    /// copies are left out, because such a copy may be the start of a move to that host.
+    /// Returns the live hosts, except those in `served`, that have a copy of the group's volumes that is more than ten minutes
+    /// old. A younger copy doesn't count, because it may be the first step in moving the volumes to the copy's host.
     package func hostsWithOldCopies(of group: VolumeGroup, excludingHosts served: [String]) -> [String] {
         let limit = UInt64(max(0, now - 600)) * 1_000
         return hosts.filter { host in
@@ -199,7 +201,8 @@ package struct VolumePlacementView {
 }
 
 extension DeployedWorkloadList {
-    /// Returns the state of a workload's lease, or nil for a workload without `takeover`.
+    /// Returns the state of the lease that lets a host run the workload. Returns nil if the workload is unknown, or doesn't use
+    /// automatic failover (`takeover`).
     package func takeoverLeaseState(of name: WorkloadName, hosts: [HostStatusAndLiveness]) -> LeaseAssessment?
     {
         guard let work = works.first(where: { $0.workload == name }), let origin = work.placement.data.lease
@@ -220,8 +223,8 @@ extension [HostStatusAndLiveness] {
     /// Whether fewer than half of the hosts are alive.
     package var isMinorityAlive: Bool { count(where: \.isAlive) * 2 < count }
 
-    /// Whether a majority of the hosts is alive. A tie goes to the half with the first host by name, so that the two halves of a
-    /// partition can't both start a workload.
+    /// Whether a majority of the hosts is alive. Exactly half counts as a majority if it includes the host whose name sorts
+    /// first. So the two halves of a split network can't both start a workload.
     package var isMajorityAlive: Bool {
         let living: [HostStatusAndLiveness] = filter(\.isAlive)
         let first: String? = map(\.hostStatus.host).min()
@@ -229,12 +232,12 @@ extension [HostStatusAndLiveness] {
             || living.count * 2 == count && living.contains { $0.hostStatus.host == first }
     }
 
-    /// Returns the hosts that form the quorum for giving these workloads their first home host: a majority of the returned hosts
-    /// must be alive. These are normally the hosts that may run the workloads.
+    /// Returns the quorum for choosing the host that first stores these workloads' volumes: a majority of the returned hosts must
+    /// be alive. The quorum normally consists of the hosts that may run the workloads.
     ///
     /// All hosts are returned in two cases. The first is that exactly half of the hosts that may run the workloads are alive. The
-    /// second is that an operator host runs an earlier release: that release counts all hosts, and majorities of two different
-    /// sets needn't overlap.
+    /// second is that a host that may deploy one of the workloads runs an earlier release. That release counts all hosts, and
+    /// majorities of two different sets needn't overlap.
     package func quorumHostsForFirstPlacement(of names: [WorkloadName]) -> [HostStatusAndLiveness] {
         let invited: [HostStatusAndLiveness] = filter { names.allSatisfy($0.mayRun) }
         let hasEarlierOperator: Bool = contains { host in
@@ -246,8 +249,9 @@ extension [HostStatusAndLiveness] {
 }
 
 extension PlacementOrder.DeploymentAction {
-    /// Returns this deployment order with the takeover lease of the previous spec `last`, or with a new lease. A change of the
-    /// home host increments the epoch, because the voters never grant a lease for the same epoch to two hosts.
+    /// Returns this action with the lease for automatic failover (`takeover`) carried over from the previous spec `last`, or with
+    /// a new lease if one is needed. If leased volumes move to another host, their epoch (a counter) is incremented, because the
+    /// voting hosts never grant a lease for the same epoch to two hosts.
     ///
     /// - Parameter now: in milliseconds since 1970.
     package func inheritingTakeoverLease(from last: WorkloadSpec?, at now: UInt64) -> Self {

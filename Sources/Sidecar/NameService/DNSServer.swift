@@ -70,8 +70,8 @@ final class DNSServer {
         _ configuration: WorkloadConfiguration, sockets: NamespaceSocketThreads
     ) throws(SystemError) {
         let isImage = !configuration.image.name.isEmpty
-        // If a host program's `serves` has the wildcard `any`, assume that the program uses port 53. The program may be a name
-        // server whose config doesn't list its port.
+        // A program that runs without an image and has `any` in its `serves` setting is assumed to use port 53, because it may be
+        // a name server whose config doesn't list its port.
         let isTaken =
             configuration.serves.contains {
                 configuration.programListeningPort(forDialled: $0).port == WorkloadResolvConf.port

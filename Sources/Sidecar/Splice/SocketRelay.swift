@@ -34,7 +34,8 @@ final class SocketRelay {
         /// The data that hasn't been written to this socket yet.
         fileprivate(set) var unsent = PortProxyBuffer()
         fileprivate var hasInput = false
-        /// Whether an EOF or urgent byte is pending, in which case a short read doesn't mean that the socket is drained.
+        /// Whether to keep reading after a short read. While an EOF or a TCP urgent byte is pending, a short read doesn't mean
+        /// that the socket is drained.
         fileprivate var readsUntilEmpty = false
         fileprivate var isWatched = false
         fileprivate var watchesRoom = false

@@ -18,7 +18,7 @@ import Overlay
 import Primitives
 
 package struct AnnouncementStore: Sendable {
-    /// A verified chain, and the topics that its leaf may announce on.
+    /// A verified certificate chain, and the discovery topics on which the owner of the leaf certificate may announce itself.
     package struct VerifiedCertificateChain: Sendable {
         package let verified: VerifiedIdentity
         package let topics: [TopicID]
@@ -44,7 +44,8 @@ package struct AnnouncementStore: Sendable {
         }
     }
 
-    /// The per-instance state that outlives its announcements: the highest incarnation seen, and any tombstone.
+    /// The facts about an instance that outlive its announcements: the highest number of its sidecar process (incarnation) seen
+    /// so far, and its signed exit notice, if any.
     package struct InstanceIncarnationRecord: Hashable, Sendable {
         package var incarnation: UInt64
         /// The time by which all of the instance's announcements will have expired on every host.
@@ -134,7 +135,7 @@ package struct AnnouncementStore: Sendable {
         entries[topic].map { Array($0.values) } ?? []
     }
 
-    /// The hosts' announcements, which `announcementCount` includes.
+    /// The announcements with which hosts advertise themselves. `announcementCount` counts these too.
     package var hostAnnouncements: [Entry] { announcements(on: hostsTopic) }
 
     package var allEntries: [Entry] { entries.values.flatMap(\.values) }
@@ -151,7 +152,7 @@ package struct AnnouncementStore: Sendable {
         (memories[instance]?.topics ?? []).compactMap { entry(instance, on: $0) }
     }
 
-    /// The key IDs of the issuers under which an instance is announced.
+    /// Returns the key IDs of the certificate authorities that signed the certificates behind an instance's announcements.
     package func issuerKeyIDs(announcing instance: InstanceID) -> [[UInt8]] {
         entries(of: instance).compactMap { chains[$0.announcement.certificateHash]?.leaf.issuerKeyID }
     }
@@ -172,12 +173,13 @@ package enum AnnouncementStoreError: Error, Equatable, Sendable, CustomStringCon
     case certificate(CertificateError)
     case untrusted(TrustError)
     case announcement(AnnouncementError)
-    /// The announcement is from an older sidecar process: the instance has already reached this higher incarnation.
+    /// The announcement is from a sidecar process that has been replaced. `incarnation` is the number of the instance's newer
+    /// sidecar process.
     case replaced(incarnation: UInt64)
-    /// The instance's own tombstone says that this incarnation has exited.
+    /// The instance has signed an exit notice (tombstone) for the sidecar process with this number.
     case buried(incarnation: UInt64)
     case full(String, limit: Int)
-    /// A guest has announced itself as a host.
+    /// A guest (a container that joined the domain without being a host) has announced itself as a host.
     case guestAsHost
 
     package var description: String {
@@ -194,7 +196,8 @@ package enum AnnouncementStoreError: Error, Equatable, Sendable, CustomStringCon
 }
 
 extension AnnouncementStoreError {
-    /// Whether the refusal indicates a forgery: no honest node would have relayed the announcement, whichever trust bundle it has.
+    /// Whether this error indicates a forged announcement. An honest node wouldn't have relayed such an announcement, whichever
+    /// root certificates it trusts.
     package var isForgery: Bool {
         switch self {
         case .announcement(let error):
@@ -250,7 +253,7 @@ extension AnnouncementStore {
         return ready
     }
 
-    /// Drops cached chains that have expired or that no announcement refers to.
+    /// Drops the cached certificate chains that have expired, or that no stored announcement refers to.
     private mutating func forgetUnusedChains(at now: Now) {
         var used: Set<[UInt8]> = []
         for topic in entries.values {
@@ -269,8 +272,8 @@ extension AnnouncementStore.VerifiedCertificateChain {
 // MARK: - Announcements
 
 extension AnnouncementStore {
-    /// Verifies an announcement without storing it. Returns nil if its certificate is unknown. This lets all announcements of a
-    /// local registration be checked before any of them is stored.
+    /// Verifies an announcement without storing it. Returns nil if its certificate is unknown. When a local instance registers,
+    /// the node can thus check all of the instance's announcements before storing any.
     package func verifyAnnouncement(
         _ bytes: [UInt8], at now: Now
     ) throws(AnnouncementStoreError) -> (Announcement, VerifiedCertificateChain)? {
@@ -348,7 +351,8 @@ extension AnnouncementStore {
         return .waits(certificateHash: announcement.certificateHash)
     }
 
-    /// Records that the instance has reached this incarnation, and retains that fact at least until `until`.
+    /// Records `incarnation`, the number of the instance's sidecar process, unless a higher one is known. The store retains the
+    /// number at least until `until`.
     private mutating func recordHighestIncarnation(
         of instance: InstanceID, incarnation: UInt64, retainUntil until: MonotonicTime, at now: MonotonicTime
     ) throws(AnnouncementStoreError) {
@@ -365,9 +369,9 @@ extension AnnouncementStore {
         memories[instance] = memory
     }
 
-    /// Frees space by dropping expired instance records. If that isn't enough, also drops the records of the oldest instances
-    /// that are no longer announced, up to a quarter of the capacity. At worst, a peer that missed the exit of a dropped instance
-    /// keeps dialling that instance until its announcement expires.
+    /// Frees space by forgetting instances whose records have expired. If that isn't enough, also forgets the oldest instances
+    /// that are no longer announced, up to a quarter of the capacity. At worst, a peer that missed a forgotten instance's exit
+    /// keeps dialling the instance until its announcement expires.
     private mutating func evictOldestInstances(at now: MonotonicTime) {
         memories = memories.filter { !$0.value.isExpired(at: now) }
         let quarter = max(1, capacity.instances / 4)
@@ -398,8 +402,8 @@ extension AnnouncementStore {
         {
             return nil
         }
-        // Retain the tombstone for a full announcement lifetime, because another node may hold a cancelled announcement for that
-        // long after receiving it.
+        // Retain the exit notice (tombstone) for as long as an announcement lives. Another node may hold one of the cancelled
+        // announcements for that long after receiving it.
         try recordHighestIncarnation(
             of: tombstone.instance, incarnation: tombstone.incarnation,
             retainUntil: now + Limits.announcementLife,
@@ -419,7 +423,8 @@ extension AnnouncementStore {
         return burial
     }
 
-    /// Restores the instance records that an earlier node process saved to disk. Tombstones that can no longer be verified are skipped.
+    /// Restores the facts about instances that an earlier node process saved to disk. Skips the signed exit notices (tombstones)
+    /// that can no longer be verified.
     package mutating func restore(_ saved: [ExitedInstanceRecord], at now: Now) {
         for item in saved where item.until > now.wall {
             let left = min(now.wall.duration(until: item.until), Limits.announcementLife)
@@ -428,7 +433,8 @@ extension AnnouncementStore {
                     of: item.instance, incarnation: item.incarnation, retainUntil: now.monotonic + left,
                     at: now.monotonic)) != nil
             else { return }
-            // Skip the tombstone if the instance's certificate allows no topic to announce on. Earlier nodes saved such tombstones too.
+            // Skip the exit notice (tombstone) if the instance's certificate doesn't allow any announcements. Earlier nodes saved
+            // exit notices for such instances too.
             guard let end = item.tombstone, (try? Certificate(canonical: end.leaf))?.topics.isEmpty == false,
                 let chain = try? addCertificateChain(leaf: end.leaf, issuer: end.issuer, at: now)
             else { continue }
@@ -442,7 +448,7 @@ extension AnnouncementStore {
         if let nextExpiry, nextExpiry <= now { removeEntries { $0.expires <= now } }
     }
 
-    /// Removes expired certificates, and the records of instances whose announcements no host can still hold. This scans
+    /// Removes expired certificates, and forgets each instance whose announcements have expired on all hosts. This scans
     /// everything, so it should be called only occasionally.
     package mutating func removeExpiredInstancesAndChains(at now: Now) {
         memories = memories.filter { !$0.value.isExpired(at: now.monotonic) }

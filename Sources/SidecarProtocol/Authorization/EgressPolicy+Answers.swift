@@ -50,8 +50,8 @@ extension EgressPolicy {
     /// address.
     package func scopesAllowingReverseDNS(of address: IPAddress, at now: MonotonicTime) -> Set<AddressScope> {
         let all: Set<AddressScope> = [.host, .link, .elsewhere]
-        // Allow the lookup in all scopes. The egress entry `public` already lets queries for any name reach the DNS servers, and
-        // the entry `lan` already allows private networks.
+        // Allow the lookup wherever the address is. With `public` in `egress`, the workload can already query the DNS servers for
+        // any name. An internal address also needs `lan` in `egress`, which already allows private networks.
         if isPublic, !address.isInternal || grants.keys.contains(where: { $0.addresses == .lan }) {
             return all
         }

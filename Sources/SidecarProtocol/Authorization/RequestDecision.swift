@@ -10,9 +10,10 @@ package struct HTTPRequestPermissions: Hashable, Sendable {
     package let caller: String
     /// The request rules for this caller, or nil if any request is allowed.
     package let rules: [RequestRule]?
-    /// The rules for `outside/clients`, if another workload forwards such a client. A request has to pass both lists.
+    /// The request rules for clients outside the mesh (`outside/clients`). Set if the caller is a workload that forwards such a
+    /// client. A request then has to pass both these rules and `rules`.
     package let outsideRules: [RequestRule]?
-    /// The rules of each policy in force that restricts this caller.
+    /// The limits that the domain's current policies put on this caller's HTTP requests.
     package let restrictions: [RequestRestriction]
 
     package init(
@@ -39,7 +40,7 @@ package struct HTTPRequestPermissions: Hashable, Sendable {
             restrictions: restrictions)
     }
 
-    /// Whether `accepts` restricts this caller.
+    /// Whether the config's `accepts` setting limits which HTTP requests this caller may send.
     package var hasRules: Bool { rules != nil || outsideRules != nil }
 
     package func authorizeRequest(method: String, target: [UInt8]) -> RequestDecision {
@@ -78,7 +79,7 @@ package struct RequestRestriction: Hashable, Sendable {
         }
     }
 
-    /// Whether the restriction is enforced. False if the policy is in audit mode.
+    /// Whether requests that break these rules are refused. False if the policy is in audit mode, which lets such requests pass.
     package let isEnforced: Bool
     package var denied: [Rule]
     /// The allow rule that every request must match. If nil, a request is allowed unless a rule in `denied` matches it.
@@ -118,13 +119,14 @@ extension Authorizer {
         if let policy, let standing {
             let way = ConnectionEntryPoint(
                 from: peer.workload, to: configuration.workload, isMarkedOutside: isMarkedOutside)
-            // For a workload's own published port, policy rules refer to the program's port instead of the published one.
+            // If the client came through a port that this workload publishes on the host, policy rules refer to the port on which
+            // the program listens, instead of the published port.
             let named: ServicePort =
                 way == .ownPort ? configuration.programListeningPort(forDialled: port) : port
             let question: PolicyQuery = extendingQueryToAliasPorts(
                 .forInMeshFlow(from: peer, to: standing.subject, port: named))
-            // Also apply the request rules for outside clients, so that a rule about the forwarding workload can't override those
-            // request rules.
+            // If another workload forwards a client from outside the mesh, also apply the policy's request rules for outside
+            // clients. Otherwise a rule about the forwarding workload could override them.
             let entered: [PolicySubject] =
                 !way.isOutside || way == .ownPort
                 ? [] : [standing.subject] + (way == .forwarder ? [peer] : [])
@@ -146,7 +148,8 @@ extension Authorizer {
             restrictions: restrictions)
     }
 
-    /// Extends the policy query to the other ports that map to the same program port, because a denial must apply to those too.
+    /// Several ports may lead to the same listening port of the program. Adds those other ports to the policy query, because a
+    /// rule that denies one of the ports must deny them all.
     private func extendingQueryToAliasPorts(_ question: PolicyQuery) -> PolicyQuery {
         var result: PolicyQuery = question
         let target: ServicePort = configuration.programListeningPort(forDialled: question.port)
@@ -165,11 +168,12 @@ extension Authorizer {
 }
 
 package enum RequestDecision: Hashable, Sendable {
-    /// The request is allowed. `objection` is the refusal that a policy in audit mode would have caused.
+    /// The request is allowed. If a policy in audit mode (which isn't enforced) would have refused the request, `objection` is
+    /// the reason.
     case allowed(rule: String, objection: RequestRefusalReason? = nil)
     case refused(RequestRefusalReason)
 
-    /// The text that stands in for the rule's name when a request is allowed because the caller has no request rules.
+    /// The rule name that is reported for a request that is allowed because its caller has no request rules.
     package static let anyRule: String = "any"
     /// The rule label of a request that no rule allowed.
     package static let noRule: String = "none"
@@ -177,11 +181,12 @@ package enum RequestDecision: Hashable, Sendable {
 
 package enum RequestRefusalReason: Hashable, Sendable {
     case noRule
-    /// Another workload forwarded the request for an outside client, and no request rule for `outside/clients` allows it.
+    /// Another workload forwarded the request for a client outside the mesh, and none of the rules for such clients
+    /// (`outside/clients`) allows the request.
     case noOutsideRule
     case ambiguousPath
     case policy(String)
-    /// The mesh itself answered the request with an error, for this reason, regardless of the rules.
+    /// The mesh itself answered the request with an error, regardless of the access rules. The value is the reason for the error.
     case failure(String)
 
     private static let failurePrefix: String = "http: "

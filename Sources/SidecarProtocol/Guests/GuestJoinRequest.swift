@@ -1,18 +1,20 @@
-// The request and response with which a guest (a container) joins the domain through any host. The secret of their session is
-// derived from the guest token's public key (its verifier).
+// The request and response with which a container joins the domain as a guest, without becoming a host. The container may ask any
+// host. Both sides derive the secret of their session from the public key of the guest token, which is the container's credential
+// for joining.
 
 import Identity
 import Primitives
 
-/// A guest's request for an issuer certificate, signed with the guest token's key. Encoded as `[1, trust request, time]`.
+/// The request of a container that joins the domain without becoming a host (a guest). The container asks for a certificate for
+/// its certificate authority, and signs with the key of its guest token. Encoded as `[1, trust request, time]`.
 package struct GuestJoinRequest: Hashable, Sendable {
     package let trustRequest: IssuerCertificateRequest
     package let time: WallTime
     private let signed: SignedBytes
 
-    /// Returns an encoded request, signed with the guest token's key.
+    /// Returns an encoded request, signed with the key of the token that lets the container join the domain.
     ///
-    /// - Parameter trustRequest: the output of `IssuerCertificateRequest.signed`.
+    /// - Parameter trustRequest: the signed certificate request, as `IssuerCertificateRequest.signed` returns it.
     package static func encoded(_ trustRequest: [UInt8], at time: WallTime, signedBy key: SigningKeyPair)
         -> [UInt8]
     {
@@ -38,12 +40,13 @@ package struct GuestJoinRequest: Hashable, Sendable {
 
 /// A host's response to a `GuestJoinRequest`, encoded as `[1, answer, [statement…], is final]`.
 package struct GuestJoinResponse: Hashable, Sendable {
-    /// Whether the guest is admitted or refused. An admission contains the trust bundle as it was when the guest token was created.
+    /// Whether the joining container is admitted or refused. An admission contains the domain's root certificates as they were
+    /// when the container's token was created.
     package let answer: JoinAnswer
-    /// The signed statements about changes of managers since the guest token was created. The guest uses them to verify the root
-    /// certificate of a newer manager.
+    /// Signed statements of how the domain's manager hosts have changed since the joining container's token was created. The
+    /// container uses the statements to verify the root certificate of a newer manager.
     package let statements: [ManagerChangeStatement]
-    /// Whether the guest should stop instead of asking other hosts. Those hosts may not know yet that the token was cancelled.
+    /// Whether the joining container should give up instead of asking other hosts, which may not know yet that its token was cancelled.
     package let isFinal: Bool
 
     package init(_ answer: JoinAnswer, statements: [ManagerChangeStatement] = [], isFinal: Bool = false) {
@@ -74,9 +77,9 @@ package struct GuestJoinResponse: Hashable, Sendable {
 }
 
 extension TrustBundle {
-    /// Returns this trust bundle updated with later statements about manager changes, or unchanged if they can't be applied. Any
-    /// standby's promotion to manager (takeover) is accepted, because a joining guest can't tell whether the managers were
-    /// unreachable.
+    /// Returns this trust bundle updated with later changes of the manager hosts, or unchanged if `statements` can't be applied.
+    /// Accepts every statement by which a standby host took over as manager, because a joining container can't tell whether the
+    /// old managers were unreachable.
     package func applyingManagerChangesAsGuest(_ statements: [ManagerChangeStatement]) -> TrustBundle {
         let next: TrustBundle? = try? applyingManagerStatements(statements) { takeover, roster in
             roster.standbys.contains { $0.subject == takeover.subject }
@@ -84,8 +87,9 @@ extension TrustBundle {
         return next ?? self
     }
 
-    /// Returns whether the certificate was signed by an active root whose manager isn't revoked. The policy revokes a manager
-    /// shortly before that manager's root is retired. The interval gives guests time to get certificates from other managers.
+    /// Returns whether the certificate was signed by an active root key, and the manager host that holds this key isn't revoked.
+    /// A manager is revoked shortly before its root key is retired, so that joined containers (guests) have time to get
+    /// certificates from other managers.
     package func isSignedByCurrentManager(_ certificate: Certificate, revoked: Set<[UInt8]>) -> Bool {
         isSignedByActiveRoot(certificate)
             && !roster.managers.contains {

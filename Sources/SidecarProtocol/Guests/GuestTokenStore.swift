@@ -1,4 +1,5 @@
-// The guest tokens that a host knows. On disk: `[1, domain ID, [shared token…]]`.
+// This host's list of guest tokens, with which containers join the domain without becoming hosts. On disk: `[1, domain ID,
+// [shared token…]]`.
 
 import Identity
 import Primitives
@@ -20,7 +21,8 @@ package struct GuestTokenStore: Equatable, Sendable {
 
     package func record(_ id: [UInt8]) -> SharedGuestToken? { records.first { $0.recordID == id } }
 
-    /// Adds a token. Returns false if it is already known, isn't signed by a manager, or doesn't fit in the store.
+    /// Adds a token with which containers may join the domain. Returns false if the token is already known, isn't signed by a
+    /// manager host, or doesn't fit in the store.
     package mutating func insert(
         _ token: SharedGuestToken, _ bundle: TrustBundle, isRevoked: ([UInt8]) -> Bool, at now: WallTime
     ) -> Bool {
@@ -53,7 +55,8 @@ package struct GuestTokenStore: Equatable, Sendable {
 }
 
 extension Limits {
-    /// The maximum total number of guest tokens across all managers.
+    /// The maximum number of tokens with which containers join the domain (guest tokens). The tokens of all manager hosts count
+    /// together.
     package static let sharedGuestTokensMaximum: Int = 2_048
     package static let guestTokenStoreBytesMaximum: Int = 34 << 20
     /// How long a host remembers an expired token.

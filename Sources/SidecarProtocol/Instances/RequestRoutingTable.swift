@@ -32,8 +32,8 @@ package struct RequestRoutingTable: Hashable, Sendable {
 
     package var instances: [Instance]
     package var split: TrafficSplit?
-    /// The starting point of this caller's `TrafficSplitPointGenerator`, which distributes requests over the callee's versions by their
-    /// weights.
+    /// The initial value for this caller's `TrafficSplitPointGenerator`. The generator splits the requests among the versions of
+    /// the called workload, according to each version's weight.
     package let point: UInt64
 
     package init(instances: [Instance] = [], split: TrafficSplit? = nil, point: UInt64 = 0) {

@@ -21,9 +21,11 @@ package struct HostRegistry: Sendable {
         /// The patterns of the workloads that the host may run.
         package var names: [IdentityPattern]
         package var joined: WallTime
-        /// Whether the host may have an operator key and a policy key, because its invitation allowed it to run all workloads.
+        /// Whether the host may have the keys that sign deployments and policies. The host gets this right if its invitation
+        /// allowed it to run all workloads.
         package var mayOperate = false
-        /// Whether the host may become a manager. If so, the root key that the host offers is admitted.
+        /// Whether the host may become a manager, which can invite and remove hosts. If so, the root key that the host offers is
+        /// accepted as one of the domain's roots.
         package var mayManage = false
 
         package init(name: String, key: SigningPublicKey, names: [IdentityPattern], joined: WallTime) {
@@ -46,16 +48,16 @@ package struct HostRegistry: Sendable {
     }
 
     package private(set) var hosts: [RegisteredHost]
-    /// The invitations, keyed by the hash of each one's proof.
+    /// The invitations. Each key is the hash of `InvitationSecret.proof`, a value derived from the invitation's join token.
     var invitations: [[UInt8]: Invitation] = [:]
 
     package init(hosts: [RegisteredHost] = []) { self.hosts = hosts }
 
-    /// Creates an invitation.
+    /// Creates an invitation for hosts to join the domain.
     ///
     /// - Parameters:
-    ///   - proof: the hash of `InvitationSecret.proof`.
-    ///   - places: the number of hosts that may join with it.
+    ///   - proof: the hash of `InvitationSecret.proof`, a value derived from the join token.
+    ///   - places: the number of hosts that may join with the invitation.
     package mutating func addInvitation(
         _ proof: [UInt8], allowedWorkloads names: [IdentityPattern], hostLimit places: Int = 1,
         for duration: MonotonicTime.Duration,
@@ -149,7 +151,8 @@ package struct HostRegistry: Sendable {
         }
     }
 
-    /// Returns the host that requests a certificate for operating the domain. Throws unless it is registered and entitled to one.
+    /// Returns the host that sent `request`. Throws unless the host is registered and may operate the domain, and the request is
+    /// for a key that signs deployments or policies.
     package func authorizedOperatorHost(for request: PolicyOrOperatorKeyRequest) throws(JoinRefusal)
         -> RegisteredHost
     {
@@ -194,8 +197,8 @@ package struct HostRegistry: Sendable {
 }
 
 extension HostRegistry.RegisteredHost {
-    /// Creates the registry entry of a host that asks to renew its issuer certificate. Although that certificate has expired, it
-    /// still proves which host name and rights belong to the host's key.
+    /// Creates the registry entry of a host that asks to renew the certificate of its certificate authority (issuer). Even after
+    /// it has expired, the old certificate proves which host name and rights belong to the host's key.
     package init(
         renewing bytes: [UInt8], _ request: IssuerCertificateRequest, _ bundle: TrustBundle, isRevoked: Bool
     )
@@ -219,7 +222,8 @@ extension HostRegistry.RegisteredHost {
             notBefore: now - Limits.certificateBackdating, notAfter: now + life,
             serial: serial)
         contents.names = names
-        // Also allow mesh's own workloads, because every host takes part in scheduling, whichever workloads it may run.
+        // Also allow the host to run mesh's built-in workloads. Every host takes part in scheduling, whichever other workloads it
+        // may run.
         if names.count < Limits.certificateListMaximum, !names.contains(.meshOwn) {
             contents.names.append(.meshOwn)
         }

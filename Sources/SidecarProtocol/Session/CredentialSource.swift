@@ -1,10 +1,10 @@
 import Identity
 import Primitives
 
-/// The credentials that a sidecar presents to peers that dial it: the current one, and each replaced one until its leaf expires,
-/// because announcements with an old key may still be circulating.
+/// The credentials that a sidecar presents to peers that connect to it. A replaced credential stays usable until its certificate
+/// expires, because peers may still receive announcements with the old key.
 ///
-/// The object belongs to one event loop, and is shared by all accepted links.
+/// The object belongs to one event loop, and is shared by all accepted connections.
 package final class CredentialSource {
     package private(set) var current: Credential
     /// The replaced credentials that are still usable, newest first.
@@ -18,11 +18,13 @@ package final class CredentialSource {
     /// answered the same message, which indicates a replay.
     func markAnsweredUnlessReplayed(_ flight: InitialHandshakePacket) -> Bool { answered.insert(flight) }
 
-    /// The keys with which a `FirstHandshakeMessageFilter` checks first handshake messages before they reach a session.
+    /// The keys that verify the authentication tag of a peer's first handshake message. `FirstHandshakeMessageFilter` checks the
+    /// tag before the message reaches a session.
     package var firstFlightKeys: HandshakeTagKeySet {
         var keys = HandshakeTagKeySet(
             domain: current.bundle.id, staticKeys: ([current] + replaced).map(\.staticKey.publicKey))
-        // Add the tag key used by peers that were asked to dial this sidecar back.
+        // This sidecar may ask a peer to connect back to it. Add the key with which such a peer authenticates its first handshake
+        // message.
         keys.addTagKeys(
             [InitialHandshakePacket.authenticationTagKey(discoveryKey: current.discoveryKey.bytes)],
             for: .called,

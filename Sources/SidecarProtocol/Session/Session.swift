@@ -40,7 +40,7 @@ package final class Session {
     var phase: Phase
     let isInitiator: Bool
     let versions: ClosedRange<UInt8>
-    /// The ciphers that records may use beside ChaChaPoly.
+    /// The ciphers other than ChaCha20-Poly1305 that this session may use to encrypt its data.
     let ciphers: OptionalRecordCiphers
     let hybrid: HybridKeyAgreement
     /// Generates a fresh ephemeral key pair for each handshake.
@@ -122,7 +122,8 @@ package final class Session {
         return false
     }
 
-    /// Whether the peer's first handshake message has arrived with a valid tag, and its last one is still awaited.
+    /// Whether the peer's first handshake message has arrived with a valid authentication tag, and the session is waiting for the
+    /// handshake's third and last message.
     package var hasFirstFlight: Bool {
         if case .awaitingMessage3 = phase { return true }
         return false

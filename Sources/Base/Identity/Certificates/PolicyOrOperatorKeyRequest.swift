@@ -1,8 +1,9 @@
-// Certification of the keys with which a host administers its domain: its policy key and its operator key.
+// Certification of the two keys with which a host administers its domain. The policy key signs policies, and the operator key
+// signs deployments.
 //
-// If the root key is offline, its holder signs requests manually, as for a host's issuer (see TrustExchange), but returns only
-// the certificate. If the root key is stored on a host, requests from the hosts that it admitted are signed automatically (see
-// HostRegister).
+// If the root key is offline, the person who has it signs each request manually, as for a host's certificate authority (see
+// TrustExchange), but returns only the certificate. If a host stores the root key, that host automatically signs the requests of
+// the hosts that it admitted (see HostRegister).
 
 import Primitives
 
@@ -11,13 +12,13 @@ package struct PolicyOrOperatorKeyRequest: Hashable, Sendable {
     /// The requester's trust domain. A root signs only for its own domain.
     package let domain: TrustDomainID
     package let key: SigningPublicKey
-    /// The public issuer key of the host that stores `key`, or nil in requests of earlier releases. The encoded request carries
-    /// that issuer's signature of `key`.
+    /// Identifies the host that stores `key`, by the public key of the host's certificate authority (issuer). The encoded request
+    /// carries the issuer's signature of `key`. Nil in requests of earlier releases.
     package let host: SigningPublicKey?
     /// The kind of certificate requested; nil lets the signer decide.
     package let kind: CertificateContents.Kind?
-    /// The previous certificate of `key`, which lets any manager renew the certificate. If `key` is a root key that the request
-    /// offers, this is that root's self-signed certificate.
+    /// The previous certificate of `key`, which lets any manager host renew the certificate. If the request offers `key` as a new
+    /// root key for the domain, this is the self-signed certificate of `key` instead.
     package let former: Certificate?
 
     package init(
@@ -34,7 +35,7 @@ package struct PolicyOrOperatorKeyRequest: Hashable, Sendable {
     private enum FieldKey {
         static let domain: UInt64 = 2
         static let key: UInt64 = 3
-        /// This and the following fields are non-critical, so earlier releases skip them.
+        /// Earlier releases skip this field and the following ones, instead of rejecting the request.
         static let host: UInt64 = 64
         static let word: UInt64 = 66
         static let kind: UInt64 = 68
@@ -44,8 +45,8 @@ package struct PolicyOrOperatorKeyRequest: Hashable, Sendable {
     /// Returns the signed, encoded request.
     ///
     /// - Parameters:
-    ///   - key: the key pair to be certified, which signs the request. The public key must be `self.key`.
-    ///   - issuer: the host's issuer key pair, which signs `self.key`. The public key must be `host`.
+    ///   - key: the key pair to be certified, which signs the request. The public half must equal `self.key`.
+    ///   - issuer: the key pair of the host's certificate authority, which signs `self.key`. The public half must equal `host`.
     package func signed(by key: SigningKeyPair, hostIssuer issuer: SigningKeyPair? = nil) -> [UInt8] {
         var written = VersionedCBORFields()
         written.known[FieldKey.domain] = .bytes(domain.bytes)
@@ -94,9 +95,9 @@ package struct PolicyOrOperatorKeyRequest: Hashable, Sendable {
 }
 
 extension CertificateContents {
-    /// Creates the certificate contents for a policy key, or for an operator key that may deploy the workloads in `names`.
+    /// Creates the certificate contents for a key that signs policies, or for a key that may deploy the workloads in `names`.
     ///
-    /// - Parameter host: the issuer key id of the host that stores the key; nil if unknown.
+    /// - Parameter host: the host that stores the key, given as the key id of the host's certificate authority; nil if unknown.
     package init(
         operating kind: Kind, in trustDomain: String, key: SigningPublicKey, names: [IdentityPattern] = [],
         on host: [UInt8]?, at now: WallTime, for life: MonotonicTime.Duration, serial: UInt64

@@ -7,8 +7,8 @@ package enum ReplicaGroupID {
             Array("mesh/1 state \(workload.description)".utf8), key: domain.bytes, count: 16)
     }
 
-    /// Returns the group ID that replicas of a workload's strongly consistent state write in their files. The ID differs from
-    /// that of an eventually consistent state, so that the two kinds of replica don't mix up their files.
+    /// Returns the ID with which strongly consistent replicas of a workload's state mark their files. Eventually consistent
+    /// replicas use a different ID, so that neither kind mistakes the other's files for its own.
     package static func forStrongState(of workload: WorkloadName, in domain: TrustDomainID) -> [UInt8] {
         BLAKE2b.hash(
             Array("mesh/1 strong state \(workload.description)".utf8), key: domain.bytes, count: 16)

@@ -80,7 +80,8 @@ extension Volume {
     /// The lifetime of a shared scratch directory that is stored on disk, such as `memory/disk.cache:/cache`. Earlier releases
     /// store such directories in memory.
     package enum ScratchLifetime: String, CaseIterable, Sendable {
-        /// The directory survives restarts of an instance's program, until the program's image, command or environment changes.
+        /// The directory keeps its contents when the instance's program restarts, unless the program's image, command or
+        /// environment has changed.
         case ofInstance = "disk."
         /// The directory is empty at each launch.
         case ofLaunch = "disk-once."

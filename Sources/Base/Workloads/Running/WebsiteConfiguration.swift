@@ -19,8 +19,8 @@ package struct WebsiteConfiguration: Hashable, Sendable {
 
     /// The site's host names, in lower case. `*.example.com` matches one label, and `*` matches every name over plain HTTP.
     package var names: [String] = []
-    /// The names written with `http://`, in a site that also has HTTPS names. `splitByScheme` moves them to a separate site
-    /// before a deployment order is created.
+    /// The host names written with `http://`, in a site that also has HTTPS names. Before the site is deployed, `splitByScheme`
+    /// moves the `http://` names to a separate site.
     package var plainNames: Set<String> = []
     /// The path prefix, without a trailing slash; empty for the whole site.
     package var path = ""

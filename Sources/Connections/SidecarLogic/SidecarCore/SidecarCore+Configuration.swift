@@ -27,8 +27,8 @@ extension SidecarCore {
         requestPortScan()
     }
 
-    /// Whether the workload is a server whose certificate doesn't grant its service's discovery topic. This happens if the
-    /// workload served no ports when the certificate was issued.
+    /// Whether the workload is a server, but its certificate doesn't allow it to advertise its service for discovery. This
+    /// happens if the workload served no ports when the certificate was issued.
     private var certificateLacksServiceTopic: Bool {
         guard configuration.isServer, configuration.isNamed, let credential else { return false }
         return !credential.certificate.topics.contains(TopicName.serviceTopic(for: configuration.workload))
@@ -65,7 +65,8 @@ extension SidecarCore {
         }
     }
 
-    /// Closes a session that this sidecar no longer needs, unless the peer calls through it or it carries channels.
+    /// Closes a session that this sidecar no longer needs. The session stays open if the peer uses it to call this workload, or
+    /// if it carries pub/sub messages.
     private mutating func closeLinkIfUnused(_ id: LinkID) {
         guard let link = links[id] else { return }
         let hasChannels = link.flows.values.contains { flows[$0]?.port == .channels }

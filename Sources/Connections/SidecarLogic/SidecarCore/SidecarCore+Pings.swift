@@ -26,7 +26,8 @@ extension SidecarCore {
         }
     }
 
-    /// Discovers the pinged workload and probes the sessions to it, so that later echo requests reflect that workload's state.
+    /// Looks for instances of the pinged workload, and checks that the connected ones still respond. Later echo requests then
+    /// show whether that workload is up.
     mutating func probeCalleeForPing(to address: IPAddress) {
         guard !isStopping, let number = addresses?.ipv4Address(for: address),
             let name = addresses?.workload(at: number),

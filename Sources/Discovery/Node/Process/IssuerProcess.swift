@@ -17,7 +17,7 @@ struct IssuerProcess {
     private let logPipe: Int32
     private(set) var token: ProcessExitWatcher.Token?
     private var processID: pid_t = 0
-    /// The token of the watch that waits for a client on the listening socket while no issuer is running.
+    /// While no issuer process is running, the node watches the listening socket for a client. This token identifies that watch.
     private(set) var clientToken: ProcessExitWatcher.Token?
 
     /// Creates the handle without starting the process.

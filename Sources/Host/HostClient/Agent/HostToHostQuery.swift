@@ -11,15 +11,15 @@ package struct HostToHostQuery: Equatable {
         case logs, watch, top
         // Requests that run a program and forward its standard streams.
         case exec, run
-        // A query with a single response, handled by `ClosedPortCheck`.
+        // Asks for the host's firewall findings and port probes. `ClosedPortCheck` sends a single response.
         case ports
-        // A query with a single response, handled by `WritableLayerData`.
+        // Asks about data that containers store outside any volume. `WritableLayerData` sends a single response.
         case ownFiles
-        // A request that carries a `ServiceDataDiscardRequest`.
+        // Asks the host to discard the data of removed services, as a `ServiceDataDiscardRequest` describes.
         case discard
-        // A query with a single response, handled by `OneOffRunRegistry`.
+        // Asks about the host's one-off runs (`mesh run`). `OneOffRunRegistry` sends a single response.
         case runs
-        // A request that carries an `UpgradeStepRequest`.
+        // Asks the host to perform one step of an upgrade, as an `UpgradeStepRequest` describes.
         case upgrade
     }
 

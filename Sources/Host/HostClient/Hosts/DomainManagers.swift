@@ -1,4 +1,5 @@
-// This host's view of the domain's manager hosts. Also produces advice for the user when no manager is reachable.
+// This host's view of the domain's managers, the hosts that may invite other hosts. Also produces advice for the user when no
+// manager is reachable.
 
 import Glibc
 import HostSupport
@@ -11,7 +12,8 @@ import Workloads
 package struct DomainManagers {
     package let files: StoredTrustState
     package let hosts: [KnownHost]
-    /// The reason why this host can't run workloads, if any. See `HostMembership.exclusionOrExpiryFinding`.
+    /// Set if this host is excluded from the domain or its certificate is invalid, so that it can't run workloads. See
+    /// `HostMembership.exclusionOrExpiryFinding`.
     let problem: CheckFinding?
     let revoked: Set<[UInt8]>
 
@@ -37,7 +39,7 @@ package struct DomainManagers {
 
     package var isStandby: Bool { roster.standbys.contains { $0.hostKeyID == ownKeyID } }
 
-    /// The statement by which this host took over as manager, if it has done so.
+    /// The signed statement with which this host took over the role of the domain's manager, or nil if it hasn't done so.
     package var takeover: ManagerChangeStatement? {
         roster.statements.first { $0.kind == .takeover && $0.hostKeyID == ownKeyID }
     }
@@ -57,9 +59,10 @@ package struct DomainManagers {
         return roles.isEmpty ? "-" : roles.joined(separator: ", ")
     }
 
-    /// Returns the managers that have responded within the last ten minutes, each with the time left until a takeover is allowed.
+    /// Returns the manager hosts that have responded within the last ten minutes. Each comes with how much longer it must stay
+    /// silent before another host may take over its role.
     ///
-    /// - Parameter ending: the key IDs of issuers to treat as revoked.
+    /// - Parameter ending: the hosts to treat as revoked, given as the key IDs of their certificate authorities.
     package func timeLeftUntilManagerTakeover(treatingAsRevoked ending: [[UInt8]] = []) -> [(
         host: KnownHost, left: MonotonicTime.Duration
     )] {
@@ -71,18 +74,18 @@ package struct DomainManagers {
         .managersBlockingTakeover(in: roster)
     }
 
-    /// Advice for a domain without a reachable manager. Nil if this host is a manager or has a `problem`, a manager responds, the
-    /// root key is stored offline, or no lost host is known.
+    /// Tells the user how to take over as manager when no manager host is reachable. Nil if this host is a manager, `problem` is
+    /// set, a manager responds, the root key is stored offline, or no lost host is known.
     package var takeoverAdvice: String? {
-        // Don't advise taking over as manager if this host has a membership problem. The managers may be running and refusing
-        // this host.
+        // Don't advise taking over as manager if this host is excluded from the domain or its certificate is invalid. The manager
+        // hosts may be running, and merely refusing this host.
         guard problem == nil else { return nil }
         guard files.bundle.isLocal, !isManager, !hosts.contains(where: { $0.isHere && isManagerHost($0) })
         else {
             return nil
         }
         guard let lost = roster.managers.first?.host else {
-            // Earlier releases don't record which host has the root key, so the list of managers (the roster) is empty.
+            // The list of manager hosts is empty, because earlier releases don't record which host has the root key.
             let missing = hosts.filter { !$0.isHere }.map(\.name)
             guard let first = missing.first else { return nil }
             return "if the first host is permanently lost, take over here: mesh hosts remove "

@@ -33,15 +33,15 @@ extension DomainHosts {
         }
     }
 
-    /// Changes a host's duty (such as cordoned or drained) or labels.
+    /// Changes a host's labels or its scheduling status, such as cordoned (takes no new workloads) or drained.
     ///
-    /// - Parameter keyID: see `PlacementOrder.hostKeyID`.
+    /// - Parameter keyID: identifies the machine if the host is being removed. See `PlacementOrder.hostKeyID`.
     /// - Returns: the new settings.
     @discardableResult
     package func changeHostSettings(
         _ name: String, keyID: [UInt8]? = nil, _ derive: (inout DesiredHostSettings) throws -> Void
     ) throws -> DesiredHostSettings {
-        // In the local (`.host`) scope, the stored settings omit the host's name, so that they survive a rename of the host.
+        // Settings that apply only locally (`.host`) are stored without the host's name, so that they survive a rename of the host.
         let subjectName: String = scope == .host ? "" : name
         let last: PlacementOrder? = DeploymentOrderDiskReader.readDeploymentOrder(
             forKey: PlacementOrder.storeKey(ofHost: subjectName), scope: scope, in: runner.paths)

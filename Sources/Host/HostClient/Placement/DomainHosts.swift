@@ -20,7 +20,7 @@ package struct DomainHosts {
     /// The key with which this host signs deployment orders for the domain; nil if it has none. Deployments on this host alone
     /// need no key.
     package let key: OperatorKey?
-    /// Whether the current command made this host join the domain's scheduling.
+    /// Whether this host began to take part in scheduling the domain's workloads during the current command.
     private var hasJustBegun = false
 
     /// Creates a view of only this host and the workloads that are deployed on it locally.
@@ -30,10 +30,10 @@ package struct DomainHosts {
         key = nil
     }
 
-    /// Creates a view of the domain. Returns nil if this host doesn't take part in a domain's scheduling.
+    /// Creates a view of the domain's hosts. Returns nil if this host doesn't take part in scheduling workloads across a domain.
     ///
     /// - Parameters:
-    ///   - begins: whether this host should join the domain's scheduling now, if it is eligible.
+    ///   - begins: whether this host should start taking part now, if it is eligible or `hasPendingInvites` is true.
     ///   - hasPendingInvites: whether other hosts were just invited.
     package init?(_ runner: RunnerClient, begins: Bool = false, hasPendingInvites: Bool = false) throws {
         let paths = runner.paths
@@ -57,8 +57,8 @@ package struct DomainHosts {
         return isEligibleForDomainScheduling(permittedNames: files.issuer?.contents.names ?? [])
     }
 
-    /// Returns whether a host that may run the workloads `names` is eligible for the domain's deployments. A host that may run
-    /// only mesh's own workloads isn't eligible.
+    /// Returns whether a host can take part in the domain's deployments, given the patterns `names` of the workloads that it may
+    /// run. The patterns must include mesh's built-in workloads and at least one other entry.
     static func isEligibleForDomainScheduling(permittedNames names: [IdentityPattern]) -> Bool {
         names.contains(.meshOwn) && names.count > 1
     }
@@ -95,7 +95,7 @@ package struct DomainHosts {
         return try? PlacementOrder(canonical: bytes, verifiedBy: bundle)
     }
 
-    /// Returns the workloads that are still running although the host that deployed them has been removed.
+    /// Returns the workloads that are still running, but were deployed from a host that has since been removed from the domain.
     package func workloadsDeployedByRemovedHosts() throws(CommandError) -> Set<WorkloadName> {
         Set(
             try allHosts().filter(\.isAlive).flatMap(\.hostStatus.setbacks).filter { $0.cause == .orphaned }
@@ -108,8 +108,8 @@ package struct DomainHosts {
         var order = PlacementOrder(domain: key?.bundle.id, issuedAt: WallTime.current(), subject: subject)
         let last: PlacementOrder? = DeploymentOrderDiskReader.readDeploymentOrder(
             forKey: order.key, scope: scope, in: runner.paths)
-        // Whatever the hosts' clocks say, the new deployment order's timestamp must be later than that of the previous order, and
-        // than that order's `fallbackTime`.
+        // The new order must be dated later than the previous order, and later than the previous order's automatic rollback
+        // (`fallbackTime`), even if the hosts' clocks disagree.
         if let last { order.issuedAt = max(order.issuedAt, last.fallbackTime + .milliseconds(1)) }
         if scope == .domain {
             order.origin = ImageServerWorkload.localHostName(runner.paths).map {
@@ -164,7 +164,7 @@ package struct DomainHosts {
         ((try? NodeQueryConnection.hosts(runner.paths)) ?? []).filter { !$0.isOwn }
     }
 
-    /// How long a busy host may take to start its replica of the domain's shared state.
+    /// How long to wait for a busy host to start its replica of the state store that all hosts share.
     static let beginningMilliseconds = 30_000
 
     /// Waits up to 3 s for the other hosts' statuses, so that the first workloads don't all go to the hosts that report first.

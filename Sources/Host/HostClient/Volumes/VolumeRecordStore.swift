@@ -59,7 +59,8 @@ package struct VolumeRecordStore {
         if unlink(recordPath(record)) == 0 { DurableFileOperations.syncDirectoryEntry(recordPath(record)) }
     }
 
-    /// Deletes a volume's record, lineage record and frozen marker file. The records of copies are unaffected.
+    /// Deletes the files that describe a volume: its `VolumeRecord`, its version history, and the marker of a frozen generated
+    /// volume. The files that describe copies are unaffected.
     package func removeRecords(_ volume: String) {
         unlink(paths.frozenGeneratedVolumeMarkerFile(of: volume))
         VolumeLineageStore(paths: paths).removeRecord(volume)

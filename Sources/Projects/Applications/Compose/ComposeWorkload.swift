@@ -103,16 +103,17 @@ package struct ComposeWorkload: Sendable {
     /// workload. Empty if the namespace isn't shared.
     package var members: [ComposeWorkload] = []
     package var networks: [ComposeNetworkMembership] = []
-    /// The `x-mesh` keys that the service inherits from the compose file's top level or from a volume. These keys apply only if
-    /// the service has data.
+    /// The mesh settings (`x-mesh` keys) that the service doesn't set itself, but inherits from the compose file's top level or
+    /// from a volume. An inherited setting applies only if the service has data.
     package var inheritedKeys: Set<String> = []
-    /// The StatefulSet that the workload belongs to, as `NAMESPACE/NAME`. Nil if the set's members start in a fixed sequence,
-    /// which already makes them update one at a time.
+    /// The Kubernetes StatefulSet that the workload belongs to, as `NAMESPACE/NAME`, if the set's members start in parallel. Nil
+    /// if they start in a fixed sequence, which already makes them update one at a time.
     package var parallelSet: String?
-    /// The `calls` entries that let the workload's instances connect to each other. The entries apply once each instance has its
-    /// own address.
+    /// The access rules (`calls` entries) that let the workload's instances connect to each other. The rules take effect once
+    /// each instance has its own address.
     package var ownCalls: [WorkloadConfiguration.OutboundAccessRule] = []
-    /// The first labels of the DNS names that resolve to a list of the workload's instances. See `InstanceAddressAndDNSInfo.listNames`.
+    /// The DNS names that resolve to a list of the workload's instances. Each name is given by its part before the first dot. See
+    /// `InstanceAddressAndDNSInfo.listNames`.
     package var listNames: [String] = []
 
     init(_ entry: ComposeValue.Entry, _ name: WorkloadName) {
@@ -195,7 +196,8 @@ extension Set<ServicePort> {
         for _ in 0...count {
             guard let port = find(rest) else { return nil }
             guard contains(ServicePort(port, flowProtocol)) else { return port }
-            // If the range covers all ports, retry without narrowing it, because the kernel then chooses a different port each time.
+            // If any port is allowed, call `find` again with the same range. The kernel chooses the port in that case, and
+            // chooses a different one each time.
             if rest == 1...UInt16.max { continue }
             guard port < rest.upperBound else { return nil }
             rest = port + 1...rest.upperBound

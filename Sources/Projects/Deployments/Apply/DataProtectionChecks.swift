@@ -31,7 +31,8 @@ package enum DataProtectionChecks {
         }
         let members = workloads.map { workload in
             var spec = workload.spec
-            // Services that share volumes form a group. On a standalone host, the volumes that mesh generates for files count too.
+            // Collect the volumes by which services are grouped: services that share a volume belong together. Outside a domain,
+            // this includes the volumes that mesh generates for secret and config files.
             spec.volumes = isInDomain ? workload.dataVolumes : workload.volumes
             spec.placement.home = ""
             return VolumeGroup.Member(spec: spec, isStopped: false, turn: 0)
@@ -89,8 +90,8 @@ package enum DataProtectionChecks {
         ]
     }
 
-    /// Returns the findings for `mesh check`. Calls `ineffectiveSettings` again, because deployment orders from earlier releases don't
-    /// store its warnings.
+    /// Returns the findings for `mesh check`. Recomputes the warnings with `ineffectiveSettings`, because earlier releases don't
+    /// store the warnings with a deployment.
     package static func findingsForMeshCheck(_ paths: MeshPaths) -> [CheckFinding] {
         guard let runner = try? RunnerClient(paths) else { return [] }
         var found: [ConfigurationError: String] = [:]

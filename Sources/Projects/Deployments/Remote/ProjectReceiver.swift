@@ -214,8 +214,9 @@ package final class ProjectReceiver {
             && [path, volume.directory].allSatisfy { FileStatus($0, followsLink: false) == nil }
     }
 
-    /// Returns the read-only bind mounts that deployed workloads use, but that weren't sent this time. Such a mount belongs to
-    /// another profile or compose file, or the sender runs release 0.3.0 and omitted it.
+    /// Returns the read-only bind mounts that deployed workloads use, but whose files the other machine didn't send this time.
+    /// This happens if a mount belongs to another compose profile or file, or if the sender runs release 0.3.0 and omitted the
+    /// mount.
     private func unsentReadOnlyBindMounts(of specs: [WorkloadSpec]) -> [String] {
         specs.flatMap { spec -> [String] in
             (spec.configurationWithoutPeers?.images.flatMap(\.volumes) ?? []).compactMap { volume in

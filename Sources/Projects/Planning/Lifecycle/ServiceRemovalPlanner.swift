@@ -63,8 +63,8 @@ struct ServiceRemovalPlanner {
             draft.plan.mayRepeat = false
         }
 
-        // Delete the volumes that images declare before removing the deployment orders. Once a workload's deployment order is
-        // removed, a host preserves those volumes under another name.
+        // Delete the volumes that the images declare while the workloads are still deployed. Once a workload is removed, its host
+        // preserves those volumes under another name.
         if early.removesImageVolumes {
             let stop: [PlannedOperation] = try draft.extractOperationsAdded { () throws(PlanRefusal) in
                 try lifecycle.plan(.stop, WorkloadSelection(specs.filter { !$0.isOutline }.map(\.workload)))
@@ -137,8 +137,8 @@ struct ServiceRemovalPlanner {
                 "\(subject) may be on \(host.hostStatus.host), which \(reason); nothing was changed", fix: fix
             )
         }
-        // A host's copy contains all volumes of a volume group. Don't delete a copy that also holds the only data of a volume
-        // that isn't being removed.
+        // A copy on another host may contain several volumes, and is deleted as a whole. Refuse if such a copy also holds the
+        // only data of a volume that isn't being removed.
         let hosts: [HostStatus] = facts.domain?.view.hosts.map(\.hostStatus) ?? []
         for host in hosts {
             let others: [String] = host.details.volumeCopies(containingAnyOf: data.removedVolumes).flatMap(

@@ -85,8 +85,8 @@ package struct AlertCondition: Hashable, Sendable {
 /// The part of a host's heartbeat that reports its problems for alerts. Heartbeats aren't stored, so even a host with a full disk
 /// can send them.
 package struct HostAlertReport: Hashable, Sendable {
-    /// The revision of the host's last `SignedAlertSettingsRecord` (a manager's shared alert settings and ledger), or 0 if the host has
-    /// no such record.
+    /// The revision of the alert settings and ledger that this host last shared as a manager (`SignedAlertSettingsRecord`), or 0
+    /// if it has shared none.
     package let revision: UInt64
     package let troubles: [AlertCondition]
 

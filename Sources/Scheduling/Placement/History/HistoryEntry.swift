@@ -21,7 +21,7 @@ package struct HistoryEntry: Hashable, Sendable {
     package let text: String
     /// Machine-readable details, such as `exit_code`.
     package let details: [String: String]
-    /// The part that only managers may read on other hosts: a program's last output, or a health check's response.
+    /// A program's last output, or a health check's response. Among the other hosts, only the domain's managers may read this field.
     package var output: String
 
     package init(

@@ -10,13 +10,13 @@ package struct VolumeRecord: Hashable, Sendable {
         /// The time of the last backup that a previous home host made. The backup schedule ignores this time, so a new home host
         /// makes a backup immediately.
         package var formerTime: UInt64 = 0
-        /// A short hash of the volumes' names, if the last backup covered several services of a project that share no volume.
-        /// Empty otherwise.
+        /// Set if the last backup combined several of a project's services that share no volume: a short hash of the names of the
+        /// volumes in that backup. Empty otherwise.
         package var jointKey: String = ""
         /// When a backup was last restored as a test.
         package var trialTime: UInt64 = 0
-        /// The time at which this host found existing backups from an earlier volume of the same name. The backup schedule counts
-        /// from this time.
+        /// The time at which this host discovered backups that an earlier volume of the same name had left. The next backup is
+        /// scheduled from this time.
         package var foundTime: UInt64 = 0
         /// When the service was last started on a restored backup, and passed its checks.
         package var startTime: UInt64 = 0
@@ -24,7 +24,8 @@ package struct VolumeRecord: Hashable, Sendable {
         package var location = ""
         /// The ID of the backup repository at that location. Empty until it is found, and in records of earlier releases.
         package var repository = ""
-        /// Whether the backup itself succeeded, and the error in `trouble` occurred afterwards. If so, another backup wouldn't help.
+        /// Whether the last backup was made, and the error in `trouble` occurred only afterwards. If so, repeating the backup
+        /// wouldn't help.
         package var isMade = false
         /// The reason why the last backup failed, or empty if it succeeded.
         package var trouble = ""
@@ -42,8 +43,8 @@ package struct VolumeRecord: Hashable, Sendable {
 
     /// The volumes, as `NAMESPACE/NAME`. A copy contains all volumes that share a service, captured at the same moment.
     package var volumes: [String]
-    /// The epoch (a version counter) of the deployment order under which the data was written. Data with a higher epoch is newer,
-    /// regardless of clocks.
+    /// The version counter (epoch) that the service's deployment had when the data was written. Data with a higher epoch is
+    /// newer, regardless of clocks.
     package var epoch: UInt64
     /// The host that a copy came from, or empty if this record describes the volume itself.
     package var source = ""
@@ -55,16 +56,16 @@ package struct VolumeRecord: Hashable, Sendable {
     /// The reason why a volume lacks copies, or empty if it has all of them.
     package var trouble = ""
     package var backups = BackupStatus()
-    /// `sourceClock` and `ownClock` are the two hosts' clock readings when the copy was offered, in milliseconds since 1970. 0 if
-    /// unknown.
+    /// The clocks of the sending host (`sourceClock`) and of the receiving host (`ownClock`) when the copy was offered, in
+    /// milliseconds since 1970. 0 if unknown.
     package var sourceClock: UInt64 = 0
     package var ownClock: UInt64 = 0
     package var takeover: TakeoverRecord?
-    /// For a copy, the lineage (version history) of each volume that has data in it. Empty if the host that sent the copy, or the
-    /// host that stores it, runs an earlier release.
+    /// If this record describes a copy, the version history of each copied volume that has data. Empty if the host that sent the
+    /// copy, or the host that stores it, runs an earlier release.
     package var lineages: [String: VolumeLineage] = [:]
-    /// Whether a copy has the data of several services that share no volume. If so, a database's shipped log must not advance the
-    /// database past the point in time of the other volumes.
+    /// Whether a copy combines the data of several services that share no volume. If so, replaying a database's write-ahead log
+    /// must not advance the database past the time at which the other volumes were copied.
     package var hasSeveralParts: Bool = false
 
     package init(volumes: [String], epoch: UInt64) {
@@ -159,6 +160,7 @@ extension VolumeRecord.BackupStatus {
 }
 
 extension VolumeRecord {
-    /// The hidden subcommand of `mesh` that the runner starts when its host shuts down.
+    /// The hidden `mesh` subcommand that updates the volumes' copies on other hosts a last time. `mesh-runner` starts it when
+    /// this host shuts down.
     package static let lastCopiesSubcommand: String = "volume-last-copies"
 }

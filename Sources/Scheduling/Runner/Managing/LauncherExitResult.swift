@@ -11,11 +11,11 @@ package enum LauncherExitResult: Hashable, Sendable {
     case notStarted(String)
     /// The runner stopped the instance because it was unhealthy.
     case unhealthy(String)
-    /// The kernel killed the program because it exceeded its limit.
+    /// The kernel killed the program for exceeding a resource limit. The value describes the limit.
     case exceeded(String)
     /// The runner stopped a job at its deadline.
     case expired
-    /// A job had started on `host`, which hasn't reported the result.
+    /// The job started on `host`, but that host hasn't reported how the job ended.
     case lost(host: String)
 
     /// Decodes a status from wait(2) by hand, because Swift can't import the C macros. `said` is the program's last line of output.

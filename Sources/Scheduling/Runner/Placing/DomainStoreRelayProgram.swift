@@ -166,7 +166,8 @@ struct DomainStoreRelayProgram {
         return send(commands, toState) && send(runner, toRunner)
     }
 
-    /// Sends `bytes` with a long timeout to tolerate a slow runner, because a restarted relay has to read the whole state again.
+    /// Sends `bytes`, and waits long for a slow receiver such as the runner. Giving up would restart this process, which would
+    /// then have to read the whole shared state again.
     private func send(_ socket: Int32, _ bytes: [UInt8]) -> Bool {
         bytes.isEmpty || Socket.send(bytes, to: socket, waiting: 120_000)
     }

@@ -42,7 +42,7 @@ struct HostEligibilityCheck {
         if let address = PublishedAddressCheck.firstAddressMissingOnThisHost(for: spec) {
             return "the host has no address \(address)"
         }
-        // mesh's own programs are installed next to the runner.
+        // Skip the check for mesh's built-in workloads, because their programs are installed next to `mesh-runner`.
         guard !spec.programs.isEmpty, !IdentityPattern.meshOwn.matches(spec.workload) else { return nil }
         guard access(spec.directory, X_OK) == 0 else { return "directory \(spec.directory) does not exist" }
         let search = spec.inheritedEnvironment.last { $0.hasPrefix("PATH=") }?.dropFirst(5) ?? "/usr/bin:/bin"
@@ -58,8 +58,9 @@ struct HostEligibilityCheck {
         return nil
     }
 
-    /// Returns a reason to run the workload elsewhere if its volumes don't pin it to a host, but are all on one other host.
-    /// Returns nil if placement rules or required paths might keep the workload off that other host.
+    /// Returns a reason to run the workload elsewhere if all its volumes are on one other host, although the workload isn't
+    /// pinned to any host. Returns nil if placement rules or required paths might prevent the workload from running on that other
+    /// host.
     private func unpinnedVolumeProblem(for spec: WorkloadSpec) -> String? {
         guard spec.placement.home.isEmpty, spec.placement.conditions.isEmpty,
             spec.placement.count != .eachHost,
@@ -86,8 +87,8 @@ struct HostEligibilityCheck {
                 return "\(origin.path) does not exist"
             }
         }
-        // Refuse a deployment order whose list of mounts is missing. A host of an earlier release drops that list when it signs
-        // an order, and the paths in the config may no longer hold the data.
+        // Refuse to run a workload whose deployment lacks its list of mounts. A host of an earlier release drops the list when it
+        // signs a deployment. The paths in the config can't replace the list, because they may no longer hold the data.
         guard spec.mounts.isEmpty, !spec.volumes.isEmpty,
             let named = spec.decodedConfiguration?.namedVolumes(),
             spec.volumes.contains(where: {
@@ -97,9 +98,9 @@ struct HostEligibilityCheck {
         return "a host with an older release signed the deployment order without its mounts; apply it again"
     }
 
-    /// Returns a reason not to start if the deployment order refers to a previous machine with this host's name. The workload
-    /// would then start with an empty volume. This check is for orders of release 0.2.0, which don't identify the machine.
-    /// `VolumeDirectoryVerifier` handles orders of later releases.
+    /// Returns a reason not to start a workload that was deployed to a previous machine with this host's name, because the
+    /// workload would start with an empty volume here. This check is for deployments made by release 0.2.0, which don't identify
+    /// the machine. `VolumeDirectoryVerifier` handles those of later releases.
     private func previousMachineVolumeProblem(for spec: WorkloadSpec) -> String? {
         guard spec.placement.home == host, spec.placement.data.homeMachine == 0,
             let volume = spec.volumes.first(where: { !placing.facts.volumes.contains($0) }),
@@ -118,8 +119,8 @@ struct HostEligibilityCheck {
         {
             return true
         }
-        // Also compare with the time at which this host joined. The order that removed the previous machine isn't enough, because
-        // any later order for this host's labels or scheduling status replaces that order.
+        // Also compare `time` with the time at which this host joined. The stored removal of the previous machine with this name
+        // isn't enough, because any later change to this host's labels or scheduling status overwrites it.
         let file = FileBytes.read(
             paths.withCurrentDomain.knownHostsFile, limit: Limits.hostsFileBytesMaximum, followsLink: false)
         guard let joined = file.flatMap({ try? KnownHosts(canonical: $0) })?.hosts[host]?.firstSeen else {

@@ -47,18 +47,19 @@ final class PlacementContext {
     var disputes = DeploymentOrderConflictResolver()
     lazy var seals = DeploymentOrderEncryptionState()
     var nextRevalidationAt = MonotonicTime(nanoseconds: 0)
-    /// Workloads whose orders have changed since the last reconcile pass.
+    /// The workloads whose deployment has changed since the runner last reconciled its instances with the deployments.
     var changed: Set<WorkloadName> = []
-    /// The domain's store, or nil in the host scope.
+    /// The state of the store that all hosts of the domain share. Nil if this context schedules only this host's local deployments.
     var store: DomainStoreState?
     var reports = AlertAndHistoryBuffer()
-    /// The workloads that have a local deployment order on this host. This host doesn't also run them for the domain.
+    /// The workloads that are deployed on this host alone. If the domain also deploys a workload of the same name, this host
+    /// doesn't run the domain's version.
     var ownNames: Set<WorkloadName> = [] { didSet { if ownNames != oldValue { isOutdated = true } } }
 
     /// Whether the host is shutting down, and so reports itself as drained regardless of its configured scheduling status.
     var isShuttingDown = false { didSet { isOutdated = true } }
-    /// After a reboot, this host reserves the workloads that it ran before, until this time. See
-    /// `LeftoverWritableLayerTracker.reserveWorkloadsWithLocalLayers`.
+    /// After a reboot, this host keeps certain workloads that it ran before from moving to other hosts. This is the deadline for
+    /// doing so. See `LeftoverWritableLayerTracker.reserveWorkloadsWithLocalLayers`.
     var claimDeadline: MonotonicTime?
 
     /// Whether any input of the placer has changed since the last placement decision.
@@ -66,7 +67,7 @@ final class PlacementContext {
     private var decidedOn: [Slot: HostPlacer.LocalInstance] = [:]
     /// The time at which the placer must run again, even if none of its own timers is due.
     private var decidesAt: MonotonicTime?
-    /// When `decidePlacement` must next be called, in addition to the placer's own timers.
+    /// When the scheduler must next be run for this context's own timers. The scheduler's timers are in `placer.nextDeadline`.
     private var wakesAt: MonotonicTime?
     var nextDeadline: MonotonicTime? {
         store?.isConnected == false ? wakesAt : .earlier(wakesAt, placer.nextDeadline)
@@ -74,7 +75,7 @@ final class PlacementContext {
     /// When `decidePlacement` last ran with changed inputs.
     private(set) var changedAt = MonotonicTime(nanoseconds: 0)
 
-    /// Creates the placer for this host's local orders. The host may not have an issuer certificate yet.
+    /// Creates the scheduling state for the workloads that are deployed on this host alone. The host may not have a certificate yet.
     convenience init(own paths: MeshPaths, log: (String) -> Void) {
         let machine = HostUsage.machineName
         self.init(
@@ -116,7 +117,8 @@ final class PlacementContext {
             facts.capacity.memory = UInt64(max(0, sysconf(Int32(_SC_PHYS_PAGES)))) * UInt64(getpagesize())
             facts.capacity.processors = UInt64(HostUsage.processors) * 1_000
         } else {
-            // Resource reservations only serve to choose between hosts, so local orders get unlimited capacity.
+            // A workload's reserved memory and CPUs only serve to choose between hosts. So give this host unlimited capacity for
+            // the workloads that are deployed on it alone.
             facts.capacity.memory = .max
             facts.capacity.processors = .max
         }
@@ -140,7 +142,8 @@ final class PlacementContext {
         .flatMap { try? Certificate(canonical: $0) }
     }
 
-    /// Whether the placer has received enough of the domain's state to decide.
+    /// Returns whether this host has received enough of the domain's shared state to make scheduling decisions. True if this
+    /// context schedules only local deployments.
     func hasSyncedDomainState(at now: MonotonicTime) -> Bool {
         guard let store else { return true }
         return store.syncedAt.map { $0 <= now } ?? false
@@ -156,8 +159,8 @@ final class PlacementContext {
 
     // MARK: Decisions
 
-    /// Runs the placer, and returns the instances to start and stop. The placer is skipped if nothing has changed, so heartbeats
-    /// alone cost almost nothing.
+    /// Runs the scheduler, and returns the instances to start and stop. The scheduler is skipped if no input has changed and no
+    /// timer is due, so heartbeats alone cost almost nothing.
     func runPlacer(
         instances launches: InstanceSupervisor.InstanceStateReport, supervisor: InstanceSupervisor,
         volumeUsage uses: VolumeLastUseTracker,
@@ -184,7 +187,7 @@ final class PlacementContext {
                 localState: store == nil ? facts : collectLocalHostState(supervisor, uses, at: now), at: now
             )
             decidesAt = store?.nextSyncOrCheckTime(after: now)
-            // Decide again soon, in case the runner can't carry out these actions.
+            // Run the scheduler again soon, in case the runner fails to start or stop these instances.
             if !orders.isEmpty { decidesAt = .earlier(decidesAt, now + Limits.heartbeatInterval) }
         }
         publishHostStatusIfDue(at: now)
@@ -201,7 +204,8 @@ final class PlacementContext {
         isOutdated = true
     }
 
-    /// Records which start dependencies of this scope's workloads are satisfied by workloads of the `other` scope (local or domain).
+    /// A host schedules its local workloads and the domain's workloads in separate contexts. Records which start dependencies of
+    /// this context's workloads are satisfied by the workloads of `other`.
     func recordDependenciesMet(inOtherScope other: PlacementContext) {
         let met = Set(placer.specs.values.flatMap(\.needs).filter { other.placer.isDependencyMet($0) })
         if met != facts.metNeeds {

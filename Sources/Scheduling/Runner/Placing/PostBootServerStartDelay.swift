@@ -1,5 +1,6 @@
-// After a boot, delays the first start of server workloads that are deployed to the domain. The disk may have been restored from
-// an older backup, whose deployment orders would admit callers and requests that are no longer allowed.
+// After a boot, delays the first start of server workloads that are deployed to the domain, so that newer deployments can arrive
+// first. The disk may have been restored from an older backup, whose deployments would admit callers and requests that are no
+// longer allowed.
 
 import Identity
 import Orders
@@ -8,7 +9,8 @@ import Primitives
 import Workloads
 
 struct PostBootServerStartDelay {
-    /// The instances whose start is delayed, which the runner found on disk at startup. Nil until the delay is first evaluated.
+    /// The instances whose start is delayed. The runner found them on disk at startup. Nil until `updateDelayedInstances` is
+    /// first called.
     private var slots: [Slot]?
     /// When the start delay ends; nil once it has ended.
     private(set) var end: MonotonicTime?
@@ -29,8 +31,8 @@ struct PostBootServerStartDelay {
             end = slots == [] ? nil : now + PostBootServerStartDelay.waitMaximum
         }
         guard let due = end else { return [] }
-        // Wait a moment after the first heartbeat from another host, because deployment orders are sent separately and may arrive
-        // later.
+        // After the first heartbeat from another host, wait a moment longer. Deployments are sent separately from heartbeats, and
+        // may arrive later.
         if let placing, placing.hasSyncedDomainState(at: now), !placing.placer.hasReceivedNoHeartbeats {
             end = min(due, placing.placer.otherHostStatuses.isEmpty ? now : now + Limits.meetingDuration)
         }

@@ -14,7 +14,8 @@ import Workloads
 private enum ShutdownStep: Equatable {
     /// A `mesh` child process is checking whether the containers that could move to another host hold data outside their mounts.
     case marking(process: pid_t, until: MonotonicTime)
-    /// The workloads are being stopped. The domain's store keeps running, because the final volume copies need it.
+    /// The workloads are being stopped. The state store that the hosts share keeps running, because the last copies of the
+    /// volumes can't be made without it.
     case endingPrograms
     case copying(process: pid_t, until: MonotonicTime)
     case done
@@ -31,7 +32,8 @@ final class ShutdownSequence {
     private let log: (String) -> Void
     /// The deadline for other hosts to take over this host's workloads, or nil if this host isn't shutting down.
     private var handoverDeadline: MonotonicTime?
-    /// The current shutdown step. Nil before the shutdown, and while workloads are being handed over to other hosts.
+    /// The current step of the shutdown. Nil before the shutdown begins, and also while this host waits for other hosts to take
+    /// over its workloads.
     private var step: ShutdownStep?
     private var announcement: ShutdownAnnouncementWait?
 
@@ -41,7 +43,8 @@ final class ShutdownSequence {
     }
 
     var isActive: Bool { handoverDeadline != nil }
-    /// Whether schedules and autoscaling still run, as they do during the handover.
+    /// Whether scheduled jobs and autoscaling still run. Both continue while a host that is shutting down waits for other hosts
+    /// to take over its workloads.
     var allowsScheduling: Bool { step == nil }
     var isDone: Bool { step == .done }
 
@@ -68,8 +71,8 @@ final class ShutdownSequence {
         }.map(\.slot.workload)
     }
 
-    /// Returns when `advanceShutdownStep` must next be called. A timer is needed because a host that isn't connected to its store gets no
-    /// heartbeats to wake it.
+    /// Returns when `advanceShutdownStep` must next be called. Heartbeats can't be relied on to trigger the call, because a host
+    /// gets none while it is disconnected from the store that the hosts share.
     func nextDeadline(at now: MonotonicTime) -> MonotonicTime? { isActive ? now + .milliseconds(250) : nil }
 
     func advanceShutdownStep(
@@ -155,8 +158,8 @@ final class ShutdownSequence {
             lastHeartbeat: placing.store?.otherHostHeardAt, at: now)
     }
 
-    /// Returns whether the handover is over: no remaining instance can move to another host, the deadline has passed, or this
-    /// host isn't in sync with a domain.
+    /// Returns whether this host can stop waiting for other hosts to take over its workloads. That is so if no remaining instance
+    /// can move, the deadline has passed, or this host isn't in sync with a domain.
     private func isWorkloadHandoverOver(_ placing: PlacementContext?, at now: MonotonicTime) -> Bool {
         guard let placing, placing.hasSyncedDomainState(at: now), let until = handoverDeadline, now < until
         else {
@@ -174,12 +177,12 @@ final class ShutdownSequence {
 }
 
 extension Limits {
-    /// The time limit of the handover. Together with the programs' time to stop, it fits within the stop timeout of the runner's
-    /// systemd unit.
+    /// How long a host that is shutting down waits for other hosts to take over its workloads. This time plus the programs' time
+    /// to stop fits within the stop timeout of the runner's systemd unit.
     static let handOverDuration = MonotonicTime.Duration.seconds(45)
     static let markingDuration: MonotonicTime.Duration = .seconds(10)
     static let lastCopiesDuration: MonotonicTime.Duration = .seconds(45)
-    /// The time limit for the final volume copies, counted from the deadline for handing workloads over to other hosts. This
-    /// limit expires ten seconds before the systemd unit's stop timeout.
+    /// The time limit for copying the volumes a last time during a shutdown. The time counts from the deadline for other hosts to
+    /// take over the workloads, and ends ten seconds before systemd's stop timeout.
     static let closingDuration: MonotonicTime.Duration = .seconds(65)
 }

@@ -21,7 +21,7 @@ package struct StoredEventHistory {
 
     /// The events, oldest first.
     package private(set) var events: [Event] = []
-    /// The hosts whose programs' output is encrypted with keys that this host lacks.
+    /// The hosts whose recorded program output can't be read here, because this host lacks the keys to decrypt it.
     package private(set) var sealed: Set<String> = []
     /// The paths of the history pages that can't be read.
     package private(set) var damaged: [String] = []

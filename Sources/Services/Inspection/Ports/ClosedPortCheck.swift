@@ -52,8 +52,8 @@ package enum ClosedPortCheck {
         let firewall = HostFirewall()
         let nodes: [String: [Endpoint]] = others.isEmpty ? [:] : nodeEndpointsByHost(paths)
         let probes: [String: [PortToCheck: ProbeResult]] = probePorts(others, nodes)
-        // Query each host that has a port that wasn't found open. A port that can't be probed, such as any UDP port, can be
-        // judged only by its host's firewall rules.
+        // Ask a host about its firewall unless the probes found all of its ports open. For a port that can't be probed, such as
+        // any UDP port, the firewall rules are the only evidence.
         var asked: [String] = others.filter { host, ports in ports.contains { probes[host]?[$0] != .open } }
             .map(\.key)
         if !own.isEmpty, workloads == nil || !firewall.isReadable, let first = others.keys.min() {
@@ -75,8 +75,8 @@ package enum ClosedPortCheck {
             }
     }
 
-    /// Answers another host's query with this host's firewall findings and probe results. Only the querying host's own addresses
-    /// are probed.
+    /// Answers another host's query. Reports which of the requested ports this host's firewall blocks, and the results of probing
+    /// the other host's ports. Only addresses of the querying host are probed.
     package static func answerPortsQuery(_ query: HostToHostQuery, from host: String, _ paths: MeshPaths)
         -> JSON
     {
@@ -108,7 +108,7 @@ package enum ClosedPortCheck {
 
     private enum ProbeResult: String {
         case open, closed
-        /// The host doesn't respond at its node's port either.
+        /// The probe failed, and the host doesn't respond at the port of its `mesh-node` process either.
         case unreachable
     }
 
@@ -217,9 +217,9 @@ package enum ClosedPortCheck {
         }
     }
 
-    /// Returns the finding for a port, or nil if nothing suggests that it is closed.
+    /// Returns a finding that the port appears to be closed, or nil if nothing suggests that.
     ///
-    /// - Parameter witness: the host whose probe failed.
+    /// - Parameter witness: the host that tried to connect to the port and failed, if any.
     private static func findingIfPortIsClosed(
         _ port: PortToCheck, on host: String?, firewallBlock obstacle: HostFirewall.BlockingFirewall?,
         probedBy witness: String?

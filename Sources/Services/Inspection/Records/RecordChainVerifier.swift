@@ -50,7 +50,8 @@ package struct RecordChainVerifier {
     package private(set) var breakCount = 0
     /// False if the first line can't be verified because the lines before it were deleted.
     package private(set) var isFirstLineProved = true
-    /// The unverified first line, kept until a later line states which hash it follows.
+    /// The first line, while it can't be verified because the line before it was deleted. A later line may state the deleted
+    /// line's hash.
     private var first: (body: [UInt8], chain: [UInt8])?
     private var hasCut = false
 
@@ -112,8 +113,8 @@ package struct RecordChainVerifier {
         recordChainBreak(.changed, fileIndex: file, lineNumber: number, body: body, statedHash: chain)
     }
 
-    /// If `line` is a sidecar's notice about a deleted file, verifies the first line of the chain against the deleted file's last
-    /// hash, which the notice contains.
+    /// A sidecar that deletes its oldest file logs a notice with the hash of that file's last line. If `line` is such a notice,
+    /// uses the hash to verify the first remaining line.
     private mutating func verifyFirstLine(usingDeletionNotice line: UnsafeRawBufferPointer) {
         guard let first, let end = FlowRecordLine.deletedFileHash(in: line) else { return }
         hasCut = true
@@ -125,8 +126,8 @@ package struct RecordChainVerifier {
         self.first = nil
     }
 
-    /// Reports the first line as changed if the records have notices about deleted files, but no notice's hash verifies the first
-    /// line. Call this after the last line.
+    /// Call this after the last line. Reports the first line as changed if the sidecar has logged the last hashes of deleted
+    /// files, but the first line doesn't follow from any of those hashes.
     package mutating func finish() {
         guard hasCut, first != nil else { return }
         recordChainBreak(.changed, fileIndex: 0, lineNumber: 1)

@@ -37,8 +37,8 @@ package struct HostedRepository {
                 "no backups of \(volume) are stored for \(link.peer.host)",
                 fix: "see the service's backup: and mesh hosts")
         }
-        // If this host has only the redacted spec (outline), accept any well-formed key id. The redacted spec lacks the hash of
-        // the backup password.
+        // This host may have only a redacted copy of the service's spec, which lacks the hash of the backup password. In that
+        // case, accept any well-formed key id.
         let owner = group.members.first { $0.spec.placement.data.backup != nil }
         let isUntold = owner?.spec.isOutline == true && settings.keyID.isEmpty
         guard isUntold ? [UInt8](hex: keyID)?.count == 12 : keyID == settings.usedKeyID else {
@@ -118,7 +118,8 @@ package struct HostedRepository {
                 "the repository rejected \(name): hash mismatch, or the file already exists", fix: "try again"
             )
         }
-        // Check free space only for data packs, because removing older backups requires writing a lock and a new index.
+        // Check free space only for the files in `data/`. Removing older backups must work on a full disk, and requires writing a
+        // lock and a new index.
         if name.hasPrefix("data/") { try DiskSpace.requireSpace(body.count, at: directory) }
         let parent = FilePath.directory(of: path)
         try PrivateDirectory.createWithParents(parent, inStateDirectoryOf: paths)

@@ -26,14 +26,15 @@ struct ResticWrongKeyFileFinder {
         }
     }
 
-    /// Returns the packs, snapshots and indexes that use a different master key. Indexes come last, so that an interrupted repair
-    /// can resume.
+    /// Returns restic's pack, snapshot and index files that are encrypted with a different master key than the repository's. The
+    /// indexes come last in the list, so that an interrupted repair can resume.
     private func mismatchedBackupFiles() throws -> [String] {
         guard try !command.runIgnoringExitStatus(arguments: ["check", "--no-lock"]).hasSucceeded else {
             return []
         }
-        // List the pack files before reading the indexes. No backup can start while an undecryptable index exists. So if such an
-        // index is found afterwards, none of the listed packs belongs to a running backup.
+        // List restic's pack files before reading its indexes, so that a running backup's packs aren't mistaken for bad ones. No
+        // backup can start while an undecryptable index exists. So if such an index is found afterwards, none of the listed packs
+        // belongs to a running backup.
         let packs = FileBytes.entryNames(inDirectory: directory.path + "/data").flatMap {
             directory.names(in: "data/" + $0)
         }

@@ -110,8 +110,8 @@ package struct BindMountEditSender {
         try recordInBaselineListing(all.filter { !databases.contains($0.path) })
     }
 
-    /// Resolves conflicts by keeping the service's version. This covers files whose edit is blocked, and unedited files that
-    /// differ from the home host's.
+    /// Resolves conflicts by keeping the service's version of each file. This covers the files whose edit by the user is blocked,
+    /// and the unedited files that differ from those on the host that stores the volume.
     ///
     /// - Returns: the paths of these files.
     package func resolveConflictsInFavorOfService() throws -> [String] {
@@ -122,16 +122,16 @@ package struct BindMountEditSender {
             edits.edits + BindMountEditSet(comparing: differing, in: current).edits
         let review: FileEditsResponse = try dryRunOnHomeHost(&edits)
         let blocked = Set(review.conflicts + review.databases + review.openFiles + differing)
-        // The first conflict resolution creates the baseline listing, so the listing must also include the files that the home
-        // host already has.
+        // If there is no listing yet against which to detect later edits, this call creates it. The listing must then also
+        // include the files that the volume already has.
         try recordInBaselineListing(all.filter { isFirst || blocked.contains($0.path) }, discarding: blocked)
         return blocked.sorted()
     }
 
     // MARK: Comparing and sending edits
 
-    /// Compares the files that the user hasn't edited with the same files on the volume's home host. Adds to `edits` the `chosen`
-    /// files, and the files that have reverted there to a version from before their delivery.
+    /// Compares the files that the user hasn't edited with those on the host that stores the volume. Adds to `edits` the `chosen`
+    /// files, and each file that has reverted on that host to a version from before the user last sent it.
     ///
     /// - Returns: the reverted files, and the other files that differ. Outdated database files are in neither list.
     private func compareUneditedFilesWithHomeHost(
@@ -164,8 +164,8 @@ package struct BindMountEditSender {
         try throwIfEditsAreBlocked(by: try sendEditsToHomeHost(edits))
     }
 
-    /// Sends the edits to the volume's home host as a dry run. If the directory has no baseline listing yet, also removes from
-    /// `edits` the changes that the home host already has.
+    /// Sends the edits as a dry run to the host that stores the volume. If there is no earlier listing of the directory to
+    /// compare with, also removes from `edits` the changes that the volume already has.
     private func dryRunOnHomeHost(_ edits: inout BindMountEditSet) throws -> FileEditsResponse {
         guard !edits.edits.isEmpty else { return FileEditsResponse() }
         var review: FileEditsResponse = try sendEditsToHomeHost(edits)
@@ -226,7 +226,8 @@ package struct BindMountEditSender {
         }
     }
 
-    /// Updates the listing, so that these edits are no longer pending.
+    /// Adds the edits to the saved listing of the directory, against which edits are detected. The edits then no longer count as
+    /// pending.
     private func recordInBaselineListing(
         _ edits: [BindMountEditSet.Edit], discarding discarded: Set<String> = []
     ) throws {

@@ -149,7 +149,7 @@ package struct VolumeEditWriter {
         let current: FileFingerprint? = edit.currentState(at: place)
         if let current, current.kind != edit.after?.kind {
             guard !edit.path.isEmpty else { return }
-            // Ignore a failure, so that a directory that still contains the service's files is left in place.
+            // Ignore a failure to remove a directory. The directory may still contain the service's files, and then stays in place.
             if current.kind == .directory {
                 unlinkat(parent, name, AT_REMOVEDIR)
             } else {
@@ -264,13 +264,14 @@ package struct VolumeEditWriter {
 }
 
 extension BindMountEditSet.Edit {
-    /// Returns the state of the file on the home host. The size limit for hashing is raised to cover those of `before` and
-    /// `after` that have a hash, so that the file can be compared with them.
+    /// Returns the fingerprint of the file as it is in the volume. If `before` or `after` has a hash, the size limit for hashing
+    /// is raised to that version's size, up to `Limits.editedBytesMaximum`, so that the hashes can be compared.
     fileprivate func currentState(at place: ParentRelativeFileLocation) -> FileFingerprint? {
         let hashed: [Int] = [before, after].compactMap { $0 }.filter { !$0.hash.isEmpty }.map(\.size)
         let limit: Int = max(
             FileFingerprint.hashedBytesMaximum, min(hashed.max() ?? 0, Limits.editedBytesMaximum))
-        // If the user hasn't edited the file, pass its known state, so that the file is read only if its size or time differs.
+        // If the user hasn't edited the file, pass its known fingerprint. The file is then read only if its size or time differs
+        // from the fingerprint's.
         return FileFingerprint(
             place.name, in: place.parent, known: before == after ? after : nil, upTo: limit)
     }

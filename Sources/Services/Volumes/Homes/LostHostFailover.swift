@@ -1,5 +1,6 @@
-// Implements `mesh hosts drain HOST --off` and `mesh hosts remove HOST`. Starts the lost host's exclusive (run at most once)
-// workloads on other hosts, if those have the data or the operator accepts its loss.
+// Implements `mesh hosts drain HOST --off` and `mesh hosts remove HOST`. Restarts those of the lost host's workloads that must
+// never run twice (exclusive workloads). Such a workload starts on another host if that host has its data, or if the operator
+// accepts losing the data.
 
 import AgentLogic
 import Glibc
@@ -177,9 +178,9 @@ package struct LostHostFailover {
         }
     }
 
-    /// Asks `host` to turn its copy of the volumes into live volumes. The request is retried for two reasons. After a manager's
-    /// removal, `host` may not have the new root certificates and deployment orders yet. Also, a restart of the host's agent
-    /// takes five seconds.
+    /// Asks `host` to turn its copy of the volumes into live volumes. The request is retried for two reasons. If a manager host
+    /// was just removed, `host` may not have the new root certificates and deployments yet. Also, the process that serves the
+    /// request on `host` (its agent) takes five seconds to restart.
     static func requestCopyPromotion(
         _ held: VolumeRecord, of group: VolumeGroup, on host: String, _ paths: MeshPaths, tries: Int
     ) throws {
@@ -209,7 +210,7 @@ package struct LostHostFailover {
         }.map(\.workload)
     }
 
-    /// Waits until the named services have started. Skips services whose home host is still the lost `host`.
+    /// Waits until the named services have started. Skips the services whose volumes are still assigned to `host`, the lost host.
     ///
     /// - Returns: a line of output for each service that failed to start in time.
     package static func waitUntilServicesStart(

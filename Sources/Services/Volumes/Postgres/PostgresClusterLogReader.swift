@@ -10,7 +10,8 @@ import Primitives
 import SystemIO
 
 final class PostgresClusterLogReader {
-    /// The maximum number of files outside the cluster's directory. The limit is low because they are all checked for each batch.
+    /// The maximum number of files that the volumes may have outside PostgreSQL's data directory. The limit is low because all
+    /// these files are checked for each batch of the write-ahead log.
     private static let othersMaximum = 1_000
     private static let depthMaximum = 16
 
@@ -22,7 +23,7 @@ final class PostgresClusterLogReader {
     // The clusters found by the current scan.
     private var clusters: [OpenSnapshotFile] = []
     private var others = 0
-    /// The time of the last change to a file outside the cluster, in milliseconds since 1970.
+    /// The time of the last change to a file outside PostgreSQL's data directory, in milliseconds since 1970.
     private var changed = 0
 
     /// - Parameter volumes: the paths of the volumes' directories.
@@ -84,8 +85,8 @@ final class PostgresClusterLogReader {
         if file.openChild("global")?.openChild("pg_control") != nil { return clusters.append(file) }
         var status = stat()
         fstat(file.descriptor, &status)
-        // Use the mtime for a volume's root directory, because writing the volume's marker attribute after each snapshot updates
-        // the ctime.
+        // Use the mtime for a volume's root directory. The ctime would show false changes, because mesh writes a marker attribute
+        // to that directory after each snapshot.
         let time: timespec =
             depth == 0 && status.st_mode & S_IFMT == S_IFDIR ? status.st_mtim : status.st_ctim
         changed = max(changed, time.tv_sec * 1_000 + time.tv_nsec / 1_000_000)

@@ -12,8 +12,9 @@ package struct FileArchive: Equatable {
         package var path: String
         package var kind: Kind
         package var mode: UInt32
-        /// The owner's user id. `user` and `group` are normally 0. They hold the real owner in two cases: the entry was read with
-        /// `isExact`, or the file isn't world-readable and doesn't belong to the user who runs `mesh apply`.
+        /// The user id of the file's owner. `user` and `group` are normally 0. Both hold the real owner if the file was read with
+        /// the option `isExact`. The same applies if the file isn't world-readable and doesn't belong to the user who runs `mesh
+        /// apply`.
         package var user: UInt32 = 0
         package var group: UInt32 = 0
         /// The file's contents, or the target of a symbolic link.
@@ -38,8 +39,8 @@ package struct FileArchive: Equatable {
         /// The absolute paths that the project's files refer to. Each is either the project's own directory or a file outside
         /// that directory.
         package var fixedPaths: [String] = []
-        /// A salt for the digest. Without it, a host that may run only one service could use the digest to test guesses of other
-        /// services' passwords.
+        /// A salt for the archive's digest. Without a salt, a host that may run only one of the project's services could guess
+        /// another service's password, and check the guess against the digest.
         package var salt: [UInt8] = []
 
         package init() {}

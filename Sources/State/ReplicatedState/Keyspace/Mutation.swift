@@ -18,8 +18,8 @@ import Primitives
 package enum Mutation: Hashable, Sendable {
     /// Deletes the key, its value and its expiry.
     case delete(ByteString)
-    /// Deletes the key because it expired. Under `eventual` consistency, the deletion is replicated by the replica whose expiry
-    /// time won the merge. Other replicas replicate the deletion only if that replica has left or is late.
+    /// Deletes the key because it expired. Under `eventual` consistency, the replica that set the expiry time now in effect sends
+    /// the deletion to the others. Another replica sends the deletion only if that replica has left or is late.
     case expire(ByteString)
     /// Deletes every key.
     case deleteAll
@@ -65,8 +65,8 @@ package enum Mutation: Hashable, Sendable {
     case setElement(ByteString, index: Int, ByteString)
     case removeElements(ByteString, index: Int, count: Int)
 
-    /// A batch of many mutations. Recorded only if the consumer of the mutations supports `LazyMutationBatch`, as the keyspace's
-    /// `large.isUnderstood` indicates.
+    /// A batch of many mutations. The keyspace produces this case only if its `large.isUnderstood` is set, which means that the
+    /// code that reads the mutations supports `LazyMutationBatch`.
     case large(LazyMutationBatch)
 }
 

@@ -30,8 +30,8 @@ package struct StateReplica {
         case published(ByteString, to: ByteString)
         /// The replica is ready to serve clients.
         case ready
-        /// Reports whether this replica is the leader of its Raft group. A replica also reports false to signal that it is ready
-        /// for a clean shutdown.
+        /// Reports whether this replica is the leader of its Raft group. The value false has a second use: a replica that is
+        /// shutting down sends it once the process may exit.
         case leads(Bool)
         /// The log can't be opened or a change can't be saved, so the process must exit.
         case failed(String)
@@ -52,11 +52,11 @@ package struct StateReplica {
         /// A random seed for the keyspace's hashes and random choices.
         package var seed: UInt64
         package var segmentBytes: Int
-        /// The group ID that the workload's state files would have under the other consistency mode (strong). Used to explain the
-        /// error if the files on disk don't match.
+        /// The ID that would mark the workload's state files if the workload used strong instead of eventual consistency. Used to
+        /// explain the error if the files on disk have an unexpected ID.
         package var otherFiles: StateGroupID?
-        /// Whether the replica derives its new epoch from the clock at startup (StateReplica+Epochs.swift), instead of
-        /// incrementing the last epoch.
+        /// Each start of a replica gets a new number, its epoch. If true, the number is derived from the clock
+        /// (StateReplica+Epochs.swift), instead of by incrementing the last one.
         package var takesEpochsFromClock = false
 
         package init(
@@ -74,7 +74,8 @@ package struct StateReplica {
 
     enum LifecyclePhase {
         case opening
-        /// The replica has started a new epoch of its ID, and waits until the log record of that epoch is on disk.
+        /// The replica has chosen the number (epoch) that identifies this run, and waits until the log record with that number is
+        /// on disk.
         case beginning(record: UInt64)
         case serving
         /// The replica has announced its shutdown, and makes no more changes.
@@ -94,7 +95,8 @@ package struct StateReplica {
     /// The highest epoch of this replica's ID that the log contains. Each start of the replica uses a new epoch.
     var lastEpoch: UInt32 = 0
     var epochBegin: Now?
-    /// The process exits once this log record is synced to disk. Set when other replicas have seen a later epoch of this replica.
+    /// The process exits once this log record is synced to disk. Set when the replica must restart with a higher start number
+    /// (epoch), for example because other replicas have already seen a later one.
     var restartRecord: UInt64?
     /// The permanently removed replicas that are already recorded in the log.
     var keptDepartures: Set<UInt64> = []
@@ -103,14 +105,14 @@ package struct StateReplica {
     var refusals = RejectionLogLimiter()
     /// Whether a clean shutdown has begun.
     var isLeaving = false
-    /// The backoff state for relaying announcements that replicas have shut down. `basis` lists the stopped replicas and the
-    /// current peers. `rounds` counts the gossip rounds since `basis` last changed.
+    /// The backoff state for telling peers which replicas have shut down. `basis` lists the stopped replicas and the current
+    /// peers. `rounds` counts the gossip rounds since that list last changed.
     var endsTold: (basis: [ReplicaID], rounds: Int) = ([], 0)
-    /// The size of the delta log at which a replica without peers next collects garbage.
+    /// A replica without peers next collects garbage when its log of changes (deltas) reaches this size.
     var loneWeight = Limits.loneLogBytes
     let facts = ReplicaStatistics()
     let published = PublishedMessageQueue()
-    /// The routing of published messages, or nil if every message goes to all replicas.
+    /// Decides which replicas receive each pub/sub message. Nil if every message goes to all replicas.
     var routes: PublishedMessageRoutes?
     var hooks: StateServerCallbacks
     /// Whether a snapshot is needed, because the log has outgrown the last one or the store has data that isn't in the log.
@@ -140,11 +142,13 @@ package struct StateReplica {
 
     enum LogRecordType {
         static let delta: UInt8 = 1
-        /// The log record that marks the start of a new epoch of this replica's ID. The payload is the epoch: 4 bytes, big-endian.
+        /// The log record of a new epoch, the number that distinguishes each start of this replica. The payload is the epoch: 4
+        /// bytes, big-endian.
         static let epoch: UInt8 = 2
         /// A record of a permanently removed replica: the hash of its name, 8 bytes, big-endian.
         static let departure: UInt8 = 3
-        /// A record of a replica that has shut down cleanly: the hash of the replica's name, and its epoch.
+        /// The log record which notes that a replica has shut down cleanly. The payload is the hash of that replica's name, and
+        /// the number (epoch) of the run that ended.
         static let end: UInt8 = 4
     }
 
@@ -292,8 +296,8 @@ extension StateReplica {
         server.apply(mutations, now: now)
     }
 
-    /// Appends a delta to the log even if the disk is behind, because the change has already been applied. The log's backlog is
-    /// limited elsewhere: by `isDiskBacklogged`, and by rejecting writes.
+    /// Appends an encoded change (delta) to the log. This happens even if disk writes are lagging, because the change has already
+    /// been applied. The backlog is limited elsewhere: by `isDiskBacklogged`, and by rejecting writes.
     mutating func persistDelta(_ delta: [UInt8], checksum: UInt32? = nil) {
         do {
             lastRecord = try log.appendRecord(
@@ -320,12 +324,12 @@ extension StateReplica {
             server.takeOutput(visit)
         }
     }
-    /// The log record that must be durable before the current replies are sent. Replies that reflect a background job's changes
-    /// stay in the server until those changes are on disk.
+    /// The number of the log record that must be on disk before the current replies are sent. A background job's records aren't
+    /// awaited here, because the server itself holds back the replies that reflect the job's changes until they are on disk.
     private var awaitedRecord: UInt64 { background.records?.before ?? lastRecord }
 
-    /// Holds the server's replies until their changes are durable. If the disk is full, a new reply is held only if its
-    /// connection already has a held reply to an earlier write; other replies go straight to `visit`.
+    /// Delays the server's replies until their changes are on disk. If the disk is full, replies go straight to `visit` instead,
+    /// unless their connection is still waiting for the reply to an earlier write.
     private mutating func holdRepliesUntilDurable(
         _ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void
     ) {
@@ -356,7 +360,8 @@ extension StateReplica {
 }
 
 extension ArraySlice<Mutation> {
-    /// The number of leading mutations whose values fit in `Limits.replicatedDeltaBytesMaximum`. The first mutation always counts.
+    /// How many mutations from the start of this slice fit in one replicated change (delta), whose values may total
+    /// `Limits.replicatedDeltaBytesMaximum`. The first mutation counts even if it is larger.
     var countFittingOneDelta: Int {
         var bytes = 0
         for (index, mutation) in enumerated() {

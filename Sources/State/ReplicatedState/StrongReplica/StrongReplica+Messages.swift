@@ -20,7 +20,8 @@ extension StrongReplica {
         /// A piece of a large Raft message: a flags byte (1: more follows, 2: first), the piece's offset in the stream of all
         /// pieces (8 bytes), and the data. Sent only to peers that accept pieces.
         static let piece: UInt8 = 6
-        /// An acknowledgement of all pieces up to an offset (8 bytes).
+        /// Acknowledges the pieces of large Raft messages that have arrived. The payload is the offset (8 bytes) up to which all
+        /// pieces were received.
         static let taken: UInt8 = 7
         /// A notice of how long the leader has been running scripts, in milliseconds (4 bytes). The payload is empty once they
         /// have finished.
@@ -36,7 +37,7 @@ extension StrongReplica {
         guard core != nil, let kind = message.first,
             let peerIndex = peers.firstIndex(where: { $0.instance == instance })
         else { return }
-        // While the log is being reloaded, only hello messages are handled.
+        // While the log is being reloaded, ignore everything except a hello, the first message that a replica sends to another.
         guard isServing || kind == MessageKind.hello else { return }
         switch kind {
         case MessageKind.hello:

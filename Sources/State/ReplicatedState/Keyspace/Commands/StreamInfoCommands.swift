@@ -82,7 +82,7 @@ extension Keyspace {
         let given: Int64 = arguments.count == 6 ? try integerArgument(5) : -1
         let most = given < 0 ? 10 : given == 0 ? Int.max : Int(given)
         let groups = stream.sortedGroups.filter(\.exists)
-        // Streams here have no radix tree, so report the number of nodes that approximate trimming assumes.
+        // Redis stores a stream in a radix tree, but this store doesn't. Report the node count that approximate trimming (`~`) assumes.
         let nodes = (stream.count + streamNodeEntries - 1) / streamNodeEntries
         reply.writeMapHeader(isFull ? 9 : 10)
         writeField("length", count: stream.count)
