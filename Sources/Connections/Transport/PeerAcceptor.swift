@@ -74,7 +74,8 @@ package final class PeerAcceptor: @unchecked Sendable {
         try startThread(named: "mesh-accept") { self.runAcceptLoop(initialKeys: keys, epoll: epoll) }
     }
 
-    /// Also receives connections over this Unix socket, one descriptor with each byte, until its other end closes.
+    /// Adds a Unix socket over which another process passes accepted connections, one descriptor with each byte. The socket is
+    /// read until its other end closes.
     ///
     /// - Parameter giver: a non-blocking socket, which this object closes.
     package func addDescriptorPassingSocket(_ giver: Int32) {
@@ -182,7 +183,8 @@ private struct AcceptorLoop {
         for listener in listeners { mesh_epoll_want(epoll, listener, Self.readable, 0) }
     }
 
-    /// Waits for events and handles them. Returns false once `newest` returns nil, which means that the acceptor was closed.
+    /// Waits for events and handles them. Returns false once the acceptor has been closed, which the closure `newest` signals by
+    /// returning nil.
     mutating func waitAndHandleEvents(
         currentState newest: () -> (keys: HandshakeTagKeySet, givers: Set<Int32>)?
     ) -> Bool {
@@ -247,8 +249,8 @@ private struct AcceptorLoop {
                 return
             }
             guard count == 1 else { continue }
-            // Don't wait for more bytes, because the process that passed the socket has already seen the complete first handshake
-            // message.
+            // Close the socket if its first handshake message is invalid or incomplete. Waiting is pointless, because the process
+            // that passed the socket has already seen the whole message.
             if checkFirstHandshakeMessage(socket) == .passes { admit(socket) } else { Glibc.close(socket) }
         }
     }

@@ -74,8 +74,8 @@ extension TopicTable {
         updateAnnouncedSubscriptions(at: now.monotonic, effects: &effects)
     }
 
-    /// Returns whether the host of `chain` has also announced itself with a later certificate. Other hosts may still relay an
-    /// announcement from before that host's node restarted, with an outdated release and addresses.
+    /// Returns whether the host that `chain` identifies has also announced itself with a later certificate. This happens because
+    /// other hosts may still relay an announcement from before a node's restart, with an outdated release and addresses.
     private func hostHasAnnouncedNewerCertificate(than chain: AnnouncementStore.VerifiedCertificateChain)
         -> Bool
     {
@@ -107,8 +107,8 @@ extension TopicTable {
         if !isLinked { persistKnownHosts(effects: &effects) }
     }
 
-    /// Adds `host` to the known hosts or updates its entry, unless the host's issuer is revoked. Returns whether the host was
-    /// added or its entry has changed.
+    /// Adds `host` to the known hosts or updates its entry, unless the host's certificate authority (issuer) is revoked. Returns
+    /// whether the host was added or its entry has changed.
     @discardableResult
     private mutating func addOrUpdateKnownHost(_ host: KnownHost, effects: inout [Effect]) -> Bool {
         guard !revokedIssuers.contains(host.issuerKeyID), knownHosts?.recordHostSeen(host) == true else {
@@ -149,7 +149,8 @@ extension TopicTable {
 
     // MARK: Removed hosts
 
-    /// The key ids of the issuers that the current policy revokes. Their hosts aren't accepted as neighbours.
+    /// The key ids of the hosts' certificate authorities (issuers) that the current policy revokes. A host with a revoked issuer
+    /// isn't accepted as a gossip neighbour.
     package var revokedIssuers: Set<[UInt8]> {
         signedPolicies.revokedKeyIDs
     }
@@ -162,7 +163,8 @@ extension TopicTable {
 
     // MARK: Endpoints shared by this host's sidecars
 
-    /// Records the node's endpoints, through which peers reach this host's sidecars, and notifies the sidecars of a change.
+    /// Records the node's endpoints, through which peers reach this host's sidecars. If the endpoints have changed, notifies the
+    /// sidecars.
     mutating func setReachableEndpoints(
         _ endpoints: [Endpoint], _ now: MonotonicTime, effects: inout [Effect]
     ) {
@@ -206,6 +208,6 @@ extension KnownHost {
 }
 
 extension Endpoint {
-    /// The unspecified endpoint that a host announces if it has no endpoint at which it accepts connections.
+    /// The placeholder endpoint, with the address 0.0.0.0, that a host announces if it accepts connections nowhere.
     package static let nowhere = Endpoint(IPAddress(v4: 0), JoinToken.Address.usualPort)
 }

@@ -17,27 +17,30 @@ extension Limits {
     package static let overlayRefusalDuration = MonotonicTime.Duration.seconds(600)
     package static let overlayRefusedMaximum = 32
 
-    /// The maximum number of neighbours that exchange digests. Any further neighbours are sent every update immediately.
+    /// The maximum number of neighbours with which a node exchanges lists of update IDs (digests). Any further neighbours are
+    /// sent every update immediately.
     package static let gossipLinksMaximum = 64
-    /// The maximum number of neighbours to which new updates are pushed immediately; the others get digests.
+    /// The maximum number of neighbours to which new updates are pushed immediately. The other neighbours get lists of update
+    /// IDs, and request what they lack.
     package static let gossipPushesMaximum = 4
-    /// How many neighbours a node may push updates to beyond `gossipPushesMaximum`. Such an extra neighbour is one that was the
-    /// first to deliver an update to this node.
+    /// The number of extra neighbours, beyond `gossipPushesMaximum`, to which a node may push updates. A neighbour qualifies by
+    /// being the first to deliver some update to this node.
     package static let gossipPushesReturned = 4
     /// The number of copies of each update that a node aims to receive: two, so that one sender may fail.
     package static let gossipCopiesWanted = 2
     /// The number of recent updates that are remembered, for digests and to recognize duplicates.
     package static let gossipUpdatesMaximum = 1_024
-    /// The maximum numbers of missing updates that a node tracks. The first limit is the total. The second applies to updates
-    /// that only a single neighbour has offered.
+    /// `gossipGapsMaximum` limits the total number of missing updates that a node tracks. `gossipGapsOfOneMaximum` limits the
+    /// missing updates that only a single neighbour has offered.
     package static let gossipGapsMaximum = 512
     package static let gossipGapsOfOneMaximum = 128
     package static let gossipIDsInMessage = 256
-    /// How long new updates are collected for a digest.
+    /// How long a node collects new updates before it sends its neighbours a list of their IDs (a digest).
     package static let gossipDigestDuration = MonotonicTime.Duration.milliseconds(250)
     /// How long updates that only renew known data are collected before they are listed in a digest. Such updates aren't urgent.
     package static let gossipRenewalDigestDuration = MonotonicTime.Duration.seconds(20)
-    /// When a digest lists an update that this node lacks, the node waits this long for a push before it requests the update.
+    /// When a neighbour lists an update that this node lacks, the node waits this long for the update to arrive unasked. The node
+    /// then requests the update.
     package static let gossipGapDuration = MonotonicTime.Duration.milliseconds(250)
     /// How long a neighbour has to send a requested update before another is asked.
     package static let gossipAnswerTimeout = MonotonicTime.Duration.milliseconds(1_000)
@@ -48,7 +51,8 @@ extension Limits {
     /// A neighbour is replaced after this many faults, such as forged updates or floods of requests. Each good answer from the
     /// neighbour cancels one fault.
     package static let gossipFaultsMaximum = 8
-    /// A neighbour gets one fault each time it has failed to supply this many updates that it had offered.
+    /// Each time a neighbour has failed to supply this many updates that it had offered, one fault is counted towards its
+    /// `gossipFaultsMaximum`.
     package static let gossipLacksMaximum = 16
     /// The minimum interval between replacements of faulty neighbours, so that a local error doesn't disconnect this node from
     /// all of them.

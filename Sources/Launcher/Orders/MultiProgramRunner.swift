@@ -19,7 +19,8 @@ struct MultiProgramRunner {
         /// The connection to init while the program runs; else -1.
         var connection: Int32 = -1
         var log: ProgramOutputLogger?
-        /// The program's standard input, if it has an `PersistentStandardInput`. All runs of the program share the descriptor.
+        /// The program's standard input, if the program has a `PersistentStandardInput` (one that never reaches end-of-file). All
+        /// runs of the program share the descriptor.
         var input: Int32?
         /// The signal that the program gets in place of SIGTERM.
         var stopSignal = SIGTERM
@@ -56,7 +57,7 @@ struct MultiProgramRunner {
     /// The descriptors that the launcher polls.
     var descriptors: [Int32] { members.flatMap { [$0.connection] + ($0.log?.readers ?? []) } }
 
-    /// The next deadline, in nanoseconds.
+    /// The next time at which a program is due to be started or killed, in nanoseconds.
     var nextDeadline: UInt64? { programs.nextDeadline?.nanoseconds }
 
     /// The workload's wait status, once it has ended.
@@ -121,7 +122,8 @@ struct MultiProgramRunner {
         let program = programs.entries[index].program
         var order = ProgramExecRequest(words: program.command.map { Array($0.utf8) })
         if program.hasImage {
-            // Send no environment or working directory: the init process takes both from the program's `ProgramExecutionContext`.
+            // For a program with an image, send no environment or working directory. The init process takes both from the
+            // program's `ProgramExecutionContext`.
             let part = plan.parts.first { $0.name == program.name }
             order.words = (part?.command ?? plan.command).map(\.bytes)
             order.program = program.name

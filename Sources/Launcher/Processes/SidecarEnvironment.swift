@@ -8,7 +8,7 @@ enum MeshProcessEnvironment {
     enum TargetProcessKind {
         /// The sidecar, the node or the config compiler, which inherit the basic variables and all `MESH_` variables.
         case ordinary
-        /// A sandboxed child process, which reads none of mesh's variables.
+        /// A sandboxed child process, which reads none of the `MESH_` environment variables.
         case confined
     }
 

@@ -17,7 +17,8 @@ import SystemIO
 
 struct SidecarHandoverSockets {
     private var sockets: [(name: String, descriptor: Int32)] = []
-    /// The queue of the program's connection attempts that have no listener yet, in the mesh-side network namespace.
+    /// The kernel queue that holds the program's connection attempts while the sidecar has no listener for them yet. The queue is
+    /// in the mesh's network namespace, not in the workload's.
     var dials = KernelPacketQueue()
     /// The packet queue in the workload's network namespace.
     var packets = KernelPacketQueue()
@@ -61,12 +62,14 @@ struct SidecarHandoverSockets {
 
     // MARK: Sidecar exit
 
-    /// Discards the queued connection attempts that the exited sidecar was handling. The connecting side retransmits them.
+    /// Discards the queued connection attempts that the exited sidecar was handling. The side that made each attempt will
+    /// retransmit its packet.
     func discardQueuedConnectionAttempts() {
         for queue in [dials, packets] where queue.isHolding { _ = mesh_forget_dials(queue.socket) }
     }
 
-    /// Closes all sockets and packet queues. A sidecar that can't adopt retained sockets needs this in order to bind their addresses.
+    /// Closes all sockets and packet queues. This frees the sockets' addresses for a new sidecar that can't take over the open
+    /// sockets, and has to bind its own.
     mutating func closeAll() {
         for socket in sockets { close(socket.descriptor) }
         sockets = []
@@ -83,7 +86,7 @@ struct KernelPacketQueue {
 
     /// Starts queueing packets.
     ///
-    /// - Parameter own: the workload's address for the workload's namespace, or 0 for the mesh-side namespace.
+    /// - Parameter own: the workload's IP address if the queue is in the workload's network namespace, or 0 if it is in the mesh's.
     /// - Returns: the socket from which the sidecar reads queued packets, or nil if queueing is unavailable.
     mutating func startQueueingPackets(workloadAddress own: UInt32) -> Int32? {
         if socket >= 0, !isHolding, mesh_hold_dials(socket, own) != 0 { stopQueueing() }

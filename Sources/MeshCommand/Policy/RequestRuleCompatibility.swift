@@ -9,7 +9,8 @@ import Workloads
 enum RequestRuleCompatibility {
     static let fix: String = "run mesh upgrade, or remove the rules with requests"
 
-    /// Returns a message that names the hosts and local sidecars that would ignore these rules, or nil if there are none.
+    /// Returns a message that names the hosts and local sidecars that would ignore or can't parse the HTTP request rules in
+    /// `rules`. Returns nil if there are none.
     static func messageNamingIncompatibleHosts(
         for rules: [PolicyRule], paths: MeshPaths, instances: [Instance]? = nil
     )
@@ -31,8 +32,9 @@ enum RequestRuleCompatibility {
         return names.isEmpty ? nil : "earlier releases \(lack): \(names.joined(separator: ", "))"
     }
 
-    /// Returns whether the policy has both request rules for outside clients and a rule that allows flows from the gateway or the
-    /// sites. A build of commit fbf1f80b lets such a flow rule override the request rules.
+    /// Returns whether the policy has two kinds of allow rule: one for HTTP requests from clients outside the mesh, and one for
+    /// flows from the gateway or the server of the HTTPS sites. In a build of commit fbf1f80b, such a flow rule overrides the
+    /// request rules.
     private static func hasOutsideRequestAndProxyFlowRules(_ rules: [PolicyRule]) -> Bool {
         func hasAllowRule(_ kind: PolicyRule.Kind, from caller: WorkloadName) -> Bool {
             rules.contains { rule in

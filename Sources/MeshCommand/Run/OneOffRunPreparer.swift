@@ -1,4 +1,4 @@
-// Finds the service for `mesh run`, and runs the operations that must precede its program.
+// Finds the service that `mesh run` names, and runs the operations that must finish before the service's program starts.
 
 import Applications
 import Deployments
@@ -23,8 +23,8 @@ final class OneOffRunPreparer: ProjectFileProvider {
         project = try OneOffRunPreparer.projectDefiningService(for: request, receiver)
     }
 
-    /// Returns the compose project that defines the service, read with the service's profiles enabled. Returns nil if there is
-    /// none, or throws if the request needs a compose file.
+    /// Returns the compose project that defines the service, read with the service's profiles enabled. If there is no such
+    /// project, throws if the request needs a compose file, and otherwise returns nil.
     static func projectDefiningService(for given: ParsedProjectCommand, _ receiver: ProjectReceiver?) throws
         -> ParsedProjectFiles?
     {
@@ -62,8 +62,8 @@ final class OneOffRunPreparer: ProjectFileProvider {
                 fix: "use one of: \(names.joined(separator: ", "))",
                 exitCode: ExecSession.ownFailure)
         }
-        // Throw if the file defines the service but mesh can't run it. Otherwise the service's name could resolve to another
-        // project's workload.
+        // Throw if the compose file defines the service but mesh can't run that service. Without this error, the service's name
+        // could resolve to a workload of another project.
         if try ProjectNameQualifier(given.paths)?.qualifiedWorkloadName(for: service) != nil {
             try project.files.compose?.validate()
         }
@@ -117,7 +117,8 @@ final class OneOffRunPreparer: ProjectFileProvider {
 
     private func makeRunRequest(fromProject project: ParsedProjectFiles) throws -> OneOffRunRequest {
         var files: ApplyInputFiles = project.files
-        // Resolve the image's digest and each mount's role if the run may take place on another host, because that host needs both.
+        // If the command may run on another host, resolve the image's digest and classify each mount, for example as data. The
+        // other host needs both results.
         if let name = files.standaloneService(named: service)?.spec.workload,
             project.received != nil || DomainHosts.connectIfRunning(paths) != nil
                 || DeploymentOrderDiskReader.readDeploymentOrder(

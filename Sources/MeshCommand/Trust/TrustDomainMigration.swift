@@ -53,9 +53,10 @@ enum TrustDomainMigration {
         return aside
     }
 
-    /// Installs a trust grant. The trust directory is created last, by a rename, so the change takes effect only at that point.
+    /// Installs what this host has received to join a domain, such as its certificate and the trust bundle. A new trust directory
+    /// is created last, by a rename, so the change takes effect only at that point.
     ///
-    /// - Parameter secret: the issuer's private key.
+    /// - Parameter secret: the private key of this host's certificate authority (issuer).
     static func installTrustGrant(
         _ given: IssuerCertificateGrant, issuerKey secret: SecretBytes, _ paths: MeshPaths
     ) throws(CommandError) {

@@ -54,8 +54,8 @@ struct RotationOptions: ParsableArguments {
             stage, change, isLocal ? try Instance.allRunning(in: paths) : [])
     }
 
-    /// Signs the policy and the deployment orders again if their signing keys aren't certified by one of `roots`. All other root
-    /// certificates will be removed.
+    /// Signs the policy and the deployment orders again if their signing keys aren't certified by one of `roots`. This is needed
+    /// because the rotation will remove all other root certificates.
     func reSignPolicyAndOrders(underRoots roots: [Certificate]) throws {
         guard let files = try StoredTrustState(paths) else { return }
         func isEnding(_ certificate: Certificate) -> Bool {
@@ -98,8 +98,8 @@ struct DryRunOptions: ParsableArguments {
 
     var paths: MeshPaths { report.directories.paths }
 
-    /// Checks whether a change would disconnect workloads. Returns the report for a dry run or a rejected stage, or nil if the
-    /// stage may proceed.
+    /// Checks whether a stage of a root key rotation would disconnect workloads. Returns a report if this is a dry run or the
+    /// stage is rejected, or nil if the stage may proceed.
     func reportIfDryRunOrRejected(
         _ stage: String, _ change: RootRotationDryRun.RootRotation, _ instances: [Instance]
     ) throws(CommandError) -> CommandOutput? {

@@ -23,21 +23,23 @@ package enum RunnerRequest: Hashable, Sendable {
     case order(WorkloadName)
     /// Requests the workload's previous deployment order.
     case formerOrder(WorkloadName)
-    /// Requests the deployment order, current or previous, that follows this key. Answered by `tell`, or by `done` if no order follows.
+    /// Requests the stored deployment order with the next key in sort order. Workloads' previous orders are included. Answered by
+    /// `tell`, or by `done` if there is no later key.
     case orderAfter(String)
-    /// Stores a re-signed version of a workload's previous deployment order.
+    /// Stores a newly signed copy of the deployment order that a workload had before its current one.
     case placeFormer([UInt8])
     /// Asks for the status of each host of the domain; answered by `hosts`.
     case hosts
-    /// Asks for the workloads that the hosts of the domain are to run; answered by `placed`.
+    /// Asks for the workloads that are deployed to the domain. Answered by `RunnerResponse.placed`.
     case placed
-    /// Wraps a request about deployment orders or hosts, so that the request applies to this host's local deployments instead of
-    /// the domain's.
+    /// Makes the wrapped request apply to the workloads that are deployed only on this host, instead of those deployed to the
+    /// domain. The wrapped request is about deployment orders or hosts.
     indirect case own(RunnerRequest)
-    /// Marks this connection as the relay between the runner and the hosts' shared state. From then on, the runner doesn't send
-    /// answers on this connection, but entries to write to the shared state.
+    /// Makes this connection the runner's channel to the key-value store that all hosts share. From then on, the runner uses the
+    /// connection to send entries for that store, instead of answers.
     case relay
-    /// Gives the runner an entry of the state that the hosts share. An empty key means that all initial entries have been delivered.
+    /// Gives the runner an entry of the key-value store that all hosts share. An empty key means that all initial entries have
+    /// been delivered.
     case told(key: String, value: [UInt8])
     /// Waits until the runner's revision differs from `after`; answered by `revision`. If `after` is 0, the answer is immediate.
     /// The revision is a counter that increases with each change of deployment orders, hosts or instances. Runners up to 0.2.0
@@ -45,7 +47,7 @@ package enum RunnerRequest: Hashable, Sendable {
     case watch(after: UInt64)
     /// Adds a deployment order to this connection's batch. `expecting` is the `digest` of the order that the new one is to replace.
     case stage([UInt8], expecting: UInt64)
-    /// Adds a workload's previous deployment order to this connection's batch.
+    /// Adds the deployment order that a workload had before its current one to this connection's batch. `commit` applies the batch.
     case stageFormer([UInt8])
     /// Applies all deployment orders of the batch or none; answered by `done`, `outdated` or `refused`. Runners up to 0.3.0 close
     /// the connection on any batch request.
@@ -62,12 +64,13 @@ package enum RunnerResponse: Hashable, Sendable {
     /// The status of each host, and whether it is responding.
     case hosts([HostStatusWithLiveness])
     case placed(DeployedWorkloadList)
-    /// Asks the receiver to write an entry to the state that the hosts share. An entry with the key `beat` is only broadcast, not
-    /// stored.
+    /// Asks the receiver to write an entry to the key-value store that all hosts share. An entry with the key `beat` is only
+    /// broadcast, not stored.
     case tell(key: String, value: [UInt8])
     /// The runner's current revision, to pass to the next `watch`.
     case revision(UInt64)
-    /// The batch was rejected, because the deployment order now stored under this key isn't the one that the batch expected to replace.
+    /// A `commit` was rejected, because its batch expected to replace a different deployment order than the one now stored. The
+    /// string is that order's key.
     case outdated(String)
 }
 
@@ -207,7 +210,7 @@ extension RunnerRequest {
         case (13, 2): self = try .formerOrder(fields.workloadName(0, "name"))
         case (14, 0): self = .placed
         case (15, 1):
-            // Reject a nested `own` request, in order to bound the recursion.
+            // Reject an `own` request that wraps another `own` request, so that decoding can't recurse without limit.
             let inner = try fields.bytes(0)
             try fields.require(!inner.starts(with: [0x82, 15]))
             self = try .own(RunnerRequest(canonical: inner))

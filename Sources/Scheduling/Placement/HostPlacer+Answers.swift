@@ -9,7 +9,7 @@ package struct HostPlacementDiagnosis: Hashable, Sendable {
     /// A rule that keeps a workload off a host.
     package enum ExclusionReason: Hashable, Sendable {
         case duty(HostStatus.SchedulingStatus)
-        /// The workload must never run on two hosts at once, and is bound to its home host, which the string names.
+        /// The workload must never run on two hosts at once, and is bound to one host (its home). The string names that host.
         case home(String)
         case condition(PlacementSettings.HostConstraint)
         case volume(String, on: [String])
@@ -22,7 +22,8 @@ package struct HostPlacementDiagnosis: Hashable, Sendable {
         case starts([Slot])
         /// The host refuses to run the workload, for the reason in `refusal`.
         case refuses
-        /// The host is the workload's home host, and will start the workload once the workload has stopped on the named host.
+        /// The workload is bound to this host (its home), but must first stop on the host that the string names. This host will
+        /// then start the workload.
         case follows(String, isAlive: Bool)
         case barred(ExclusionReason)
         case could
@@ -30,7 +31,7 @@ package struct HostPlacementDiagnosis: Hashable, Sendable {
 
     package let host: String
     package let verdict: PlacementOutcome
-    /// The host's reason for refusing the workload's newest version, if it does.
+    /// The host's reason for refusing to run the workload's newest version, or nil if the host doesn't refuse it.
     package let refusal: HostStatus.WorkloadRefusal?
     package let waits: [BudgetBlockedDisruption]
     package var pressure: HostResourcePressure?
@@ -47,7 +48,7 @@ package struct HostPlacementDiagnosis: Hashable, Sendable {
 }
 
 extension HostPlacer {
-    /// Creates a read-only placer from a runner's report, for queries.
+    /// Creates a read-only scheduler from the workloads and host statuses that a runner has reported, in order to answer queries.
     package init(viewing list: DeployedWorkloadList, _ hosts: [(hostStatus: HostStatus, isAlive: Bool)]) {
         let past = MonotonicTime(nanoseconds: 0)
         let now = MonotonicTime(nanoseconds: 0) + .seconds(86_400)

@@ -1,4 +1,5 @@
-// Decides which recorded backups protect a volume group. The schedule, `mesh check` and the loss forecast all use these rules.
+// Decides which recorded backups count as protecting a `VolumeGroup` (services that share data, with their volumes). The backup
+// schedule, `mesh check` and the forecast of what a host's loss would cost all use these rules.
 
 import Identity
 import Placement
@@ -24,8 +25,8 @@ extension VolumeRecord {
 
 extension VolumeRecord.BackupStatus {
     /// Returns this status if its backups were made at the configured destination with the configured key, and otherwise an empty
-    /// status. A host that isn't allowed to run the service can't decrypt the backup location, and so trusts the status that the
-    /// home host reports.
+    /// status. A host that isn't allowed to run the service can't decrypt the backup location. Such a host trusts the status as
+    /// reported by the host that stores the volume.
     package func emptiedIfDestinationOrKeyChanged(_ settings: BackupSettings) -> VolumeRecord.BackupStatus {
         guard [UInt8](hex: location) != nil else { return self }
         var fresh = VolumeRecord.BackupStatus()
@@ -35,8 +36,8 @@ extension VolumeRecord.BackupStatus {
 }
 
 extension VolumeGroup {
-    /// The backup settings of each workload in the group that has such settings. The first element determines the destination and
-    /// the encryption key for all volumes.
+    /// The backup settings of the group's workloads, omitting workloads that have none. The first element determines the
+    /// destination and the encryption key for all of the group's volumes.
     package var backups: [BackupSettings] { members.compactMap(\.spec.placement.data.backup) }
 
     /// Returns when the volume's last backup at the current destination was made, in seconds since 1970, or 0 if there is none.
@@ -44,7 +45,7 @@ extension VolumeGroup {
         backups.first.flatMap { record?.backups.emptiedIfDestinationOrKeyChanged($0).time } ?? 0
     }
 
-    /// Like `lastBackupTime`, but also counts backups made by a host that previously was the volume's home.
+    /// Like `lastBackupTime`, but also counts backups that an earlier host of the volume made.
     func lastRestorableBackupTime(of record: VolumeRecord?) -> UInt64 {
         backups.first.flatMap { record?.backups.emptiedIfDestinationOrKeyChanged($0) }.map {
             max($0.time, $0.formerTime)

@@ -1,4 +1,5 @@
-// Decides on which host, and with which data, a volume group continues after a user has declared its home host lost.
+// Plans the failover after a user has declared the host that stores a `VolumeGroup` lost. Decides on which host the group's
+// services continue, and with which copy of their data.
 
 import Placement
 import Workloads
@@ -12,7 +13,7 @@ package struct ManualFailoverPlan {
     }
 
     package enum FailoverRefusal: Error {
-        /// Starting with an empty volume would supersede this existing data.
+        /// The user chose to start with empty volumes, but that would supersede the data that still exists at this location.
         case hasData(VolumeDataRanking.DataLocation)
         case noData
         case tooOld(VolumeDataRanking.DataLocation)
@@ -21,16 +22,16 @@ package struct ManualFailoverPlan {
 
     package let group: VolumeGroup
     package let home: String
-    /// The data with which the group continues; nil if it starts without data.
+    /// The copy of the volumes with which the services continue; nil if they start without data.
     package private(set) var data: VolumeDataRanking.DataLocation?
-    /// The data loss that the user accepted and that this plan relies on; nil if the plan needed no consent.
+    /// The data loss that the user accepted, if this plan relies on that acceptance. Otherwise nil.
     package private(set) var consent: AcceptedDataLoss?
     /// Whether the new home host must be told to accept the current contents of its volume directories as the valid data.
     package private(set) var needsAcceptance = false
 
-    /// Chooses the new home host, and the data to continue with. Returns nil if the group has to wait.
+    /// Chooses the new host for the group's volumes, and the data to continue with. Returns nil if the group can't fail over yet.
     ///
-    /// - Parameter consent: the data loss that the user accepts. Throws if this choice can't be carried out.
+    /// - Parameter consent: the data loss that the user accepts. The initializer throws if the user's choice can't be carried out.
     package init?(of group: VolumeGroup, consent: AcceptedDataLoss?, _ view: VolumePlacementView)
         throws(FailoverRefusal)
     {

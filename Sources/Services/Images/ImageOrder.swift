@@ -1,4 +1,4 @@
-// Resolves an image name to the digest that it had when the workload's file was applied, and fetches that image.
+// Resolves an image name to the digest that the name had when the workload was deployed with `mesh apply`, and fetches that image.
 
 import Glibc
 import HostClient
@@ -39,8 +39,8 @@ extension ImageStore {
         }
     }
 
-    /// Fetches the image with the digest that a deployment specifies. The image comes from another host, or from its registry,
-    /// where it is requested by the digest of its multi-platform index.
+    /// Fetches the image with the digest that a deployment specifies, from another host or from the image's registry. The request
+    /// to the registry uses the digest of the image's multi-platform index.
     func fetchImage(digest: String, as name: ContainerImageName) throws(CommandError) -> StoredImage {
         if let pinned = image(name, digest: digest) { return pinned }
         let origin: MultiPlatformImageInfo? = registryOrigin(ofDigest: digest, named: name)

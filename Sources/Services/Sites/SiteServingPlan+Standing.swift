@@ -1,4 +1,4 @@
-// Builds a `SiteServingPlan` from the runner's current deployment orders.
+// Builds a `SiteServingPlan`, which lists the HTTPS sites that this host serves, from the deployments that the runner currently knows.
 
 import AgentLogic
 import HostClient
@@ -17,8 +17,8 @@ extension SiteServingPlan {
         self.isWanted = isWanted
     }
 
-    /// Returns the site routes of all deployed workloads, with those deployed to the domain first. `isWanted` is true if any of
-    /// these workloads should run or is only paused.
+    /// Returns the routes of all deployed workloads that have HTTPS sites. Domain deployments come before this host's local
+    /// deployments. `isWanted` is true if any of these workloads should run or is only paused.
     package static func routesOfDeployedWorkloads(from runner: RunnerClient) throws -> (
         routes: [Route], isWanted: Bool
     ) {
@@ -43,6 +43,6 @@ extension MeshPaths {
 }
 
 extension AuthenticatedHost {
-    /// Whether the host may run all workloads. Such a host may also hold the keys that are valid for every site name.
+    /// Whether the host may run all workloads. Such a host may also hold the keys that apply to all HTTPS sites, whatever their names.
     package var mayRunEverything: Bool { runs.contains(.everything) }
 }

@@ -62,7 +62,8 @@ final class SidecarRecoveryFiles {
         }
     }
 
-    /// Saves the virtual address table atomically. The write finishes before the driver performs the core's next effect.
+    /// Saves the table of virtual IPs atomically. The write finishes before the next action that the sidecar's core logic has
+    /// requested.
     func saveVirtualAddressTable(_ addresses: [UInt8]) {
         do {
             try FileBytes.replace(

@@ -9,7 +9,8 @@ import Workloads
 
 struct PortProxyHTTPInterface: Sendable {
     enum Event: Sendable {
-        /// A client has connected to an HTTP port. The receiver takes ownership of `socket` (one end of a loopback pair) and `program`.
+        /// A client has connected to an HTTP port. `socket` is the end of a loopback pair that carries the client's bytes, and
+        /// `program` is the connection to the program. The receiver takes ownership of both.
         case connected(UInt64, client: Endpoint, target: UInt16, socket: Int32, program: Int32)
         case cut(UInt64)
     }

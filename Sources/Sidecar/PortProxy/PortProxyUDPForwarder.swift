@@ -24,12 +24,14 @@ final class PortProxyUDPForwarder {
         let since: MonotonicTime
         /// The client's address, and the host address from which replies are sent.
         var ends: mesh_datagram_ends
-        /// The socket and destination of the current route, or nil if the route was refused or couldn't be opened.
+        /// The socket and destination for sending to the program with the addressing mode in `route`. Nil if that mode was
+        /// refused or its socket couldn't be opened.
         var delivery: (socket: LocalUDPDeliverySocket, destination: Endpoint)?
         var route = PortProxyAddressingMode.standIn
         /// Whether the program has replied over the current route.
         var isAnswered = false
-        /// Whether a "nothing listens" record has been written. Each client gets at most one.
+        /// Whether a flow record has reported that nothing listens for this client's datagrams. Each client gets at most one such
+        /// record.
         var isRefusalRecorded = false
         var lastUse: MonotonicTime
         var sent: UInt64 = 0
@@ -87,8 +89,8 @@ final class PortProxyUDPForwarder {
         }
     }
 
-    /// Sends a datagram to the program, trying each route at most once. Starts with the current route, because the program may
-    /// begin listening at any time.
+    /// Sends a datagram to the program, trying each `PortProxyAddressingMode` at most once. Starts with the client's current
+    /// mode, because the program may begin listening at any time.
     private func sendDatagramToProgram(for association: Association, bytes: UnsafeRawPointer, count: Int) {
         let isComplete: Bool = association.route == firstRouteToTry(for: association.key.client)
         for _ in PortProxyAddressingMode.allCases {
@@ -190,8 +192,8 @@ final class PortProxyUDPForwarder {
         return portProxy.clientSources.canPreserveSourceAddress(of: client) ? .client : .loopback
     }
 
-    /// Switches to the next `PortProxyAddressingMode` after the current one was refused. If the program had replied over the refused route
-    /// before, starts again at the first route.
+    /// Switches to the next `PortProxyAddressingMode` after the current mode was refused. If the program had replied in the
+    /// refused mode before, starts again at the first mode.
     private func switchToNextRoute(_ association: Association) {
         let next: PortProxyAddressingMode? = association.isAnswered ? nil : association.route.next
         association.route = next ?? firstRouteToTry(for: association.key.client)

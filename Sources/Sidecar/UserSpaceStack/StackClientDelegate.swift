@@ -9,13 +9,14 @@ import Workloads
 
 /// Receives the traffic that the workload sends through its TAP device. All methods are called on the `UserSpaceStackClient`'s event loop.
 package protocol StackClientDelegate: AnyObject {
-    /// Called when the workload opens a TCP connection to a virtual IP. The connection is held until `answer` is called, which
-    /// must happen within `Limits.stackAnswerTime`, or within `Limits.stackWaitTime` after `wait`.
+    /// Called when the workload opens a TCP connection to a virtual IP. The connection stays pending until the delegate calls
+    /// `answer`. The delegate has `Limits.stackAnswerTime` to do so, or `Limits.stackWaitTime` if it calls `wait`.
     func stack(
         _ stack: UserSpaceStackClient, asks id: UserSpaceStackConnectionID, from source: Endpoint,
         to destination: Endpoint)
     /// Called when an approved connection is established. `flow` is a connected, non-blocking Unix stream socket that the
-    /// delegate must close. Its EOF means a FIN only if a separate message says so (`UserSpaceStackConnection`).
+    /// delegate must close. An EOF on that socket means a TCP FIN only if a separate message says so (see
+    /// `UserSpaceStackConnection`).
     func stack(
         _ stack: UserSpaceStackClient, opened flow: CInt, for id: UserSpaceStackConnectionID,
         from source: Endpoint,
@@ -32,8 +33,8 @@ package protocol StackClientDelegate: AnyObject {
     /// Called when the user-space stack's process has exited. Egress flows and pending queries are lost with the process. The
     /// delegate must reset the flows that it was handed. The workload's next Ethernet frame starts a new process.
     func stack(_ stack: UserSpaceStackClient, ended reason: String)
-    /// Returns the workload's connections that were open in a previous process of the user-space stack. In each tuple, the source
-    /// is the workload.
+    /// Returns the workload's connections that were open before the process of the user-space network stack restarted. In each
+    /// tuple, the source is the workload.
     func connectionsOfPreviousProcess(of stack: UserSpaceStackClient) -> [FourTuple]
 }
 

@@ -14,7 +14,8 @@
 
 import Primitives
 
-/// The version of a sidecar's authorization inputs, incremented on each change. Epoch 0 is never current, and marks a revoked permit.
+/// A version number for the inputs of a sidecar's authorization decisions, incremented on each change. Version 0 is never
+/// current, and marks a revoked `FlowPermit`.
 package struct DecisionEpoch: Hashable, Comparable, Sendable {
     package let number: UInt64
 
@@ -25,15 +26,17 @@ package struct DecisionEpoch: Hashable, Comparable, Sendable {
     }
 }
 
-/// Holds a sidecar's current decision epoch, against which all of its flow permits are checked.
+/// Holds the current version of the inputs of a sidecar's authorization decisions. Each `FlowPermit` of the sidecar is checked
+/// against this version.
 package final class DecisionEpochCounter {
     package private(set) var epoch = DecisionEpoch(number: 1)
-    /// The clock, supplied by the I/O layer, that timestamps a flow's first bytes.
+    /// The clock that is read when a flow sends or receives its first bytes. The I/O layer supplies this clock.
     fileprivate let clock: (() -> MonotonicTime)?
 
     package init(clock: (() -> MonotonicTime)? = nil) { self.clock = clock }
 
-    /// Increments the decision epoch, which invalidates all flow permits. A permit admits no bytes until it is revalidated.
+    /// Increments the version of the authorization inputs, which invalidates every `FlowPermit`. A flow can then move no bytes
+    /// until its permit is revalidated.
     func advanceEpoch() { epoch = DecisionEpoch(number: epoch.number + 1) }
 }
 
@@ -45,7 +48,8 @@ package enum FlowDirection: String, Hashable, Sendable {
     case inbound
 }
 
-/// Identifies a flow identically at both ends. The 16 bytes are derived from the session's first handshake and the stream ID.
+/// A flow's ID, which is the same in both of the flow's sidecars. The 16 bytes are derived from the session's first handshake and
+/// the stream ID.
 package struct FlowID: Hashable, Sendable, CustomStringConvertible {
     package let bytes: [UInt8]
 
@@ -70,7 +74,7 @@ package final class FlowPermit {
     private var epoch: DecisionEpoch
     private var sentHere: UInt64 = 0
     private var receivedHere: UInt64 = 0
-    /// The source of byte counts for data that another process forwards without calling this permit.
+    /// Counts the flow's bytes that another process forwards. Such bytes don't pass through this object's own counters.
     package var meter: (any FlowByteCountSource)?
     /// The number of payload bytes sent to the peer, and received from it.
     package var bytesSent: UInt64 { sentHere &+ (meter?.bytesSent ?? 0) }
@@ -103,10 +107,10 @@ package final class FlowPermit {
         return true
     }
 
-    /// Revalidates the permit for the current epoch, after the flow has been reauthorized.
+    /// Makes the permit valid for the current version of the authorization inputs. Call this after the flow has been authorized again.
     package func revalidate() { epoch = gate.epoch }
 
-    /// Invalidates the permit, so that it admits no more bytes.
+    /// Withdraws the flow's authorization, so that the flow can move no more bytes.
     package func revoke() { epoch = .revoked }
 }
 

@@ -1,16 +1,17 @@
-// The admission rules for outside clients. The sidecar's port proxy evaluates them on its own thread, for each new connection and
-// again whenever they change.
+// The rules that decide which clients from outside the mesh may connect to published ports. The sidecar's port proxy evaluates
+// the rules on its own thread, for each new connection and again whenever the rules change.
 
 import Identity
 import Primitives
 import Workloads
 
 package struct PortProxyAdmissionRules: Hashable, Sendable {
-    /// An entry of `publish`, with the part of the current admission decision that is the same for all clients.
+    /// A published port from the config's `publish` list. `decision` is the current result of the admission checks that don't
+    /// depend on the client.
     package struct Entry: Hashable, Sendable {
         package var publication: PortPublication
         package var decision: Decision
-        /// The workload and port to which the published port forwards, or nil if it leads to this workload.
+        /// The workload and port to which the published port forwards its clients. Nil if this sidecar's own workload serves them.
         package var way: PortForwardingTarget?
 
         package init(publication: PortPublication, decision: Decision, way: PortForwardingTarget? = nil) {
@@ -32,7 +33,8 @@ package struct PortProxyAdmissionRules: Hashable, Sendable {
         self.ownV6 = ownV6
     }
 
-    /// Returns the target to which a port of this workload forwards its clients, or nil if they are for this workload itself.
+    /// Returns the workload and port to which clients of this workload's `port` are forwarded. Returns nil if this workload
+    /// serves those clients itself.
     package func forwardingTarget(of port: ServicePort) -> PortForwardingTarget? {
         entries.lazy.filter { $0.publication.callee == nil }.compactMap(\.way).first { $0.port == port }
     }
@@ -80,7 +82,7 @@ package struct OutsideClientEventReport: Hashable, Sendable {
     package var sent: UInt64
     package var received: UInt64
     package var milliseconds: UInt64
-    /// The workload that serves `port`, or nil if that is the reporting sidecar's own workload.
+    /// The workload that serves `port`. Nil if the port belongs to the workload whose sidecar makes this report.
     package var callee: WorkloadName?
 
     package init(
@@ -109,8 +111,8 @@ extension PolicyQuery {
         guard from.workload.isSystemWorkload else { return question }
         let outside: PolicySubject = .outside
         if from.workload == .sites {
-            // Of the rules for outside clients, apply only the deny rules. A rule that allows outside clients at a workload's
-            // published ports doesn't give access to the workload's sites.
+            // The flow comes from the server of the HTTPS sites, so apply only the deny rules for clients outside the mesh. A
+            // rule that allows such clients at a workload's published ports doesn't give access to the workload's sites.
             var clients = PolicyQuery(from: outside, to: to, port: port)
             clients.mayAllow = false
             question.beside = [clients]
@@ -141,8 +143,8 @@ extension PolicyQuery {
         }
         var question = PolicyQuery(
             from: outside, to: PolicySubject(way.callee), port: ServicePort(way.target, port.protocol))
-        // The gateway has replaced the port relay (the workload that opened published ports in earlier releases). So rules that
-        // name a workload's port relay also apply to the gateway.
+        // In earlier releases, a helper workload (the port relay) opened a workload's published ports. The gateway does that now,
+        // so rules that name the helper also apply to the gateway.
         let portRelay = PolicyQuery(from: outside, to: PolicySubject(way.callee.portRelay), port: port)
         question.beside = [own.workload == .gateway ? portRelay : entry]
         return question
@@ -172,9 +174,9 @@ extension Authorizer {
         return restrictByPolicy(question, configDecision: named, at: now)
     }
 
-    /// Returns a denial if the policy forbids forwarding an outside client to the instance that reported `port`, or else nil. The
-    /// policy's request rules for outside clients can be enforced only if that instance inspects HTTP requests and knows where
-    /// they come from.
+    /// Returns a denial if the policy forbids forwarding a client from outside the mesh to the instance that reported `port`, or
+    /// else nil. To enforce the policy's HTTP request rules for such clients, the instance must inspect requests and know where
+    /// each comes from.
     package func policyDenialOfOutsideClient(
         forwardedBy line: PortPublication, to port: PortAccessDecisions.Port, at now: Now
     ) -> Decision? {

@@ -1,9 +1,9 @@
 import Identity
 import Primitives
 
-/// The state of a stream at one end: its permit, its flow-control credit in both directions, and which directions are closed.
+/// The state of a stream at one end: its authorization, its flow-control credit in both directions, and which directions are closed.
 ///
-/// It is a class because the session looks it up for each frame and changes several of its fields.
+/// This type is a class, because the session looks up a stream for each frame and changes several of the stream's fields.
 final class SessionStream {
     let id: StreamID
     let isDatagram: Bool

@@ -23,16 +23,16 @@ import Primitives
 package struct ManagerRoster: Hashable, Sendable {
     /// The roots that are trusted without an admission statement: the domain's first root, and its successor in a root rotation.
     package private(set) var founding: [Certificate]
-    /// The valid statements, in the order in which this host accepted them.
+    /// The valid signed changes to the set of managers, in the order in which this host accepted them.
     package private(set) var statements: [ManagerChangeStatement] = []
-    /// The key ids of the roots that were permanently dropped from the roster, newest last.
+    /// The key ids of the root certificates that were permanently dropped from this roster, with the most recently dropped last.
     private var forgotten: [[UInt8]] = []
 
     package init(founding: [Certificate]) { self.founding = founding }
 
     // MARK: Derived state
 
-    /// The admission or takeover statement of each current manager.
+    /// For each current manager, the signed statement that made it one: an admission by a manager, or the host's own takeover.
     package var managers: [ManagerChangeStatement] {
         ManagerRoster.uniquedBySubject(statements.filter { $0.admitsRoot && !isRootRemoved($0.subject) })
     }
@@ -58,7 +58,8 @@ package struct ManagerRoster: Hashable, Sendable {
         statements.contains { $0.kind == .removal && $0.subject == root }
     }
 
-    /// Returns whether the statement that removed `root` lists `key` among the keys that stay valid.
+    /// Returns whether `key` stays valid although the root key `root` was removed. The signed statement that removes a root lists
+    /// such keys.
     package func isKeyKeptValid(_ key: [UInt8], afterRemovalOfRoot root: [UInt8]) -> Bool {
         statements.contains { $0.kind == .removal && $0.subject == root && $0.kept.contains(key) }
     }
@@ -67,14 +68,15 @@ package struct ManagerRoster: Hashable, Sendable {
     /// replacing two more managers could fill the roster.
     package func isRemovedRootNearEviction(_ root: [UInt8]) -> Bool {
         guard isRootRemoved(root) else { return false }
-        // Replacing a manager adds a removal, an admission, and possibly a standby statement.
+        // Estimate the size after two more managers are replaced. Each replacement adds statements: one to remove a manager, one
+        // to admit a manager, and possibly one to name a standby.
         let largest: Int = statements.map(\.encoded.count).max() ?? 0
         let admission: Int = statements.first(where: \.admitsRoot)?.encoded.count ?? largest
         return encodedSize + 2 * (largest + 2 * admission) > Limits.managerRosterBytesMaximum
     }
 
-    /// Returns whether `root` was admitted after the most recent removal of a manager. Guests of the removed manager may not know
-    /// such a root yet.
+    /// Returns whether the root key `root` was admitted after the most recent removal of a manager. Containers that joined the
+    /// domain through the removed manager may not know such a root yet.
     package func isAdmittedAfterLastRemoval(_ root: [UInt8]) -> Bool {
         guard let removal = statements.lastIndex(where: { $0.kind == .removal }),
             let admission = statements.firstIndex(where: { $0.admitsRoot && $0.subject == root })
@@ -105,9 +107,10 @@ package struct ManagerRoster: Hashable, Sendable {
 
     // MARK: Changes
 
-    /// Adds every valid statement in `offered` to the roster, regardless of their order.
+    /// Adds every valid statement in `offered` to the roster. The statements may be in any order.
     ///
-    /// - Parameter accepts: returns whether this host accepts a takeover statement, given the roster as updated so far.
+    /// - Parameter accepts: returns whether this host accepts a statement by which a host makes itself a manager (a takeover).
+    ///   The closure receives the roster as updated so far.
     /// - Returns: the number of accepted statements.
     @discardableResult
     package mutating func mergeValidStatements(
@@ -149,7 +152,8 @@ package struct ManagerRoster: Hashable, Sendable {
         return true
     }
 
-    /// Returns whether `statement` is invalid because its signer was removed, and the removal doesn't list it as staying valid.
+    /// Returns whether `statement` is invalid because the root key that signed it was removed. A removal voids the root's
+    /// statements, except for those that the removal lists as staying valid.
     private func isVoidedBySignerRemoval(_ statement: ManagerChangeStatement) -> Bool {
         statements.contains {
             $0.kind == .removal && $0.subject == statement.signer && !$0.kept.contains(statement.id)
@@ -162,8 +166,8 @@ package struct ManagerRoster: Hashable, Sendable {
         isRootRemoved(statement.signer) && !isVoidedBySignerRemoval(statement)
     }
 
-    /// Drops the statements whose chain of signers doesn't lead back to a founding root or a takeover statement. Roots that were
-    /// admitted only by each other are thus dropped together.
+    /// Drops each statement whose chain of signers doesn't lead back to a trusted start: an original root key of the domain, or a
+    /// host's accepted takeover as manager. Root keys that were admitted only by each other are thus dropped together.
     private mutating func dropStatementsWithoutTrustChain() {
         var members = Set(founding.map(\.signingKey.keyID) + forgotten)
         var standing: Set<[UInt8]> = []
@@ -196,7 +200,8 @@ package struct ManagerRoster: Hashable, Sendable {
         forgotten = (forgotten + [root]).suffix(Limits.managerForgottenMaximum)
     }
 
-    /// Replaces the founding roots, as one stage of a root rotation. Managers stay in the roster even if a replaced root admitted them.
+    /// Replaces the root certificates that are trusted without an admission, as one stage of a root key rotation. Managers stay
+    /// in the roster even if a replaced root admitted them.
     mutating func replaceFoundingRoots(with roots: [Certificate]) {
         for root in founding where !statements.isEmpty && !roots.contains(root) {
             evictRootPermanently(keyID: root.signingKey.keyID)
@@ -226,16 +231,17 @@ extension ManagerRoster {
 }
 
 extension Limits {
-    /// An invited host becomes a manager or a standby until managers and standbys total this number, counting the domain's first host.
+    /// An invited host becomes a manager, or a standby that may take over as one, while the domain has fewer managers and
+    /// standbys than this. The domain's first host is counted.
     package static let managersByInvitation = 5
-    /// The maximum number of managers that `mesh hosts promote` allows. Earlier releases read at most eight roots, and one is
-    /// reserved for a root rotation.
+    /// The maximum number of managers that `mesh hosts promote` allows. Each manager has a root certificate. Earlier releases
+    /// read at most eight root certificates, and one of the eight is reserved for a root key rotation.
     package static let managersMaximum = 7
-    /// The maximum number of managers and standbys in a roster. It exceeds `managersMaximum`, because partitioned managers may
-    /// each admit some.
+    /// The maximum total of managers and standbys (hosts that may take over as manager) in a roster. The limit exceeds
+    /// `managersMaximum`, because managers on each side of a network partition may admit more hosts.
     package static let managerRootsMaximum = 14
     package static let managerRosterBytesMaximum = 5_800
     package static let managerForgottenMaximum = 64
-    /// The maximum number of manager statements that are read from one neighbour.
+    /// The maximum number of signed changes to the set of managers that are read from one neighbouring node.
     package static let managerStatementsMaximum = 64
 }

@@ -47,9 +47,10 @@ package enum NameServiceAnswer: Hashable, Sendable {
     case noData
     case nameError
     case serverFailure
-    /// Forward the query to the host's name servers and relay their answer. Used for names that `egress` lists.
+    /// Forward the query to the host's name servers, and relay their answer. Used for the external names that the workload's
+    /// `egress` setting lists.
     case relay(String, type: UInt16)
-    /// Forward the reverse lookup of an outside address to the host, if the host's kernel places the address in one of `scopes`.
-    /// Otherwise answer that the name doesn't exist, without asking any name server.
+    /// Have the host do the reverse lookup of an address outside the mesh, if the host's kernel classifies the address as being
+    /// in one of `scopes`. Otherwise answer that the name doesn't exist, without asking any name server.
     case reverse(IPAddress, name: String, type: UInt16, scopes: Set<AddressScope>)
 }

@@ -106,6 +106,6 @@ package struct DiscoveryDatagram: Hashable, Sendable {
 /// The workload's network interface, which connects it to the mesh.
 package enum WorkloadNetworkInterface {
     package static let name = "eth0"
-    /// The candidate interface indexes on the `veth` datapath. The first free one is used.
+    /// The interface indexes to try when the workload's interface is created as a `veth` device. The first free index is used.
     package static let indexes: [Int32] = [10, 1_000]
 }

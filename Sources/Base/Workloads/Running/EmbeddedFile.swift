@@ -1,5 +1,5 @@
-// A small file that is sent with a deployment order to the hosts that may run its workload. It is either a single-file volume,
-// such as a secret, or one file of such a volume.
+// A small file that is sent with a workload's deployment order to the hosts that may run the workload. The file is a whole
+// volume, as a secret is, or one of the files of a volume that is sent this way.
 
 import Primitives
 

@@ -39,8 +39,8 @@ extension SidecarCore {
         subscribeToChannels()
     }
 
-    /// Connects to a callee: reuses existing sessions, and dials each remaining instance that isn't already being dialled or in
-    /// backoff.
+    /// Connects to the called workload `name`, reusing existing sessions. Dials each remaining instance, unless a dial is in
+    /// progress or the instance's retry delay hasn't passed.
     mutating func connectToCalleeInstances(of name: WorkloadName) {
         guard !isStopping, !authorizer.isOwnCertificateRevoked, let callee = callees[name], callee.isWanted
         else {

@@ -42,20 +42,23 @@ extension SidecarCore {
     {
         let scopes: Set<AddressScope> = egress.scopesAllowingReverseDNS(of: address, at: now.monotonic)
         guard !scopes.isEmpty else { return .nameError }
-        // Address queries aren't relayed, because relayed records aren't filtered and could point into the mesh.
+        // Don't forward A or AAAA queries to the host's name servers. Forwarded answers aren't filtered, so they could contain
+        // addresses inside the mesh.
         guard question.kind != .a, question.kind != .aaaa, question.isOrdinaryRecordType else {
             return .noData
         }
         return .reverse(address, name: question.name, type: question.type, scopes: scopes)
     }
 
-    /// Whether the host's DNS search list applies when a `lookUp` effect resolves the name `host`.
+    /// Whether this machine's DNS search list applies when the sidecar resolves the name `host`.
     package func usesSearchList(for host: String) -> Bool {
-        // Apply the search list to the targets of `names` entries too. The workload's resolver never sees those targets.
+        // Also apply the search list to a host name that an entry of the config's `names` points to. The workload's own resolver
+        // never sees such a name.
         egress.appliesDNSSearchList(to: host) || configuration.names.contains { $0.target == .host(host) }
     }
 
-    /// Handles the host resolver's result. The allowlist is extended before the workload gets the address.
+    /// Handles the result of resolving the name `host` with this machine's resolver. Allows outgoing connections to the usable
+    /// addresses before the workload receives them.
     mutating func handleLookupResult(_ host: String, _ result: DNSLookupResult) {
         let (waiting, addresses) = egressNames.finishLookup(host, result)
         egress.removeExpiredEgressGrants(at: now.monotonic)
@@ -94,15 +97,16 @@ extension SidecarCore {
         timers.set(.egressName(host), at: now.monotonic + pause)
     }
 
-    /// Resolves a name listed in `egress` again, because the program may cache its address indefinitely.
+    /// Repeats the DNS lookup of a name that the config's `egress` lists, because the program may cache the name's address
+    /// indefinitely.
     mutating func refreshEgressName(_ host: String) {
         guard !isStopping else { return }
         guard egress.isHostListedInEgress(host) else { return egressNames.forget(host) }
         if egressNames.beginLookup(host) { effects.append(.lookUp(host)) }
     }
 
-    /// Logs and records which `egress` entry is needed for a name that resolves to an internal address. Addresses that were
-    /// already reported are skipped.
+    /// Warns that a name resolves to an internal address, and says which `egress` entry would allow that address. The warning
+    /// goes to the log and to a flow record. Addresses that were already reported are skipped.
     private mutating func warnAboutInternalAddresses(_ host: String, _ addresses: [IPAddress]) {
         for address in egressNames.storeRefusedAddressesReturningNew(for: host, addresses) {
             for ports in egress.allowedPorts(of: host) {
@@ -155,8 +159,8 @@ extension SidecarCore {
     mutating func allowLiteralEgressAddresses() {
         guard isEgressAllowed else { return }
         for (range, grant) in egress.grants where grant.until == nil { allowEgress(range, until: nil) }
-        // After a sidecar restart, resolve all listed names, because the new sidecar doesn't know which of them the workload has
-        // already looked up.
+        // After a sidecar restart, resolve all names that `egress` lists. The new sidecar doesn't know which names the workload
+        // has already looked up.
         guard incarnation > 1 else { return }
         for host in egress.names { refreshEgressName(host) }
     }
@@ -165,11 +169,12 @@ extension SidecarCore {
         let old = egress
         egress = EgressPolicy(configuration)
         egress.inheritFlowsAndGrants(from: old)
-        // Add the new permissions before revoking the old ones, so that a flow survives if a different `egress` entry now allows it.
+        // Allow the new address ranges before revoking the old ranges. An open connection then survives if a different `egress`
+        // entry now allows it.
         allowLiteralEgressAddresses()
         for range in old.grants.keys.sorted() where egress.grants[range] == nil { revokeEgress(range) }
-        // Resolve known names again, because the new rules may allow other ports or addresses for them. If the old `egress`
-        // setting was `public`, queried names weren't tracked, so all listed names are resolved.
+        // Resolve the names that the workload has looked up again, because the new rules may allow other ports or addresses for
+        // them. With an old `egress` setting of `public`, lookups weren't tracked, so resolve every name that `egress` now lists.
         for host in old.isPublic ? egress.names : egressNames.hosts { refreshEgressName(host) }
     }
 

@@ -23,7 +23,7 @@ extension SidecarCore {
         }
     }
 
-    /// Returns the callee's announced instances that have no session with this sidecar.
+    /// Returns the instances of the called workload `name` that have announced themselves, but have no session with this sidecar.
     func unconnectedInstances(of name: WorkloadName) -> [PeerWorkloadStatus.UnconnectedInstance] {
         guard let callee = callees[name] else { return [] }
         let connected = Set(callee.sessions.compactMap { links[$0]?.session?.certificate.instance })

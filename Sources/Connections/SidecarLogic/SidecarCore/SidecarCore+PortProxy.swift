@@ -6,7 +6,8 @@ import SidecarProtocol
 import Workloads
 
 extension SidecarCore {
-    /// Sends the port proxy its rules if they have changed, and cuts the flows that they no longer allow.
+    /// Sends the port proxy its rules for admitting clients from outside the mesh, if the rules have changed. Closes the flows
+    /// that the new rules don't allow.
     mutating func updatePortProxy() {
         let rules = PortProxyAdmissionRules(
             entries: configuration.publish.enumerated().map { index, publication in

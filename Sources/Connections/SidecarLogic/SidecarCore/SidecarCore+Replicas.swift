@@ -25,14 +25,15 @@ extension SidecarCore {
     /// Another replica that has announced itself.
     struct Replica {
         var provider: DiscoveredInstance
-        /// The link that this sidecar is dialling or has dialled to the replica.
+        /// The connection that this sidecar is opening or has opened to the replica.
         var link: LinkID?
         /// The number of failed dials and lost sessions since the replica was last reachable.
         var failures: UInt64 = 0
-        /// How often the replica has been dialled, despite having a session, since its last message arrived.
+        /// The number of extra dials to the replica since its last message arrived. An extra dial is made while a session with
+        /// the replica already exists.
         var parallelDials: UInt64 = 0
         var unreachableSince: MonotonicTime?
-        /// Whether the dial is queued because of the session limit.
+        /// Whether dialling this replica is postponed, because the limit on replica sessions has been reached.
         var isWaiting = false
     }
 
@@ -64,7 +65,7 @@ extension SidecarCore {
             known?.incarnation != provider.announcement.incarnation
             || known?.endpoints != provider.announcement.endpoints
         guard isNew, replicas[id]?.link == nil, replicaLinks(to: id).isEmpty else { return }
-        // The lower instance ID dials first, so that duplicate sessions are rare.
+        // Of two replicas, the one with the lower instance ID dials first, so that duplicate sessions are rare.
         if instance.bytes.lexicographicallyPrecedes(id.bytes) {
             timers.remove(.redialReplica(id))
             dialReplicaOrQueue(id)
@@ -84,7 +85,8 @@ extension SidecarCore {
         replicas[last] = nil
     }
 
-    /// Whether `one` is more likely to respond than `other`.
+    /// Whether the replica `one` is more likely to respond than `other`, judging by their numbers of failures. A tie goes to the
+    /// lower instance ID.
     private static func isReplicaMoreLikelyToRespond(
         _ one: (key: InstanceID, value: Replica), than other: (key: InstanceID, value: Replica)
     ) -> Bool {
@@ -92,7 +94,7 @@ extension SidecarCore {
         return one.key.bytes.lexicographicallyPrecedes(other.key.bytes)
     }
 
-    /// Forgets a replica that has withdrawn. Any remaining session closes by itself.
+    /// Forgets a replica that has withdrawn its announcement. If a session with the replica remains, that session closes by itself.
     mutating func applyReplicaTombstone(_ tombstone: Tombstone) {
         guard let replica = replicas[tombstone.instance],
             (try? tombstone.verify(certificate: replica.provider.certificate)) != nil,
@@ -122,7 +124,7 @@ extension SidecarCore {
         return max(0, replicaPeersMaximum - reachedReplicas.count - dialled)
     }
 
-    /// Dials as many queued replicas as there are free slots.
+    /// Dials the replicas that are waiting to be dialled, as far as the limit on replica sessions allows.
     private mutating func dialQueuedReplicas() {
         let waiting = replicas.filter { $0.value.isWaiting }
         guard !waiting.isEmpty else { return }
@@ -133,7 +135,8 @@ extension SidecarCore {
         }
     }
 
-    /// Handles a connection that is being removed: revokes its permit to replicate, and schedules a redial of its replica.
+    /// Handles a connection that is being removed. Revokes the connection's permission to carry replication, and schedules a
+    /// redial of the replica at its other end.
     mutating func handleReplicaLinkClosed(_ id: LinkID) {
         scheduleRetryIfDiallingSubscriber(on: id)
         links[id]?.replicaPermit?.revoke()
@@ -178,8 +181,8 @@ extension SidecarCore {
         links.keys.filter { replicaID(on: $0) == peer }.sorted()
     }
 
-    /// Reauthorizes replication on all sessions, and reports which replicas have become reachable or unreachable. Also retries
-    /// connecting to the subscribers of this workload's pub/sub channels.
+    /// Checks again whether each session may carry replication, and reports which replicas have become reachable or unreachable.
+    /// Also retries connecting to the subscribers of this workload's pub/sub channels.
     mutating func reauthorizeReplicas() {
         connectToSubscribers()
         guard isReplica else { return }
@@ -215,7 +218,8 @@ extension SidecarCore {
         updateAndReportReachableReplicas()
     }
 
-    /// Closes the replica sessions, so that peers reconnect and send a hello to the restarted store.
+    /// Closes the sessions with other replicas. Those replicas then reconnect, and send their opening message (hello) to the
+    /// restarted state store.
     mutating func handleStateStoreStopped() {
         isStateRunning = false
         for id in links.keys.sorted() where replicaID(on: id) != nil { closeSession(id, .sessionLost) }
@@ -264,8 +268,8 @@ extension SidecarCore {
 
     // MARK: Messages
 
-    /// Sends a message to a replica. Drops it if the replica is unreachable, since gossip resends missing
-    /// data.
+    /// Sends a message to a replica. Drops the message if the replica is unreachable, because the replication protocol resends
+    /// missing data.
     mutating func sendStateMessage(_ message: [UInt8], to peer: InstanceID) {
         guard message.count <= Limits.stateMessageBytesMaximum else {
             return log(.error, "cannot send state message: too large (\(message.count) bytes)")

@@ -74,7 +74,7 @@ final class SocketSplicer: @unchecked Sendable {
     }
 }
 
-/// The thread's private state.
+/// The state that only the forwarding thread uses.
 private struct SplicerLoop {
     private final class ForwardingDirection {
         let from: Int32
@@ -129,7 +129,7 @@ private struct SplicerLoop {
     /// Traffic counts as streaming once `lately` reaches this number of bytes. `lately` is a total of recently forwarded bytes,
     /// which decays every 10 ms.
     private static let streamBytes = 32 << 10
-    /// The number of bytes per loop iteration below which streaming traffic is batched.
+    /// While traffic is streaming, forwarding is batched if a loop iteration moves fewer than this many bytes.
     private static let pieceBytes = 48 << 10
     private static let gatheringMicroseconds: UInt32 = 2_000
 

@@ -11,7 +11,7 @@ import SystemIO
 import Workloads
 
 package enum BackupSourceHostProbe {
-    /// Returns the endpoint at which the original host responds, or nil if it doesn't.
+    /// Returns the endpoint at which the host that the backup came from responds, or nil if that host doesn't respond.
     package static func respondingEndpoint(of label: HostBackupHeader) throws(CommandError) -> Endpoint? {
         let identity = label.identity
         let credential = Credential(
@@ -54,8 +54,8 @@ package enum BackupSourceHostProbe {
         guard length.count == 2 else { return false }
         let message = FileBytes.read(socket, upTo: Int(length[0]) << 8 | Int(length[1])) ?? []
         do throws(SessionError) { _ = try session.receive(length + message, at: now) } catch {
-            // Treat an untrusted peer as the host that the backup came from. The peer may be a node of this domain whose
-            // certificate comes from a root that is newer than the backup.
+            // If the peer's certificate isn't trusted, assume that the peer is the host that the backup came from. The peer may
+            // be a node of this domain, certified by a root key that is newer than the backup.
             if case .untrusted = error { return true }
             return false
         }

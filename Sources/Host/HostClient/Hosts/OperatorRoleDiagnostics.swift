@@ -7,9 +7,10 @@ import SidecarProtocol
 import Workloads
 
 package enum OperatorRoleDiagnostics {
-    /// Returns advice for a host that lacks an operator key or a policy key.
+    /// Returns advice for a host that lacks the key for signing deployments (operator key) or for signing policies.
     ///
-    /// - Parameter subcommand: the command that creates the key here, to be signed with the root key.
+    /// - Parameter subcommand: the command that creates the missing key on this host. The new key must then be signed with the
+    ///   root key.
     package static func adviceForMissingSigningKey(_ paths: MeshPaths, keyCommand subcommand: String)
         -> String
     {
@@ -54,8 +55,8 @@ package enum OperatorRoleDiagnostics {
         }
     }
 
-    /// Returns a finding if this host could take part in deployments but doesn't yet. In an earlier release, a host that had
-    /// invited others took part only after its first `mesh apply`.
+    /// Returns a `mesh check` finding if this host could run the domain's workloads, but hasn't been enabled to yet. In an
+    /// earlier release, a host that had invited other hosts was enabled only by its first `mesh apply`.
     private static func deploymentsNotEnabledFindings(_ paths: MeshPaths) -> [CheckFinding] {
         guard DomainHosts.isEligibleForDomainScheduling(paths),
             FileStatus(paths.managedWorkloadDirectory(.domainStore)) == nil,
@@ -84,8 +85,8 @@ package enum OperatorRoleDiagnostics {
         ]
     }
 
-    /// Returns a `mesh check` finding on whether at least two hosts may operate the domain. Used if the domain's root key is
-    /// stored offline.
+    /// Returns a `mesh check` finding on whether at least two hosts have the rights to deploy workloads and remove hosts. Used if
+    /// the domain's root key is stored offline.
     private static func operatorRedundancyFinding(for hosts: [KnownHost]) -> CheckFinding {
         let able = hosts.filter(\.mayOperate)
         guard able.count < 2 else {

@@ -79,7 +79,8 @@ package struct NodePolicyUploader: ~Copyable {
     /// Sends a beacon (a signed proof that the policy is current). Returns false if the node doesn't respond.
     package func sendFreshnessBeacon(_ beacon: [UInt8]) throws(CommandError) -> Bool {
         client.send(.policy(.beacon(beacon)))
-        // Send a status request after the beacon. The node's answer confirms that it has read the beacon.
+        // Send a status request after the signed policy heartbeat (beacon). The node's answer to the request confirms that the
+        // node has read the heartbeat.
         client.send(.status)
         while true {
             switch client.receive(within: 5) {

@@ -23,7 +23,8 @@ package enum HostStatusLookup {
             && !hosts.allHosts().contains { $0.hostStatus.host == name }
     }
 
-    /// Throws unless the host participates in the domain, or was declared off with `mesh hosts drain --off`.
+    /// Throws unless the host takes part in the domain, or a user has marked the host as permanently switched off with `mesh
+    /// hosts drain --off`.
     package static func requireKnownHost(_ name: String, _ hosts: DomainHosts) throws {
         if try !isDeclaredPermanentlyOff(name, hosts) { _ = try hostStatus(of: name, hosts) }
     }
@@ -36,7 +37,7 @@ package enum HostStatusLookup {
     /// also run on a live host.
     package static func workloadsStillRunning(on host: String, _ hosts: DomainHosts) throws -> [WorkloadName]
     {
-        // Skip finished runs, because their assignments stay recorded on the host where they ran.
+        // Skip job instances that have finished. The status of the host on which they ran still lists them as assigned.
         let claims = Set(
             try hostStatus(of: host, hosts).assignments.filter { !$0.value.hasFinishedRun }.keys.map(
                 \.workload)

@@ -16,7 +16,7 @@ import Workloads
 extension RunnerClient {
     /// Milliseconds between checks of a condition that also depends on the time, or on the node.
     package static let clockRecheck: Int = 250
-    /// Milliseconds between checks of a condition that also depends on a sidecar's answer.
+    /// The interval between checks, in milliseconds, for a condition that depends on a sidecar's answer as well as on the runner.
     package static let sidecarRecheck: Int = 20
 
     /// Waits until a condition is met. It is checked now, after each change at the runner, and at the deadline.

@@ -14,7 +14,8 @@ package struct HostLossReport {
         package let lost: String
         package let line: HostLossForecast.ServiceImpact
         package fileprivate(set) var state = CheckFinding.Severity.ok
-        /// A stable identifier of the outcome for JSON output, independent of the text's wording.
+        /// A stable name, for JSON output, of what happens to the service if the host is lost. The name doesn't depend on the
+        /// wording of `text`.
         fileprivate var kind = ""
         fileprivate var successor: String?
         fileprivate var age: Int?
@@ -37,7 +38,8 @@ package struct HostLossReport {
 
     package private(set) var rows: [ServiceImpactRow] = []
 
-    /// - Parameter uncopied: given a spec, describes each mount whose content would be left behind if the host were lost.
+    /// - Parameter uncopied: given a workload's config, returns a description of each mount whose content would stay behind on a
+    ///   lost host.
     package init(_ paths: MeshPaths, uncopied: (WorkloadSpec) -> [String]) throws {
         guard let runner = try RunnerClient(paths) else { return }
         if let domain = DomainHosts.connectIfDomainStateReceived(paths) {
@@ -56,7 +58,8 @@ package struct HostLossReport {
         let own = DomainHosts(own: runner)
         let groups: [VolumeGroup] = try own.volumeGroups().filter { !$0.dataVolumes.isEmpty }
         guard !groups.isEmpty else { return }
-        // Build a host status that includes the volume records, because the status for this host's local workloads has none.
+        // Build a host status that includes the metadata of this host's volumes. The status that the runner reports for local
+        // deployments lacks that metadata.
         let list: DeployedWorkloadList = try own.placedWorkloads()
         var status = HostStatus(host: list.host, begun: 0)
         status.details.volumeRecords = VolumeRecordStore(paths: paths).all

@@ -26,7 +26,7 @@ extension ComposeServiceParser {
                         ? "enable a profile with --profile, or set required: false"
                         : "use a service from this file")
             }
-            // Don't wait for a service without instances.
+            // Ignore a dependency on a service that is scaled to zero instances.
             if project.hasZeroReplicas(entry.key) { continue }
             let condition = try entry.value["condition"]?.requireString("condition") ?? "service_started"
             let need = try entry.value.withSourceLocation { () throws(ConfigurationError) in

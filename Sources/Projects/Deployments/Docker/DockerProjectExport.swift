@@ -32,7 +32,7 @@ package struct DockerVolumeExport {
     /// The volume's key under `volumes:` in the compose file, if docker compose would have created the volume.
     package var key: String?
     var unnamed: Mount?
-    /// The volume group that must first be moved here from another host, if any.
+    /// If the volume is on another host, the `VolumeGroup` that contains it. That group must first be moved to this host.
     package var move: VolumeGroup?
 }
 
@@ -150,8 +150,8 @@ package struct DockerProjectExport {
         groups.first { $0.volumes.contains(title) && $0.home != ImageServerWorkload.localHostName(paths) }
     }
 
-    /// Returns true if the volume should be moved to this host, or false if it stays on its home host. Throws if a needed move is
-    /// impossible.
+    /// Returns true if the volume should be moved to this host, or false if the volume stays on the host that stores it now.
+    /// Throws if a needed move is impossible.
     private mutating func shouldMoveVolumeToThisHost(_ title: String, group: VolumeGroup) throws -> Bool {
         guard let domain, !isLocal else {
             notes.append("\(title) stays on \(group.home)")
@@ -169,7 +169,7 @@ package struct DockerProjectExport {
         return true
     }
 
-    /// Returns the service's mounts that the current deployment order redirects to a volume.
+    /// Returns the service's mounts whose data the current deployment stores in a volume, although the config names no volume for them.
     private func mountsRedirectedToVolumes(of service: ComposeWorkload, in workload: ComposeWorkload)
         -> [Mount]
     {
@@ -269,7 +269,7 @@ package struct DockerProjectExport {
                     named.volume, dockerName: "\(name)_\(meshName)", anonymousMount: anonymousVolumeMount(1))
                 continue
             }
-            // Each instance has its own anonymous volume, stored in the directory that holds its changes to the image.
+            // Each instance has its own anonymous volume, which is stored in the directory of the instance's writable layer.
             let changes = paths.managedWritableLayersDirectory(of: workload.configuration.workload)
             let program = owner == workload.configuration.workload ? "" : "/programs/\(owner.name)"
             let directories = FileBytes.entryNames(inDirectory: changes).compactMap { Int($0) }.sorted()

@@ -22,7 +22,8 @@ extension DomainHosts {
         }
     }
 
-    /// Waits until no host status lists these volumes, because the next `up` chooses the volumes' home hosts from those statuses.
+    /// Waits until no live host reports having these volumes or copies of them. The next `up` uses the hosts' reports to choose
+    /// where to store the volumes.
     func waitUntilNoHostReports(_ volumes: [String]) throws(CommandError) {
         try waitUntilAllLiveHostsSatisfy {
             $0.volumes.isDisjoint(with: volumes) && $0.details.volumeCopies(containingAnyOf: volumes).isEmpty

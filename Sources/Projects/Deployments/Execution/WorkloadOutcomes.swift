@@ -9,8 +9,8 @@ import Primitives
 import Workloads
 
 package struct WorkloadOutcomes {
-    /// The user's workloads that are in mesh's reserved namespace (see `ReservedNamespaceChecks`). The output hides mesh's own
-    /// workloads in that namespace, but shows these.
+    /// Workloads that the user has deployed in the namespace reserved for mesh (see `ReservedNamespaceChecks`). The output shows
+    /// these workloads, although it hides mesh's internal workloads in that namespace.
     package var intruders: Set<WorkloadName> = []
     private(set) var failed: Set<WorkloadName> = []
     /// The operations of a plan that is previewed rather than executed.

@@ -1,9 +1,11 @@
-// Decides whether a service may start with directories that its user has emptied or replaced, although mesh has blocked their volumes.
+// Decides whether a service may start although mesh has blocked the use of its volumes. This applies when the user has emptied or
+// replaced the volumes' directories.
 
 import Identity
 import Placement
 
-/// A volume in a workload's group that mesh has blocked from use, with the reason.
+/// A volume that mesh has blocked from use, with the reason. The volume belongs to a workload, or to another workload in the same
+/// `VolumeGroup`.
 package struct VolumeBlockDetails {
     let reason: VolumeIdentityRecord.StartBlocker.Reason
     /// The user's directory, if the volume backs a bind mount; otherwise empty.
@@ -26,7 +28,7 @@ package struct VolumeBlockDetails {
 
 enum VolumeResetPlanner {
     /// Unblocks a workload's volumes if the user appears to have reset the service, by removing the service and its files. Does
-    /// nothing unless every blocked volume in the workload's group appears to have been reset.
+    /// nothing unless this appears true of every blocked volume in the workload's `VolumeGroup`.
     static func planUnblockingIfReset(_ state: WorkloadStartWait, _ draft: ChangePlanBuilder) {
         guard state.acceptsOnlyInstance,
             case .holds(let holds)? = draft.answerOrRecordQuery(.holds(state.name, state.scope)),

@@ -15,13 +15,13 @@ package struct SignedAlertSettingsRecord: Hashable, Sendable {
     package static let keyPrefix = "manager:"
 
     package let host: String
-    /// The record's version number, which increases each time that the host writes its record.
+    /// The version number of this signed record. The number increases each time that the manager writes the record.
     package let revision: UInt64
     package let sealKey: X25519PublicKey
     package let certificate: Certificate
     private let sealed: [UInt8]
 
-    /// Decrypts the alert settings and the ledger. Returns nil if they aren't encrypted for `reader`.
+    /// Decrypts the alert settings and the log of alert incidents. Returns nil if they aren't encrypted for `reader`, or are malformed.
     package func decrypt(with reader: SealedDataDecryptionKey) -> (
         settings: AlertSettings, ledger: AlertIncidentLog
     )? {
@@ -62,7 +62,8 @@ package struct SignedAlertSettingsRecord: Hashable, Sendable {
     }
 }
 
-/// The operator key of this host as a manager. A host counts as a manager if its operator key covers all workload names.
+/// The key with which this host signs as a manager. This is the host's operator key, which qualifies if it has rights for all
+/// workload names.
 package struct ManagerSigningKey: Sendable {
     fileprivate let key: SigningKeyPair
     package let certificate: Certificate

@@ -15,13 +15,13 @@ import Workloads
 
 package struct JobRunLedger: Sendable {
     package private(set) var records: [Slot: JobRunRecord]
-    /// The ID of the run that each workload's current deployment order requests.
+    /// For each job, the ID of the run that the job's current deployment asks for.
     private var runs: [WorkloadName: UInt64] = [:]
 
     package init(_ records: [Slot: JobRunRecord] = [:]) { self.records = records }
 
-    /// Sets the run that a workload's order requests, and drops the records of other runs. `run` is nil if the workload was
-    /// removed or isn't a job.
+    /// Sets the ID of the job run that the deployment of `name` asks for, and drops the records of that job's other runs. `run`
+    /// is nil if the workload was removed or isn't a job.
     package mutating func setRunIDAndDropOtherRuns(_ run: UInt64?, of name: WorkloadName) {
         guard runs[name] != run || run == nil else { return }
         runs[name] = run

@@ -19,36 +19,40 @@ import Primitives
 import Workloads
 
 package struct DeploymentOrderEncryptor {
-    /// Metadata about the store's latest value for a key, without the value's content.
+    /// Describes the latest deployment order under one key of the hosts' shared store: when the order was issued, and how it is
+    /// encrypted.
     private struct StoredOrderEncryptionState {
-        /// The issue time of the stored order or, if it can't be decrypted, of its redacted outline.
+        /// The time at which the stored deployment order was issued. If the order can't be decrypted, the time comes from its
+        /// unencrypted, redacted copy.
         var issuedAt: WallTime?
         /// The hashes of the keys to which the order is encrypted, or nil if it is in plain text.
         var hints: Set<[UInt8]>?
         var isReadable = true
-        /// The version and encoding of the redacted order (outline), if it has been verified.
+        /// The version and encoding of the order's unencrypted, redacted copy. Nil unless that copy has been verified.
         var outline: (version: UInt64, parts: [CBOR])?
     }
 
     package var earlier = HostsWithoutOrderEncryption() {
         didSet { if earlier != oldValue { isOutdated = true } }
     }
-    /// The time at which `takeStoreKeysDueForReencryption` must be called again even if nothing has changed.
+    /// The time of the next scheduled check for orders to encrypt again. `takeStoreKeysDueForReencryption` must be called then,
+    /// even if nothing has changed.
     package private(set) var next: MonotonicTime?
 
     private let sealer: MultiRecipientEncryptor
     private var own: [DeploymentDecryptionKey] = []
-    /// Those of this host's decryption keys (`own`) that are operator keys and that the domain trusts.
+    /// The keys in `own` with which this host can also sign deployment orders. These are the operator keys that the domain trusts.
     private var signers: [DeploymentDecryptionKey] = []
     private var readers = DeploymentReaderRegistry()
     private var trust: DeploymentOrderVerifier?
     private var stored: [String: StoredOrderEncryptionState] = [:]
     private var records: [String: [UInt8]] = [:]
-    /// For each store key, `turns` has the time at which this host may rewrite the entry. `pauses` has the earliest time at which
-    /// this host may rewrite the same entry again.
+    /// Both dictionaries are keyed like the shared store. `turns` has the time at which it is this host's turn to rewrite an
+    /// entry. `pauses` has the earliest time at which this host may rewrite the same entry again.
     private var turns: [String: MonotonicTime] = [:]
     private var pauses: [String: MonotonicTime] = [:]
-    /// The store keys whose deployment orders may need to be encrypted again. While `isOutdated` is set, all store keys are checked.
+    /// The keys of the shared store's entries that may need to be encrypted again. While `isOutdated` is set, all entries are
+    /// checked instead.
     private var doubts: Set<String> = []
     private var isOutdated = false
 
@@ -69,18 +73,18 @@ package struct DeploymentOrderEncryptor {
         turns = [:]
     }
 
-    // MARK: Readers
+    // MARK: Keys that may decrypt orders
 
     package func hasKeyForDeploymentOrders(of name: WorkloadName) -> Bool {
         own.contains { $0.certificate.coversWorkload(name) }
     }
 
-    /// The certificates of all verified keys to which deployment orders are encrypted. This set changes whenever the keys that
-    /// may read any workload's orders change.
+    /// The certificates of all verified public keys to which deployment orders are encrypted. This set changes whenever any
+    /// workload's orders gain or lose a recipient key.
     package var readerKeys: Set<Certificate> { Set(readers.readers.values.map(\.certificate)) }
 
-    /// Sets this host's decryption keys, and the current trust bundle and revocations. The first of `keys` is the key of this
-    /// host's issuer.
+    /// Sets this host's decryption keys, and the domain's current root certificates and revocations. The first of `keys` belongs
+    /// to this host's certificate authority (issuer).
     package mutating func updateKeysAndTrust(
         _ keys: [DeploymentDecryptionKey], _ trust: DeploymentOrderVerifier, at now: WallTime
     ) {
@@ -107,8 +111,8 @@ package struct DeploymentOrderEncryptor {
         if readers.readers != before { isOutdated = true }
     }
 
-    /// The decryption keys whose public halves this host publishes in the shared store. If the issuer's certificate covers all
-    /// workloads, only the issuer's key is published.
+    /// The decryption keys whose public halves this host publishes in the shared store. If this host's certificate authority
+    /// (issuer) covers all workloads, only that authority's key is published.
     private var publishedKeys: [DeploymentDecryptionKey] {
         own.first?.certificate.contents.names.contains(.everything) == true ? [own[0]] : own
     }
@@ -121,7 +125,8 @@ package struct DeploymentOrderEncryptor {
         isOutdated = true
     }
 
-    /// Returns this host's signed public key records that the shared store lacks, and marks those records as written.
+    /// Returns the entries that publish this host's signed public keys, if the shared store lacks them. Marks the returned
+    /// entries as written.
     package mutating func takeUnpublishedOwnKeyRecords() -> [(key: String, value: [UInt8])] {
         publishedKeys.compactMap { own in
             let key = DeploymentReaderRegistry.storeKey(for: own.certificate)
@@ -129,7 +134,8 @@ package struct DeploymentOrderEncryptor {
         }
     }
 
-    /// Encrypts content to the keys that may read a workload's orders.
+    /// Encrypts `content` for the keys that may read the deployment orders of `name`. If `name` is nil, encrypts for the keys
+    /// that may read all orders.
     func encryptForAuthorizedHosts(_ content: [UInt8], of name: WorkloadName?) -> [UInt8] {
         sealer.seal(content, for: readers.authorizedReaders(for: name).map(\.key))
     }
@@ -140,10 +146,10 @@ package struct DeploymentOrderEncryptor {
 
     // MARK: Orders
 
-    /// Returns the bytes that this host should verify for a store value: the decrypted order if possible, and otherwise the value
-    /// itself.
+    /// Decrypts a value from the shared store. Returns the bytes that this host should verify: the decrypted deployment order if
+    /// possible, and otherwise the value itself.
     ///
-    /// - Returns: nil if the value is neither encrypted for this host nor has a redacted outline.
+    /// - Returns: nil if the value is encrypted only for other hosts, and includes no unencrypted, redacted copy of the order.
     package mutating func decryptAndTrackStoreValue(_ value: [UInt8], under key: String) -> [UInt8]? {
         markStoreKeyForEncryptionCheck(key)
         guard let fields = try? CBORFields(array: CBOR(canonical: value)), let seal = fields[2]?.asBytes
@@ -162,14 +168,14 @@ package struct DeploymentOrderEncryptor {
         if let outline, outline.key == (order ?? outline).key, outline.issuedAt == entry.issuedAt {
             entry.outline = (outline.version, Array(fields.elements[..<2]))
         }
-        // Don't track a deployment order that decrypts but can't be decoded. Such an order is from a later release, so leave it
-        // to the hosts that understand it.
+        // Don't remember the entry's encryption state if its deployment order decrypts but can't be decoded. Such an order is
+        // from a later release, so leave it to the hosts that understand it.
         stored[key] = bytes != nil && order == nil ? nil : entry
         return bytes ?? (fields[0] == .bytes([]) ? nil : value)
     }
 
-    /// Returns the form in which an order is written to the store. The order is encrypted, unless it has no full spec, is for one
-    /// of mesh's own workloads, or must be readable by a host of an earlier release.
+    /// Returns the bytes to write to the shared store for a deployment order. The order is encrypted, unless it lacks the
+    /// workload's full config, is for one of mesh's internal workloads, or must be readable by a host of an earlier release.
     package mutating func encryptDeploymentOrderIfPossible(_ bytes: [UInt8], under key: String) -> [UInt8] {
         guard let order = PlacementOrder(accepted: bytes), let spec = order.spec, !spec.isOutline,
             !earlier.mustWriteOrdersUnencrypted(of: spec.workload)
@@ -198,8 +204,8 @@ package struct DeploymentOrderEncryptor {
         return outline.parts
     }
 
-    /// Returns one of this host's keys that can sign the redacted form (outline) of the deployment order. Returns nil if this
-    /// host has no such key, or if the key that signed the full order was revoked.
+    /// Returns a key of this host that can sign the unencrypted, redacted copy of the deployment order. Returns nil if this host
+    /// has no such key, or if the key that signed the full order was revoked.
     private func redactedOrderSigningKey(for order: PlacementOrder, encoded bytes: [UInt8])
         -> DeploymentDecryptionKey?
     {
@@ -213,7 +219,8 @@ package struct DeploymentOrderEncryptor {
 
     // MARK: Repairing stored orders
 
-    /// Marks a key to be checked for repair. Call this when this host's order for that key changes.
+    /// Schedules a check of whether the shared store's entry for `key` must be encrypted again. Call this when this host's
+    /// deployment order for that key changes.
     package mutating func markStoreKeyForEncryptionCheck(_ key: String) { doubts.insert(key) }
 
     /// Returns the store keys whose deployment orders this host must now write to the shared store again.
@@ -257,8 +264,8 @@ package struct DeploymentOrderEncryptor {
                 !entry.isReadable || earlier.mustWriteOrdersUnencrypted(of: name)
                 || readers.authorizedReaders(for: name).contains { !hints.contains($0.hint) }
         }
-        // Repair the entry only if the shared store has the same deployment order as this host. `DeploymentOrderConflictResolver` handles
-        // the case that the two differ.
+        // Rewrite the shared store's entry only if it holds the same deployment order as this host's copy. If the two orders
+        // differ, `DeploymentOrderConflictResolver` handles the conflict.
         guard isWrong || entry.hints != nil && entry.outline == nil, let held,
             let order = PlacementOrder(accepted: held), order.spec?.isOutline == false,
             entry.issuedAt ?? order.issuedAt == order.issuedAt
@@ -268,7 +275,8 @@ package struct DeploymentOrderEncryptor {
 }
 
 extension Limits {
-    /// Hosts take turns to rewrite a deployment order whose encryption needs repair. This is the interval between two hosts' turns.
+    /// Hosts take turns to rewrite a stored deployment order that must be encrypted again, for example for a new host. This is
+    /// the interval between two hosts' turns.
     static let sealTurnDuration = MonotonicTime.Duration.milliseconds(300)
     /// The minimum interval between two rewrites of one store key by one host. This limits rewrites while hosts disagree about
     /// who may read the order.

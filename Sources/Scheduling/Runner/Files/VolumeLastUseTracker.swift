@@ -39,7 +39,8 @@ struct VolumeLastUseTracker {
     func lastUseTimes(of volumes: Set<String>, inUse: Set<String>) -> [String: UInt64] {
         var times: [String: UInt64] = [:]
         for volume in volumes {
-            // A volume that was filled manually after its last recorded use has a later change time on its directory.
+            // Also consider the change time of the volume's directory. That time is later than the last recorded use if someone
+            // has since filled the volume manually.
             let changed =
                 inUse.contains(volume) ? nil : FileTimestamps.changeTime(directoryPath(ofVolume: volume))
             times[volume] = [noted[volume], changed].compactMap { $0 }.max()
@@ -47,7 +48,8 @@ struct VolumeLastUseTracker {
         return times
     }
 
-    /// Adds this host's named volumes, and its records of volumes and copies, to `facts`. The host status is built from `facts`.
+    /// Adds this host's named volumes to `facts`, along with the stored metadata of its volumes and of its copies of other hosts'
+    /// volumes. The status that this host reports is built from `facts`.
     static func addVolumesToHostState(_ paths: MeshPaths, into facts: inout HostPlacer.LocalHostState) {
         func visibleEntryNames(_ directory: String) -> [String] {
             FileBytes.entryNames(inDirectory: directory).filter { !$0.hasPrefix(".") }
@@ -78,7 +80,7 @@ struct VolumeLastUseTracker {
     static func readLineageRecords(_ paths: MeshPaths) -> [String: VolumeIdentityRecord] {
         var records: [String: VolumeIdentityRecord] = [:]
         for namespace in FileBytes.entryNames(inDirectory: paths.lineageDirectory) {
-            // Skip temporary files, whose names begin with a dot.
+            // Skip temporary files in the namespace's directory. Such files have names that begin with a dot.
             for name in FileBytes.entryNames(inDirectory: "\(paths.lineageDirectory)/\(namespace)")
             where !name.hasPrefix(".") {
                 records["\(namespace)/\(name)"] = FileBytes.read(
@@ -109,7 +111,8 @@ struct VolumeLastUseTracker {
 }
 
 extension Limits {
-    /// The maximum number of set-aside volumes in a host's status. `mesh volume list` on that host shows all of them.
+    /// A host's status lists at most this many volumes that were renamed (set aside) instead of being overwritten. `mesh volume
+    /// list` on the host itself shows all such volumes.
     static let statusVolumesAsideMaximum = 200
 }
 

@@ -26,7 +26,8 @@ final class HostExclusionDetector {
         trust = CachedTrustFiles(paths)
     }
 
-    /// Updates `current`, and returns the reason if the host has just been found to be removed, replaced or cloned.
+    /// Checks whether this host was removed, replaced or cloned, and stores the result in `current`. Returns the reason if the
+    /// previous check had found none, and otherwise nil.
     func detectNewExclusion(
         in placing: PlacementContext?, bypassingRateLimit isUrgent: Bool, at now: MonotonicTime
     )
@@ -50,8 +51,8 @@ final class HostExclusionDetector {
         return HostExclusionReason(of: issuer, trust, cloned: cloned, paths)
     }
 
-    /// If the domain's shared store shows that this host was replaced or cloned, saves that fact to disk and returns it. The
-    /// node, not this function, saves a host's removal.
+    /// If the domain's shared store shows that this host was replaced or cloned, saves that fact to disk and returns it. A
+    /// removal from the domain isn't handled here; the node process saves removals.
     private func saveDetectedReplacementOrClone(in placing: PlacementContext?) -> HostExclusionReason? {
         if let replacement = placing?.duplicates.replacement {
             save(replacement.encoded, to: paths.replacedFile)

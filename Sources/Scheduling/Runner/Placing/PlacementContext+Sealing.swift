@@ -1,4 +1,5 @@
-// The state for encrypting (sealing) orders and statuses written to the domain's shared store, and decrypting those read from it.
+// The state for encrypting (sealing) the deployment orders and host statuses that this host writes to the store that all hosts
+// share. The same state is used to decrypt what this host reads from that store.
 
 import Glibc
 import Identity
@@ -11,10 +12,10 @@ import Workloads
 
 struct DeploymentOrderEncryptionState {
     var sealing = DeploymentOrderEncryptor(seed: MultiRecipientEncryptor.randomSeed())
-    /// The time of the next check of the keys, the trust settings, and the hosts that run earlier releases.
+    /// The next time to check this host's keys, the trust settings, and which hosts run earlier releases.
     var nextCheckAt = MonotonicTime(nanoseconds: 0)
-    /// For each host, the name patterns of the workloads that its invitation lets it run, as far as this host knows. Used to find
-    /// the hosts that can only be witnesses (voters without data) for a lease.
+    /// For each host, the name patterns of the workloads that the host was invited to run, as far as they are known here. Used to
+    /// find the hosts that can vote on where a workload runs, but can't hold its data.
     fileprivate(set) var invitations: [String: [IdentityPattern]] = [:]
     /// This host's keys by certificate path.
     fileprivate var keys: [String: DeploymentDecryptionKey] = [:]
@@ -32,7 +33,7 @@ extension PlacementContext {
                 isReached || DeploymentOrderEncryptor.workload(forStoreKey: $0) == nil
             }
             ?? []
-        // Reload the keys, so that a host that was just removed can't read further orders.
+        // Reload the keys before encrypting any deployment order, so that a host that was just removed can't read the order.
         if updates.contains(where: { DeploymentOrderEncryptor.workload(forStoreKey: $0.key) != nil }) {
             reloadDecryptionKeys()
         }
@@ -58,8 +59,8 @@ extension PlacementContext {
         else { return bytes }
         guard let name, name == new.spec?.workload else { return nil }
         guard mayReadDeploymentOrders(of: name) else { return bytes }
-        // If this host already has the complete deployment order, use it instead of the redacted one, because any host can strip
-        // an order's encrypted part.
+        // Prefer this host's complete copy of the same deployment order to the redacted copy from the store. Any host can reduce
+        // a stored order to its redacted copy by stripping the encrypted part.
         let whole = [key, new.key, PlacementOrder.formerPrefix + new.key].compactMap(
             self.encodedDeploymentOrder
         ).first {
@@ -73,7 +74,8 @@ extension PlacementContext {
         names.contains { $0.matches(name) } || seals.sealing.hasKeyForDeploymentOrders(of: name)
     }
 
-    /// Returns whether this host has just joined, and is waiting for other hosts to encrypt orders for it.
+    /// Returns whether this host has just received the shared store, and still waits for other hosts to encrypt deployment orders
+    /// for its keys.
     func isAwaitingDecryptableOrders(at now: MonotonicTime) -> Bool {
         guard let syncedAt = store?.syncedAt, now < syncedAt + Limits.keyWaitDuration else { return false }
         return orders.values.contains {
@@ -87,8 +89,8 @@ extension PlacementContext {
         }
     }
 
-    /// Returns `status` with a refusal for each workload whose deployment order that host can't read. A host of an earlier
-    /// release doesn't report such orders itself.
+    /// Adds a refusal to a host's `status` for each workload whose encrypted deployment order that host can't read, and returns
+    /// the result. A host of an earlier release doesn't report these refusals itself.
     func addingRefusalsForUndecryptableOrders(to status: HostStatus) -> HostStatus {
         var status = status
         for work in works.values
@@ -113,8 +115,8 @@ extension PlacementContext {
             }
             if case let readers = seals.sealing.readerKeys, readers != seals.readers {
                 seals.readers = readers
-                // The recipients have changed, but resend the host status only if it has encrypted parts. Otherwise, every host
-                // would resend its status each time a host joins.
+                // The keys to encrypt for have changed. Resend this host's status only if the status has encrypted parts, because
+                // otherwise every host would resend its status each time a host joins.
                 if sealedStatus != placer.hostStatus.encoded() { placer.incrementStatusSequenceNumber() }
                 isOutdated = true
             }
@@ -127,7 +129,8 @@ extension PlacementContext {
         }
     }
 
-    /// Loads this host's decryption keys. A key is reloaded only if its certificate has changed.
+    /// Loads the private keys with which this host decrypts deployment orders. A key that is already loaded is read again only if
+    /// its certificate has changed.
     func reloadDecryptionKeys() {
         guard let trust = try? trust.loadCurrentVerifier() else { return }
         let paths = paths.withCurrentDomain
@@ -178,7 +181,7 @@ extension MultiRecipientEncryptor {
 }
 
 extension Limits {
-    /// How long a newly synced host withholds its host list from the `mesh` command, while waiting for other hosts to encrypt
-    /// deployment orders for it.
+    /// After first receiving the shared store, a host waits up to this long for other hosts to encrypt deployment orders for it.
+    /// Meanwhile the host doesn't give the `mesh` command its list of hosts.
     static let keyWaitDuration = MonotonicTime.Duration.seconds(3)
 }

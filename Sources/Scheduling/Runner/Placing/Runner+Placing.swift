@@ -9,11 +9,12 @@ import SystemIO
 import Workloads
 
 extension Runner {
-    /// Runs the placers and the supervisor until neither has anything left to do, for at most four rounds.
+    /// Runs the schedulers, which assign instances to this host, and the supervisor, which starts and stops them. Repeats until
+    /// nothing is left to do, for at most four rounds.
     func reconcileInstances() {
         stopWorkloadsIfHostExcluded(bypassingRateLimit: placing?.isOutdated == true)
         supervisor.lasting.formIntersection(supervisor.begun.keys)
-        // The loop is bounded, because an action that can't be executed would be repeated endlessly.
+        // Limit the number of rounds, because an action that can't be executed would otherwise be retried endlessly.
         for _ in 0..<4 {
             let now = MonotonicTime.current()
             for entry in supervisor.kept.values {
@@ -39,7 +40,8 @@ extension Runner {
                 }
             }
             let moment = MonotonicTime.current()
-            // Consult the run ledger before starting anything, because a job that has just moved here may already have run.
+            // Check the domain's record of job runs before starting anything, because a job that has just moved here may already
+            // have run.
             if hasActed { syncJobRunsWithLedger(at: moment) }
             supervisor.held = own.placer.held.union(placing?.placer.held ?? [])
             supervisor.held.formUnion(startupHold.updateDelayedInstances(supervisor, placing, at: now))
@@ -105,7 +107,8 @@ extension Runner {
         return !orders.isEmpty
     }
 
-    /// Records when a launcher's program starts, as opposed to preparation such as pulling an image.
+    /// Records the time at which the launcher's program is first seen to have started. The launcher's preparation, such as
+    /// pulling an image, doesn't count as a start.
     private func recordProgramStartIfBegun(launcherPID process: pid_t) {
         guard supervisor.begun[process] == nil,
             PreLaunchSetupExecutor.hasProgramStarted(underProcess: process)
@@ -141,8 +144,8 @@ extension Runner {
         return supervisor.lasting.insert(process).inserted
     }
 
-    /// Restarts the instances that read a frozen snapshot of a volume, once the volume itself has moved to this host. A running
-    /// program would otherwise keep its old mount.
+    /// Restarts the instances that mount a snapshot in place of a volume, once the volume itself has moved to this host. A
+    /// running program would otherwise keep reading the snapshot.
     private func restartReadersOfArrivedVolumes(in placing: PlacementContext, at now: MonotonicTime) {
         placing.frozenReaders.untrackInstancesWithLocalVolume(in: placing) { slot, volume in
             guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
@@ -162,7 +165,8 @@ extension Runner {
             case .run(let spec, _, let turn)? = placing.currentDeploymentOrder(of: slot.workload)?.subject,
             !spec.isOutline,
             entry?.placement != placement || entry?.isWanted == false,
-            // If the other scope (local or domain) has an instance in this slot, that instance must exit first.
+            // A local deployment and a domain deployment may use the same workload name and instance number. The other
+            // deployment's instance must then exit first.
             entry == nil || entry?.placement.scope == placement.scope
                 || entry?.isWanted == false && entry?.phase.process == nil
         else { return }
@@ -181,7 +185,8 @@ extension Runner {
         history.setStopReason(of: supervisor.kept[slot], isRestart ? "it was restarted" : "it was changed")
         performSupervisorActions(supervisor.ensureRunning(spec, as: slot.number, by: placement, at: now))
         addScheduleToTimetable(of: spec)
-        // A changed restart counter means that `mesh restart` was run. For a scheduled workload, that starts a run immediately.
+        // For a workload that runs on a schedule, `mesh restart` starts a run immediately. That command is detected by a change
+        // of the restart counter `turn`.
         if spec.schedule.isSet, entry?.wasStartedWithRestartCount(turn) == false {
             performSupervisorActions(supervisor.restart(slot, at: now))
         }
@@ -204,8 +209,8 @@ extension Runner {
             else { continue }
             var placement = entry.placement
             placement.version = version
-            // Reload the sidecar before storing the spec. If this runner is killed between the two steps, the next runner then
-            // repeats the reload.
+            // Reload the sidecar before saving the workload's new config. If this runner is killed between the two steps, the
+            // next runner then repeats the reload.
             let follows = reloads.tryLiveReload(of: entry, to: spec)
             do throws(RunnerFailure) {
                 try saveSpecAndFilesForInstance(spec, number: entry.slot.number, placement: placement)
@@ -265,7 +270,8 @@ extension Runner {
         )
     }
 
-    /// Removes stopped instances whose workload was removed, or is running again without them.
+    /// Removes a stopped instance if its workload was removed, or if the workload is running again and no longer needs that
+    /// instance on this host.
     private func removeUnneededStoppedInstances(_ placing: PlacementContext, at now: MonotonicTime) {
         for entry in supervisor.kept.values
         where !entry.isWanted && !entry.isForgotten && entry.placement.scope == placing.scope {
@@ -307,15 +313,15 @@ extension Runner {
 }
 
 extension InstanceSupervisor.SupervisedInstance {
-    /// Returns whether the instance runs with the deployment order's restart counter `turn`. If so, no restart has been requested
-    /// since the instance started.
+    /// Returns whether the instance was started when its deployment's restart counter was `turn`. For the current counter, true
+    /// means that no restart has been requested since the instance started.
     fileprivate func wasStartedWithRestartCount(_ turn: UInt64) -> Bool {
         spec.versionHash(restartCount: turn) == placement.version
     }
 }
 
 extension LauncherExitResult {
-    /// The description without the output of the program or its health check.
+    /// Describes the exit, without quoting any output of the program or of its health check.
     fileprivate var withoutOutput: String {
         switch self {
         case .exited(let code, _): LauncherExitResult.exited(code: code, said: "").text

@@ -31,8 +31,8 @@ struct DomainJobRunStore {
 }
 
 extension PlacementContext {
-    /// Tells the ledger which job run the workload's deployment order now requests. `run` is nil if the workload was removed or
-    /// isn't a job.
+    /// Stores the ID of the job run that the deployment of `name` now asks for in the domain's record of job runs. `run` is nil
+    /// if the workload was removed or isn't a job.
     func setCurrentJobRunInLedger(_ run: UInt64?, of name: WorkloadName) {
         guard scope == .domain else { return }
         runs.ledger.setRunIDAndDropOtherRuns(run, of: name)
@@ -95,8 +95,8 @@ extension Runner {
         guard let placing, let entry = supervisor.kept[slot], entry.placement.scope == .domain,
             entry.spec.restart != .always
         else { return }
-        // Record that the host is shutting down. A server that is stopped by the shutdown exits with 0, and would otherwise look
-        // like a completed job.
+        // Mark a run that the host's shutdown has ended. A server that is stopped by the shutdown exits with 0, and would
+        // otherwise look like a completed job.
         if !entry.spec.job.isDeclared, entry.isRunning, end.isClean, SystemShutdownDetector.isInProgress {
             supervisor.kept[slot]?.run.wasEndedByShutdown = true
         }
@@ -131,7 +131,7 @@ extension Runner {
             !entries.isEmpty
             && !(placing.hasSyncedDomainState(at: now) && placing.placer.hasHadTimeToSyncStatuses(at: now))
         placing.runs.waitsSince = isBehind ? placing.runs.waitsSince ?? now : nil
-        // Limit the wait, so that a host that stays isolated still runs its schedules.
+        // Limit the wait for the other hosts' statuses, so that a host that stays isolated still runs its scheduled jobs.
         guard let since = placing.runs.waitsSince, now - since < Limits.scheduleWaitMaximum else { return [] }
         return Set(entries.map(\.slot.workload))
     }

@@ -1,5 +1,5 @@
-// Answers another host's query. The answer covers only the workloads for which that host's operator key has rights, and is given
-// only while that key is valid.
+// Answers a query from another host. The querying host is authorized by its operator key. The answer covers only the workloads
+// for which that key has rights, and is given only while the key is valid.
 
 import AgentLogic
 import Glibc

@@ -26,7 +26,7 @@ package final class HostUpgradeExecutor {
     private var files: [ReleaseFile] = []
     /// The systemd unit that ran each daemon before the upgrade.
     private var units: [Controller.Daemon: String] = [:]
-    /// The outdated sidecars that the last survey found.
+    /// The sidecars that ran another release when this host's processes were last inspected.
     private var sidecars: [SidecarReplacer] = []
 
     package static func runIfUpgradeSubcommand(arguments words: [String]) {
@@ -73,8 +73,8 @@ package final class HostUpgradeExecutor {
         printJSONReport(outcome)
     }
 
-    /// Runs all steps of the upgrade. Returns the number of sidecars that still have to be replaced and are leaders of a strongly
-    /// consistent state.
+    /// Runs all steps of the upgrade. Returns the number of sidecars that still have to be replaced and whose instance is the
+    /// Raft leader of a state store.
     private func runUpgradeSteps() throws(CommandError) -> Int {
         files = try installation.filesToTransfer()
         var running: Set<Controller.Daemon> = []
@@ -154,8 +154,8 @@ package final class HostUpgradeExecutor {
 
     // MARK: Files
 
-    /// Saves the current release for a rollback. If the upgrade is repeated, or is resumed to replace the sidecars that lead a
-    /// strong state, the release that the first attempt saved is retained.
+    /// Saves the current release for a rollback. A later attempt at the same upgrade retains the release that the first attempt
+    /// saved. Such an attempt repeats the upgrade, or resumes it to replace the sidecars of Raft leaders.
     private func savePreviousRelease() throws {
         let directory = paths.formerReleaseDirectory
         let mark = Array(ReleaseFile.executables.compactMap { request.digests[$0] }.joined().utf8)

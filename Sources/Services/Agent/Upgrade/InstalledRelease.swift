@@ -39,7 +39,8 @@ struct InstalledRelease {
     func filesToTransfer() throws(CommandError) -> [ReleaseFile] {
         let outdated = outdatedFiles
         let isPackaged: Bool = DebianPackage.isOwnedByPackage(ReleaseFile.launcher.path(in: directory))
-        // Even if the executables are current, dpkg's database may record another version or a failed installation.
+        // The package may be needed even if the executables are current, because dpkg's database may list another version or a
+        // failed installation.
         let isMisrecorded: Bool =
             isPackaged && geteuid() == 0 && debianPackage != nil && DebianPackage.installed != debianPackage
         guard !outdated.isEmpty || isMisrecorded else { return [] }
@@ -115,7 +116,8 @@ struct InstalledRelease {
         return pidfd < 0 || Poll.wait(for: .input(pidfd), milliseconds: 30_000) == .ready
     }
 
-    /// Finds the sidecars and daemons that run another release, and notes why some sidecars are skipped.
+    /// Finds the sidecars and daemons that run a different release from the wanted one. For sidecars that won't be replaced, the
+    /// report's notes give the reason.
     func findOutdatedProcesses() throws -> OutdatedProcessReport {
         var survey = OutdatedProcessReport()
         let instances = try AdminClient.$timeout.withValue(SidecarReplacer.timeout) {
@@ -164,8 +166,8 @@ struct InstalledRelease {
         /// The outdated sidecars, in the order in which they are replaced.
         var sidecars: [SidecarReplacer] = []
         var needsNewNode = false
-        /// Whether the runner must be restarted. A restart also restarts the runner's internal workloads, such as the domain's
-        /// state store.
+        /// Whether the runner must be restarted. Restarting the runner also restarts mesh's internal workloads, such as the store
+        /// that the domain's hosts share.
         var needsNewRunner = false
         var notes: [String] = []
 

@@ -40,6 +40,6 @@ struct HostLoadOverview {
 }
 
 extension HostStatus {
-    /// The number of instances, excluding mesh's own.
+    /// The number of instances assigned to the host, excluding those of mesh's internal workloads.
     package var instanceCount: Int { assignments.keys.count { $0.workload.namespace != "mesh" } }
 }

@@ -51,7 +51,7 @@ package struct HostMetrics {
         ])
     }
 
-    /// Formats the `machine` JSON of a host as one line.
+    /// Formats a host's load, memory and disk space as one line. `machine` is the member of that name in `mesh top --json`.
     package static func summaryLine(_ machine: JSON) -> String {
         func formattedByteCount(_ key: String) -> String { HumanReadable.bytes(machine[key].integer) }
         let load = (machine["load_milli"].integer ?? 0) / 100
@@ -108,7 +108,7 @@ package struct HostMetrics {
     private func addInstanceMetrics(_ kept: ManagedWorkload, to text: inout PrometheusTextBuilder) {
         let labels: KeyValuePairs = ["workload": "\(kept.workload)", "number": "\(UInt64(kept.number) + 1)"]
         let end = ends[kept.slot]
-        // Omit the metric for a finished job, which isn't down.
+        // Omit `mesh_workload_up` for a finished job, so that the job isn't reported as down.
         let isUp = kept.state == .ended ? nil : kept.state == .running
         text.addSample(
             "mesh_workload_up", "Whether an instance that should run is running.", isUp.map { $0 ? 1 : 0 },

@@ -1,4 +1,4 @@
-// Follows the records that sidecars append, across file rotation.
+// Follows the files to which sidecars append their flow records, including across file rotation.
 
 import Glibc
 

@@ -64,8 +64,8 @@ package struct WritableLayerData: Equatable {
         var found: [(host: String, files: WritableLayerData)] =
             chosen ?? own == own ? findAllOnThisHost(paths).map { (own, $0) } : []
         let domain: DomainHosts? = DomainHosts.connectIfDomainStateReceived(paths)
-        // Also use the deployment orders to find the workloads with images, because a host's status lists a new workload's images
-        // only after a delay.
+        // Find the workloads that use images from the deployment orders as well as from the hosts' statuses. A host's status
+        // lists a new workload's images only after a delay.
         let containers: Set<WorkloadName> = Set(
             DeploymentOrderDiskReader.specs(in: paths).filter { !$0.value.imageNames.isEmpty }.keys)
         let others: [String] = ((try? domain?.allHosts()) ?? []).filter(\.isAlive).map(\.hostStatus).filter {

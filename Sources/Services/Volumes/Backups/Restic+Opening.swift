@@ -144,8 +144,9 @@ extension Restic {
             return (try? repositoryID(using: trial)) != nil
         }
         guard let fitting = try names.first(where: { try canOpenWithKeyFiles([$0]) }) else { return nil }
-        // restic skips key files that have other passwords. So if the open fails when a key file is tried first, that key file
-        // doesn't match the config. Try twice to rule out a transient failure.
+        // Test each other key file by putting it before the matching key file. restic skips key files that have other passwords,
+        // so a failed open means that the tested file doesn't match the repository's config. Try twice to rule out a transient
+        // failure.
         return (
             fitting,
             try names.filter {
@@ -155,8 +156,8 @@ extension Restic {
         )
     }
 
-    /// Moves aside the key files that don't match the config, and the files written with those keys. Returns the matching key
-    /// file if there were several to choose from.
+    /// Moves aside the key files that don't match the repository's config, and the files that were encrypted with those keys.
+    /// Returns the name of the matching key file if there were several to choose from.
     private func repairKeyFiles(at destination: BackupDestination, _ scratch: SnapshotStore) throws -> String?
     {
         guard let files,
@@ -165,8 +166,9 @@ extension Restic {
             return nil
         }
         command.keyHint = fitting
-        // Look for files written with a second master key. Do so on the first open too, because that key may have another
-        // password. Only a local directory needs this check, because a backup host never replaces a repository's config.
+        // Look for files that were encrypted with a second master key. Also look on the first open, because a second key with
+        // another password isn't in `unfit`. Only a local directory needs this check, because a host that receives backups never
+        // replaces a repository's config.
         if let directory, !unfit.isEmpty || !destination.wasOpened {
             let count = try ResticWrongKeyFileFinder(
                 directory: RepositoryDirectory(path: directory), command: command
@@ -184,9 +186,10 @@ extension Restic {
         return fitting
     }
 
-    /// Adds this service's key to a repository that another service of the project created, using that service's key `other`.
+    /// Adds this service's key to a repository that another service of the project created. `other` is the creating service's
+    /// key, which is used to open the repository.
     ///
-    /// - Returns: false if `other` can't open the repository either, or the key was already added.
+    /// - Returns: false if `other` can't open the repository either, or this service's key was already added.
     private func addServiceKeyToRepository(
         using other: BackupKey, at destination: BackupDestination, scratch: SnapshotStore
     )

@@ -31,7 +31,8 @@ final class UpstreamConnection {
     /// Whether an HTTP/1 request is in progress.
     var isInUse: Bool = false
     fileprivate var requestCount: Int = 0
-    /// The session, and so the callee instance, against which the balancer currently counts this upstream.
+    /// The session in whose load the balancer currently counts this upstream connection. The session leads to one instance of the
+    /// called workload.
     fileprivate var countedLink: LinkID?
     fileprivate var usedAt = MonotonicTime(nanoseconds: 0)
 
@@ -57,7 +58,8 @@ final class UpstreamPool {
     private(set) var deadline: MonotonicTime?
 
     private unowned let worker: HTTPWorker
-    /// The upstream of the previous request, or the one that waits for the first request.
+    /// The upstream connection that carried the previous request. Before the first request, this is the connection that was
+    /// opened in advance.
     private var latest: UpstreamConnection?
     private var wasLastReset: Bool = false
     private var spareCount: Int = 0

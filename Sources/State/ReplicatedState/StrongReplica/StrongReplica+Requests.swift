@@ -91,8 +91,8 @@ extension StrongReplica {
         var answers: [ForwardedCallsReply] = []
         updatePeerCapabilities()
         if let request = try? ForwardedCallsRequest(encoded: payload) {
-            // Find the keys changed since the sender's last applied entry. Nil means unknown, which fails every transaction with
-            // a WATCH.
+            // Find the keys that changed after the last log entry that the sending replica had applied. If those keys can't be
+            // determined, `changed` is nil, and every transaction with a WATCH fails.
             let changed = request.hasWatchedKeys ? core?.keys(changedAfter: request.seen) : []
             for asked in request.calls {
                 answers.append(

@@ -40,8 +40,8 @@ struct SnapshotPauseEstimator {
         reads.reduce(0) { cloned.contains($1.key) ? $0 : $0 + $1.value.milliseconds }
     }
 
-    /// Returns an error if the estimate exceeds twice the pause limit. A smaller excess is worth trying, because reads are faster
-    /// while the programs are paused.
+    /// Returns an error if the estimated read time exceeds twice the longest pause that a snapshot may cause. With a smaller
+    /// excess the snapshot is worth trying, because reads are faster while the programs are paused.
     func pauseTooLongError(cloning cloned: Set<UInt64>) -> CommandError? {
         let rest = estimatedReadMilliseconds(excludingCloned: cloned)
         guard rest > 2 * milliseconds, let slowest else { return nil }

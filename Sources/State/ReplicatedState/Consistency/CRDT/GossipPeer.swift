@@ -18,18 +18,18 @@ extension StateGossip {
         /// The peer's version vector at the last check of its progress.
         var lastDigest: VersionVector?
         var pace = PeerDigestAndRepairState()
-        /// The other origin replicas whose deltas are being relayed to the peer.
+        /// The other replicas whose changes this replica is relaying to the peer.
         var relays: [ReplicaID] = []
         var flights: [InFlightMessage] = []
         var inFlight = 0
-        /// How much has been sent of a delta that is too large for one message. Of all deltas from the same origin replica, this
-        /// delta is the next to send.
+        /// How much has been sent of an encoded change (delta) that is too large for one message. Among the changes by the same
+        /// replica, this change is the next to send.
         var partial: GossipMessage.DeltaFragmentProgress?
         /// Whether the peer has acknowledged a fragment of a large delta since its last digest (version summary).
         var hasProgressed = false
         var assembly = DeltaReassembler()
-        /// Whether the peer has been told that this replica's log lacks deltas that the peer needs. Covers the time since the
-        /// peer's last digest.
+        /// Whether this replica has told the peer, since the peer's last version summary (digest), that the local log lacks
+        /// changes that the peer needs.
         var isToldTruncated = false
         /// Whether the peer last reported that it rejects this replica's messages.
         var refuses = false
@@ -39,7 +39,8 @@ extension StateGossip {
         struct InFlightMessage: Sendable {
             var origin: ReplicaID
             var to: UInt64
-            /// The end offset of the piece within its delta; nil if whole deltas were sent.
+            /// If the message carried a piece of a large change, the offset in that change at which the piece ends. Nil if the
+            /// message carried whole changes.
             var end: UInt64?
             var bytes: Int
         }
@@ -61,13 +62,14 @@ extension StateGossip.Peer {
         }
     }
 
-    /// Returns whether the peer has made no progress on this origin's changes since the last check of its progress.
+    /// Returns whether the peer has reported no further changes by the replica `origin` since the peer's progress was last checked.
     func hasStalled(onOrigin origin: ReplicaID) -> Bool {
         lastDigest.map { $0[origin] == known[origin] } ?? false
     }
 
-    /// For each origin replica whose deltas have stalled, moves the send position back to what the peer has acknowledged. Also
-    /// restarts a stalled transfer of a large delta. Returns the number of resulting retransmissions.
+    /// Prepares to resend changes on which the peer has made no progress. For each replica that wrote such changes, moves the
+    /// send position back to what the peer has acknowledged. Also restarts a stalled transfer of a large change. Returns the
+    /// number of resulting retransmissions.
     mutating func rewindStalledSendPositions() -> UInt64 {
         guard let last = lastDigest else { return 0 }
         var again: UInt64 = 0
@@ -105,7 +107,8 @@ extension StateGossip.Peer {
 // MARK: - Sending
 
 extension StateGossip {
-    /// Sends the local and relayed deltas that the peer lacks, as far as the window allows.
+    /// Sends the peer the changes that it lacks: this replica's own, and those relayed from other replicas. Stops when the limit
+    /// on data in flight is reached.
     mutating func sendPendingDeltas(_ index: Int, _ store: ReplicatedStore, _ effects: inout [Effect]) {
         // Send nothing until the peer's first digest has arrived, because the digest tells which changes the peer already has.
         guard peers[index].lastDigest != nil else { return }

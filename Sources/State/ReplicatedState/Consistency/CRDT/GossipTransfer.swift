@@ -38,16 +38,16 @@ extension StateGossip {
     static let windowPieces = 16
     private static let pieceBytes = Limits.gossipMessageBytesMaximum - GossipMessage.overhead
 
-    /// Handles a peer's report that its log lacks deltas of the replica `origin`. Starts a state transfer if this replica needs
-    /// those deltas.
+    /// Handles a peer's report that the peer's log lacks changes written by the replica `origin`. If this replica needs those
+    /// changes, starts fetching the peer's state instead.
     mutating func handlePeerMissingDeltas(
         of origin: ReplicaID, peerIndex index: Int, _ store: ReplicatedStore, _ now: Now,
         _ effects: inout [Effect]
     ) {
         if store.hasFinalChanges(ofDepartedReplica: origin) {
-            // The replica `origin` is sealed (has made its final change). This replica has all of its changes, although the
-            // version vector omits them. Acknowledge the changes. Otherwise the peer would report `origin` again each second, and
-            // would never report the other gaps in its log.
+            // The replica `origin` has left, and this replica has all of its changes, although the version vector omits them.
+            // Acknowledge the changes. Otherwise the peer would report each second that its log lacks them, and would never
+            // report the other gaps in its log.
             var all = VersionVector()
             all[origin] = CompactChangeID.counterMaximum
             return send(.acknowledgement(all, nil), index, &effects)
@@ -119,8 +119,8 @@ extension StateGossip {
             if answer == .taken { serve.taken.insert(question.range) }
             answers.append(answer)
         }
-        // Drop a transfer session that selects too many key ranges. A correct peer stops splitting ranges at the limit, so the
-        // peer selects at most 16 subranges of each range that it has asked about.
+        // Drop the transfer if the peer has selected more key ranges than a correct peer can. A correct peer stops splitting
+        // ranges at `reconciledRangesMaximum`, and selects at most 16 subranges of each range that it has asked about.
         guard serve.taken.count <= Limits.reconciledRangesMaximum * 17 else { return }
         peers[index].serve = serve
         send(.rangesAnswered(session: session, round: round, answers), index, &effects)
@@ -197,8 +197,8 @@ extension StateGossip {
         _ effects: inout [Effect]
     ) {
         do throws(DeltaApplicationError) {
-            // Abandon the import if an index in the replica table was freed since the key ranges were compared, because a reused
-            // index would refer to the wrong replica.
+            // Abandon the import if a replica was dropped from this store's replica table after the key ranges were compared.
+            // That replica's index may have been reused, and would then refer to the wrong replica.
             let held = fetch.comparison.keysIdenticalAtPeer()
             guard held.own.replicas.removals == store.replicas.removals else { return }
             let (mutations, doubtful) = try store.mergeImportedState(fetch.state, unchanged: held, at: now)
@@ -215,7 +215,7 @@ extension StateGossip {
 }
 
 extension OutgoingStateTransfer {
-    /// Produces pieces until the window of unacknowledged pieces is full.
+    /// Encodes further pieces of the export, until `count` pieces await acknowledgement or the export ends.
     fileprivate mutating func fillSendWindow(pieceCount count: Int, pieceSize bytes: Int) {
         var export = export ?? StateStreamEncoder(ranges.store, keys: taken.flatMap { ranges.keys(in: $0) })
         while pieces.count < count, !isFinished {

@@ -1,8 +1,9 @@
-// Decides which replicas and changes this store accepts once some replicas have left.
-// ReplicatedStore+Seal.swift explains how a departed replica is sealed, retired and forgotten.
+// Decides which replicas and changes this store accepts once some replicas have left. ReplicatedStore+Seal.swift explains the
+// stages after a replica leaves: its last change is agreed (sealed), version vectors omit it (retired), and its id is dropped
+// (forgotten).
 
 extension ReplicatedStore {
-    /// Returns whether this store has retired the replica and has since dropped its id.
+    /// Returns whether the replica has left, and this store has removed it from the version vectors and has since dropped its id.
     func hasRetiredAndDroppedReplica(_ replica: ReplicaID) -> Bool {
         if mutant == .recallsForgotten { return false }
         return replicas.position(of: replica) == nil
@@ -34,8 +35,9 @@ extension ReplicatedStore {
         try registerReplicas(listedIn: digest)
     }
 
-    /// Returns this replica's highest epoch for which the digest lists changes that this store doesn't know. Only the current and
-    /// later epochs count. Returns nil if there is no such epoch, or if the digest's sender has this replica's name.
+    /// Returns the highest restart counter (epoch) of this replica under which a peer's `digest` lists changes that this store
+    /// doesn't know. Earlier epochs than the current one don't count. Returns nil if there is no such epoch, or if the peer has
+    /// this replica's name.
     func highestOwnEpochWithUnknownChanges(in digest: GossipMessage.Digest) -> UInt32? {
         guard digest.replica.hash != replica.hash else { return nil }
         return digest.version.entries.filter {
@@ -44,19 +46,20 @@ extension ReplicatedStore {
         }.map(\.replica.epoch).max()
     }
 
-    /// Whether no epoch of the replica is known.
+    /// Whether this store knows no ID of the replica, with any value of the restart counter (epoch).
     private func hasNoKnownEpoch(of replica: ReplicaID) -> Bool {
         !replicas.names.contains { $0.hash == replica.hash }
     }
 
-    /// Registers every replica that a digest lists.
+    /// Adds the sender of a version summary (digest) and the replicas that it lists to this store's replica table. Skips departed
+    /// replicas whose ids this store has dropped.
     private mutating func registerReplicas(listedIn digest: GossipMessage.Digest)
         throws(DeltaApplicationError)
     {
         guard registerReplica(digest.replica) != nil else { throw .tooManyReplicas(digest.replica) }
         for entry in digest.version.entries where !hasRetiredAndDroppedReplica(entry.replica) {
-            // Skip a replica that this store has forgotten. Such a replica's id is unknown here, but this store has seen its seal
-            // (the change that records its last change).
+            // Skip a departed replica whose id this store has dropped. The id is then unknown here, although this store has seen
+            // the record of the replica's last change (its seal).
             if let seal = digest.seals.first(where: { $0.replica == entry.replica }),
                 replicas.position(of: seal.replica) == nil, hasSeenChangeWithID(seal.by)
             {
@@ -72,19 +75,20 @@ extension ReplicatedStore {
         return isLive(replicaAt: position)
     }
 
-    /// Returns whether `version` implies all changes of a sealed replica (one whose last change is agreed), even if `version`
-    /// doesn't list those changes.
+    /// Returns whether `version` implies all changes of a departed replica whose last change is agreed (sealed). `version` can
+    /// imply those changes without listing them.
     func impliesAllChanges(ofSealedReplica replica: ReplicaID, versionVector version: VersionVector) -> Bool {
         guard let position = replicas.position(of: replica), case .sealed(let by, _, _) = standings[position]
         else {
             return false
         }
-        // If the replica that wrote the seal is retired, all live replicas have seen its changes, so version vectors omit it.
+        // `by` is the change that recorded the agreement. If its writer is retired, all live replicas have seen that writer's
+        // changes, so version vectors don't list `by`.
         return standings[by.replica].isRetired || version.covers(replicas.globalDot(by))
     }
 
-    /// Returns whether the replica has left and this store has all of its changes. That is so once the replica is sealed, retired
-    /// or forgotten.
+    /// Returns whether the replica has left and this store has all of its changes. That is so from the moment that the live
+    /// replicas have agreed on the departed replica's last change.
     func hasFinalChanges(ofDepartedReplica replica: ReplicaID) -> Bool {
         guard let position = replicas.position(of: replica) else {
             return hasRetiredAndDroppedReplica(replica)
@@ -105,7 +109,8 @@ extension ReplicatedStore {
 // MARK: - Importing a whole state
 
 extension ReplicatedStore {
-    /// Registers the replicas of an imported state, and returns their local indices, with 0 for unused entries.
+    /// Adds the replicas that an imported state lists to this store's replica table. Returns the local index for each entry of
+    /// the imported table, with 0 for an unused entry.
     mutating func registerReplicasOfImportedState(header head: StateStreamDecoder.Header)
         throws(DeltaApplicationError)
         -> [Int]
@@ -123,7 +128,8 @@ extension ReplicatedStore {
             guard let position = registerReplica(name) else { throw .tooManyReplicas(name) }
             positions.append(position)
             guard isNew || position != 0 && standings[position].wasForgottenEarlier else { continue }
-            // `wasSeen` distinguishes a replica that this store forgot after seeing all its changes from one that this store never saw.
+            // A replica can be missing from the table for two reasons. `wasSeen` is true if this store saw all of the replica's
+            // changes and then dropped its id, and false if this store never saw the replica.
             var wasSeen: Bool = isOld || !isNew
             var counter: UInt64 = head.seen[index]
             var time = HybridTimestamp(raw: 0)
@@ -136,7 +142,8 @@ extension ReplicatedStore {
                 if hasSeenChangeWithID(Dot(head.replicas[by.replica], by.counter)) {
                     wasSeen = true
                 } else if agreed < counter {
-                    // The replica made more changes than its seal records, and the extra changes are new to this store.
+                    // The departed replica made further changes after the one that was agreed to be its last. These extra changes
+                    // are new to this store.
                     wasSeen = wasSeen || time <= horizon
                     counter = agreed
                 }
@@ -150,7 +157,8 @@ extension ReplicatedStore {
         return positions
     }
 
-    /// Returns the imported state's counters, indexed by this store's replica indices.
+    /// Returns how many changes of each replica the sender of an imported state has seen. The array is indexed like this store's
+    /// replica table.
     func importedCountersByLocalIndex(header head: StateStreamDecoder.Header, localIndices positions: [Int])
         -> [UInt64]
     {
@@ -168,14 +176,15 @@ extension ReplicatedStore {
             case .sealed(let by, _, _):
                 if countersIncludeChange(theirs, dot: by) { theirs[index] = seen[index] }
             case .retired(let time):
-                // Use the sender's horizon (its cutoff time for forgotten replicas) to tell whether it has this replica's
-                // changes. That the sender saw a later seal is no proof, because two groups of replicas may have sealed
-                // independently.
+                // Decide whether the sender has this departed replica's changes. `head.horizon` is the latest time at which a
+                // last change was agreed (sealed) for a replica that the sender has since forgotten. Merely having seen a later
+                // seal proves nothing, because two groups of replicas may have sealed independently.
                 if head.horizon >= time || head.senderHasDroppedRetiredReplica(replicas.names[index]) {
                     theirs[index] = seen[index]
                 }
             case .live, .left:
-                // Handle only the local replica (index 0) here. `compareSeals` decides for the other replicas.
+                // Adjust the counter only for the local replica, which has index 0. `compareSeals` adjusts the counters of the
+                // other replicas.
                 if index == 0, head.senderHasDroppedRetiredReplica(replica) { theirs[index] = seen[index] }
             case .free: break
             }
@@ -183,8 +192,8 @@ extension ReplicatedStore {
         return theirs
     }
 
-    /// Adopts what the sender of an imported state knows about departed replicas, and about each replica's causal context. Called
-    /// after the state's contents are merged.
+    /// Adopts what the sender of an imported state knows about other replicas: which have left, and which changes each has seen.
+    /// Called after the state's contents are merged.
     mutating func adoptImportedReplicaStates(
         from head: StateStreamDecoder.Header, localIndices positions: [Int]
     ) {
@@ -212,8 +221,8 @@ extension ReplicatedStore {
         removed.formUnion(head.removed)
         for (index, name) in replicas.names.enumerated() where !positions.contains(index) && index != 0 {
             guard standings[index].hasContext else { continue }
-            // If the sender has forgotten this epoch of a replica, retire the epoch here. All replicas had seen that epoch's
-            // changes, even if the local replica lost its record of that fact in a crash.
+            // If the sender has dropped this replica id, retire the id here, so that version vectors omit it. All replicas had
+            // seen the changes made under that id, even if the local replica lost its record of that fact in a crash.
             if head.senderHasDroppedRetiredReplica(name) {
                 markReplicaAsRetired(at: index, sealTime: HybridTimestamp(raw: 0))
             }
@@ -224,7 +233,8 @@ extension ReplicatedStore {
 }
 
 extension StateStreamDecoder.Header {
-    /// Returns whether the sender has forgotten this epoch of the replica or a later one: retired the epoch, and dropped its id.
+    /// Returns whether the sender has removed the id `name` from its version vectors and then dropped the id. A later id of the
+    /// same replica, with a higher restart counter, counts too.
     func senderHasDroppedRetiredReplica(_ name: ReplicaID) -> Bool {
         forgotten.contains { $0.hash == name.hash && name.epoch <= $0.epoch }
     }

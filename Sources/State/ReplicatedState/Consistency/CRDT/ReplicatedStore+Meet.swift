@@ -33,7 +33,7 @@ enum ConflictFollowUp: Sendable {
     case returns([Mutation], KeyExpiry)
     case outlasts(RedisDataType)
     case lastID(ByteString)
-    /// Gives new ids to entries of one stream whose ids were taken by remote entries.
+    /// Gives new ids to local entries of a Redis stream, because entries from other replicas have taken their ids.
     case moves([(id: ByteString, value: ByteString)])
     case yields
 }
@@ -42,8 +42,8 @@ enum ConflictFollowUp: Sendable {
 struct KeyStateBeforeChange {
     var kind: RedisDataType?
     var expiry: KeyExpiry?
-    /// The key's visible contents and expiry. Set only if the remote change expires the key, and its writer hadn't seen a local
-    /// change to the key's expiry.
+    /// The key's visible contents and expiry. Set only if another replica has expired the key without having seen a local change
+    /// to the key's expiry.
     var kept: (shown: [Mutation], expiry: KeyExpiry)?
 }
 
@@ -73,13 +73,13 @@ extension ReplicatedStore {
         return meeting
     }
 
-    /// Schedules an amendment (a follow-up change) if a remote change has conflicted with local changes. `meeting` is the key's
-    /// state before the remote change.
+    /// If the remote `change` has conflicted with local changes, schedules a follow-up change that resolves the conflict.
+    /// `meeting` is the key's state before the remote change.
     mutating func recordAmendmentIfConflicting(
         _ change: StampedCRDTOperation, _ meeting: KeyStateBeforeChange
     ) {
         let key = change.operation.key
-        // This replica's own change is being replayed from the log. Drop the pending amendment (follow-up change), because the
+        // If this replica wrote the change, the log is being replayed. Drop the key's pending follow-up change, because the
         // replayed changes already contain it.
         guard !wasWrittenByThisReplica(change.dot) else {
             amendments[key] = nil
@@ -100,8 +100,8 @@ extension ReplicatedStore {
         default: break
         }
         if change.operation.isFresh, case .ends? = amendments[key] {
-            // The key was created again, and the remaining contents belong to the new key. So cancel the amendment that would
-            // expire them.
+            // The key was created again, and the remaining contents belong to the new key. So cancel the pending follow-up change
+            // that would expire those contents.
             amendments[key] = nil
         }
         if let old = meeting.kind, let kind = entries[key]?.kind, kind != old {
@@ -110,15 +110,15 @@ extension ReplicatedStore {
         }
     }
 
-    /// Handles the remote deletion of an expiring key. Local writes that the deleting replica hadn't seen survive it, and are
-    /// given the key's expiry.
+    /// Handles another replica's deletion of a key that had an expiry. Local writes that the other replica hadn't seen survive
+    /// the deletion, so schedules them to expire at the key's expiry time.
     mutating func scheduleExpiryOfUnseenLocalWrites(of key: ByteString, at time: KeyExpiry) {
         if case .persists? = amendments[key] { return }
         guard time != .never, let contents = entries[key]?.contents, contents.kind != nil,
             contents.expiry == nil
         else { return }
-        // Expire the key only if it has local writes from before the expiry time. Any later write was made after the key had
-        // expired on this replica too.
+        // Expire the key only if this replica wrote to it at or before the expiry time. A later local write must stay, because
+        // the key had by then expired on this replica too.
         if contents.hasValueWritten(atOrBefore: time, byWriterMatching: { wasWrittenByThisReplica($0) }) {
             amendments[key] = .ends(time)
         }
@@ -247,7 +247,7 @@ extension ReplicatedStore {
     }
 }
 
-// MARK: - Values by writer
+// MARK: - Finding the values that given replicas wrote
 
 extension CRDTKeyEntry.Contents {
     /// Returns whether a replica selected by the predicate `isOf` wrote a visible value at or before `time`. Sums of increments
@@ -303,8 +303,8 @@ extension HybridTimestamp {
 extension CRDTCell {
     var hasReimportedValue: Bool { parts.registers.contains { $0.time.isReimported } }
 
-    /// Returns the cell without the value that `mesh state import --anew` wrote. Returns nil unless two conditions hold: the
-    /// imported value is the winning one, and the cell has increments whose writers hadn't seen that value.
+    /// Returns a copy of this cell without the value that `mesh state import --anew` wrote. Returns nil unless the imported value
+    /// currently wins, and the cell also has increments that were made without seeing that value.
     func droppingConflictingReimportedValue(replicas: ReplicaIndexTable) -> CRDTCell? {
         guard case .many(var parts) = self, let reimported = winningValue(replicas: replicas),
             reimported.time.isReimported,

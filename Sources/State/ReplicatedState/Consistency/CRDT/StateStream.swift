@@ -61,8 +61,8 @@ package struct StateStreamEncoder: Sendable {
 }
 
 package struct StateStreamDecoder: Sendable {
-    /// The stream's header, which records the changes that each replica has seen. Its arrays are indexed by the stream's own
-    /// table of replicas.
+    /// The stream's header, which records the changes that each replica has seen. The per-replica arrays use the indices of
+    /// `replicas`, not those of the importing store.
     struct Header: Sendable {
         /// The replica IDs by index. An unused index holds `ReplicaIndexTable.nobody`.
         var replicas: [ReplicaID]
@@ -81,7 +81,8 @@ package struct StateStreamDecoder: Sendable {
 
     private var waiting: [UInt8] = []
     private(set) var head: Header?
-    /// The decoded records, in key order. Their dots (change IDs) refer to the replica table in `head`.
+    /// The decoded keys with their contents, in key order. The change IDs in the contents refer to replicas by their index in
+    /// `head.replicas`.
     private(set) var records: [(key: ByteString, contents: CRDTKeyEntry.Contents)] = []
     package private(set) var byteCount = 0
 

@@ -20,10 +20,10 @@ struct RaftFollowerProgress: Sendable {
     var nextIndex: UInt64
     var inFlight: [(last: UInt64, bytes: Int)] = []
     var inFlightBytes = 0
-    /// Whether a probe or snapshot chunk is in flight.
+    /// Whether the leader awaits the reply to a snapshot chunk, or to a message that probes for the follower's last matching log entry.
     var isAwaitingReply = false
-    /// An estimate of the bytes of entries that the unanswered probe still has in transit. Each heartbeat subtracts the bytes
-    /// that the connection should have carried in one interval.
+    /// An estimate of the bytes of log entries still in transit in the unanswered message that probes for the follower's last
+    /// matching entry. Each heartbeat subtracts the bytes that the connection should have carried in one interval.
     var probeBytes = 0
     /// The number of heartbeat intervals without progress while entries are in flight.
     var idleHeartbeats = 0
@@ -71,16 +71,17 @@ struct RaftLeaderState: Sendable {
     struct PendingRead: Sendable {
         var from: RaftNodeID
         var context: UInt64
-        /// The read index; nil until the leader has chosen it.
+        /// The log index that must be applied before the read is answered (Raft's read index). Nil until the leader has chosen
+        /// the index.
         var index: UInt64?
-        /// The number of the heartbeat round whose acknowledgements confirm this read.
+        /// The number of the heartbeat round that this read waits for. The followers' acknowledgements of that round confirm that
+        /// this replica is still the leader.
         var round: UInt64 = 0
     }
 
     /// The index of this leader's first entry. Once that entry is committed, the leader's commit index is up to date.
     let first: UInt64
-    /// The state that the client sessions will have once all log entries are committed. The replies to the clients' requests
-    /// aren't included.
+    /// The Raft client sessions as they will be once all log entries are committed, but without the stored replies to requests.
     var sessions: RaftClientSessions
     var heartbeatAt: MonotonicTime
     /// When to notify the followers of the latest commit index, unless new entries carry it sooner.

@@ -3,7 +3,7 @@ import Primitives
 /// The server's state for administrative commands, such as ACL, SLOWLOG and MONITOR. Ordinary commands don't access this state
 /// while `StateServer.isGuarded` is false.
 final class AdminCommandState {
-    // MARK: State loaded from the catalog
+    // MARK: Users and function libraries, loaded from the state store
 
     /// The ACL users by name. The default user is included only while it differs from `ACLUser.unrestricted`.
     var users: [ByteString: ACLUser] = [:]
@@ -52,7 +52,8 @@ extension StateServer {
         Int(configuration.remembered.first { $0.name == name }?.value.integer ?? 0)
     }
 
-    /// Updates the flags that every command checks, from the users, monitors, pause and settings.
+    /// Recomputes the flags that every command checks. The flags depend on the ACL users, the MONITOR clients, CLIENT PAUSE and
+    /// the settings.
     mutating func refreshPerCommandCheckFlags() {
         let isMonitored = !administration.monitors.isEmpty
         // Keep checking permissions once any user has existed, because a request may be in flight when the last user is removed.

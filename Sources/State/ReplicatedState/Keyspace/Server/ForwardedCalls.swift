@@ -6,7 +6,8 @@ import Primitives
 package struct ForwardedCalls: Hashable, Sendable {
     package struct Call: Hashable, Sendable {
         package var words: [ByteString]
-        /// The commands that EXEC runs, in which case `words` holds the watched keys. Nil for a single command in `words`.
+        /// For an EXEC call, the transaction's commands; `words` then holds the watched keys. Nil for any other call, whose
+        /// single command is in `words`.
         package var transaction: [[ByteString]]?
         /// Whether a watched key is already known to have changed.
         package var isDisturbed = false

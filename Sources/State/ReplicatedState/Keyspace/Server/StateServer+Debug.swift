@@ -12,7 +12,8 @@ extension StateServer {
         } else if word.equalsKeyword("object"), arguments.count >= 3 {
             try executeDebugObject(arguments[2])
         } else if word.equalsKeyword("sleep"), arguments.count == 3 {
-            // Pause through the `sleep` hook. That is enough, because a test only needs a period in which no command runs.
+            // Implement the pause in the same way as DEBUG SLEEP. Sleeping is enough, because a test only needs a period in which
+            // no command runs.
             try executeDebugSleep(arguments[2])
         } else if word.equalsKeyword("protocol"), arguments.count == 3 {
             try executeDebugProtocol(arguments[2])
