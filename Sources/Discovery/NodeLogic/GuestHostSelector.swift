@@ -19,14 +19,14 @@ struct GuestHostSelector: Sendable {
 
     private static let moveDelay: MonotonicTime.Duration = .seconds(10)
     private static let moveTimeout: MonotonicTime.Duration = .seconds(6)
-    /// A connection that lasts less than this counts as refused. The value exceeds the 5 s for which a host keeps a revoked guest
-    /// connected to send it the policy.
+    /// A connection that lasts less than this counts as refused. A host keeps a revoked container connected for 5 s to send it
+    /// the policy, so this value is longer than that.
     private static let shortConnection: MonotonicTime.Duration = .seconds(8)
     private static let pauseMaximum: MonotonicTime.Duration = .seconds(30)
 
     init(name: String) { self.name = name }
 
-    /// Returns the next time at which the result of `addresses` may change without any other event.
+    /// Returns the next time at which the result of `addressesToDial` may change merely because time has passed.
     func nextReselectionTime(after now: MonotonicTime) -> MonotonicTime? {
         guard let start = connectedSince.map({ $0 + Self.moveDelay }) else {
             return now < pausedUntil ? pausedUntil : nil
@@ -34,7 +34,8 @@ struct GuestHostSelector: Sendable {
         return [start, start + Self.moveTimeout].first { now < $0 }
     }
 
-    /// Cancels the pause in dialling, for example because hosts may accept the guest's new certificate.
+    /// Ends the pause in dialling that follows repeated refusals, for example because hosts may accept this container's new
+    /// certificate.
     mutating func resumeDialling() {
         (shortConnectionCount, pausedUntil) = (0, MonotonicTime(nanoseconds: 0))
     }
@@ -48,13 +49,14 @@ struct GuestHostSelector: Sendable {
 
     /// Returns the addresses to dial or stay connected to, in order of preference.
     ///
-    /// - Parameter linked: the dialled addresses of each connected host.
+    /// - Parameter linked: maps the name of each connected host to the addresses at which it was dialled.
     mutating func addressesToDial(
         hosts: [KnownHost], seeds: [String], connectedAddresses linked: [String: [String]],
         at now: MonotonicTime
     ) -> [String] {
-        // Skip an address if a host without guest support announces it too. Two hosts may have the same address on their
-        // container networks, so the guest could reach a host on an earlier release, which would list the guest as a host.
+        // Skip an address that is also announced by a host whose release doesn't let containers join. Two hosts may have the same
+        // address on their container networks. This container could then reach the older host, which would list the container as
+        // a host.
         let doubtful: Set<Endpoint> = Set(hosts.filter { !$0.acceptsGuests }.flatMap(\.endpoints))
         let ranked: [(rank: UInt64, addresses: [String])] = hosts.filter(\.acceptsGuests).map { host in
             (preferenceRank(of: host.name), host.endpoints.filter { !doubtful.contains($0) }.map { "\($0)" })

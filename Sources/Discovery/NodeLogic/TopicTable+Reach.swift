@@ -12,7 +12,7 @@ import Primitives
 import SidecarProtocol
 
 extension TopicTable {
-    /// Forwards a local sidecar's request to be called back by its callee.
+    /// Forwards a request from a sidecar on this host. The request asks the sidecar that it is calling to open the connection instead.
     mutating func handleLocalCallbackRequest(
         _ route: ForwardedCallbackRequest, from client: ClientConnectionID, effects: inout [Effect]
     ) {
@@ -38,7 +38,7 @@ extension TopicTable {
             } else if isInstanceOnConnectedHostOrGuest(callee) {
                 effects.append(.passOn(number, to: callee, from: neighbour))
             }
-        // Ignore these messages, because a node sends them only to its own sidecars.
+        // Ignore these messages from another host's node. A node sends them only to the sidecars on its own host.
         case .requested, .fetch, .detours: break
         }
     }
@@ -64,7 +64,7 @@ extension TopicTable {
         }
     }
 
-    /// Returns whether an instance runs on a host or guest that is directly connected to this host.
+    /// Returns whether an instance runs on a host, or in a joined container, that is directly connected to this host.
     private func isInstanceOnConnectedHostOrGuest(_ instance: InstanceID) -> Bool {
         if let way = ways[instance], guests.links[way] != nil { return true }
         let entry = store?.allEntries.first { $0.announcement.instance == instance }
@@ -75,8 +75,8 @@ extension TopicTable {
         store?.certificateChain(leafHash: announcement.certificateHash)?.issuer.hostName
     }
 
-    /// The callees whose hosts have no connection to this host. Empty in a large domain, where each host connects to only a few
-    /// neighbours.
+    /// The instances that can be called on hosts that have no connection to this host. Empty in a large domain, where each host
+    /// connects to only a few others, and in a container that joined without being a host.
     package var calleesOnUnconnectedHosts: [RelayedCalleeIdentifiers] {
         guard !isLargeDomain, !isGuest else { return [] }
         return (store?.allEntries ?? []).map(\.announcement).filter { announcement in
@@ -99,8 +99,8 @@ extension TopicTable {
         if ways.count < capacity.instances { ways[announcement.instance] = neighbour }
     }
 
-    /// Stores `relays`, through which peers that can't connect directly reach this host's sidecars, and `detours`, the indirect
-    /// routes for outgoing calls. Notifies the sidecars if either has changed.
+    /// Stores `relays` and `detours`, and notifies this host's sidecars if either has changed. Peers that can't connect directly
+    /// reach the sidecars through `relays`. `detours` are the indirect routes for the sidecars' outgoing connections.
     mutating func updateRelays(
         _ relays: [Endpoint], indirectRoutes detours: IndirectRoutes, effects: inout [Effect]
     ) {

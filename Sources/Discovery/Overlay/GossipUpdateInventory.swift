@@ -18,9 +18,10 @@ package struct GossipUpdateInventory: Sendable {
 
     package static func bucketIndex(of id: UpdateID) -> Int { Int(id % UInt64(Limits.inventoryParts)) }
 
-    /// Compares the other node's checksums with this node's.
+    /// Compares the other node's checksums with this node's. Each checksum covers one bucket of gossip updates.
     ///
-    /// - Returns: a reply with the local ids in the parts that differ, or nil if both nodes hold the same updates.
+    /// - Returns: a reply with this node's update ids in the buckets that differ. Nil if no bucket differs, or if the number of
+    ///   checksums is wrong.
     package func replyListingIDsOfDifferingParts(peerChecksums sums: [UInt64]) -> GossipControlMessage? {
         guard sums.count == self.sums.count else { return nil }
         var parts: UInt64 = 0

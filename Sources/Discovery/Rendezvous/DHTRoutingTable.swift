@@ -6,7 +6,7 @@ import Primitives
 struct DHTRoutingTable: Sendable {
     private struct Entry {
         let contact: DHTContact
-        /// The number of leading bits that the entry shares with this node's key.
+        /// The number of leading bits that this entry's DHT key has in common with the local node's key.
         let bucket: Int
         var heard: MonotonicTime
         var isSilent = false
@@ -35,7 +35,8 @@ struct DHTRoutingTable: Sendable {
         }
         guard hasRoom(for: contact, at: now) else { return }
         let bucket = own.commonPrefixBitCount(with: contact.key)
-        // Each address other than loopback gets one entry. Otherwise a host that answers under many keys could fill the table.
+        // Keep only one entry per IP address, except for loopback. Otherwise a machine that answers under many DHT keys could
+        // fill the table.
         let isLocal = contact.endpoint.scope == .ownHost
         entries.removeAll {
             $0.contact.key == contact.key
@@ -45,7 +46,7 @@ struct DHTRoutingTable: Sendable {
         entries.append(Entry(contact: contact, bucket: bucket, heard: now))
     }
 
-    /// Whether the node would be added if it answered.
+    /// Whether the DHT node `contact` would be added to the table if it answered a query.
     func hasRoom(for contact: DHTContact, at now: MonotonicTime) -> Bool {
         guard contact.key != own else { return false }
         for entry in entries {

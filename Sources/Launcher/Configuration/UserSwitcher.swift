@@ -47,7 +47,8 @@ enum UserSwitcher {
         if symlink(system.nodeDirectory, node) < 0, errno != EEXIST {
             throw LaunchFailure("cannot create the link \(node): \(errorText(errno))", fix: "")
         }
-        // Skip the grant unless root's node is the system node in /run/mesh, because only that node serves other users.
+        // Register the user's right to the workload name only if root's node is the system node in /run/mesh. No other node
+        // serves other users.
         guard system.runtime == "/run/mesh" else { return }
         try IssuerGrantClient.registerGrant(grant, system)
     }
@@ -64,7 +65,7 @@ enum UserSwitcher {
             top + "/user", owner: 0, mode: 0o711, overrideVariable: variable)
         let own = "\(top)/user/\(account.userID)"
         guard !MeshDirectorySetup.exists(own) else { return }
-        // Create it under a temporary name, so that a concurrent launch never sees the directory with the wrong owner.
+        // Create the directory under a temporary name, so that a concurrent launch never sees it with the wrong owner.
         let new = "\(own).\(getpid())"
         try checked(mkdir(new, 0o700), "cannot create \(new)")
         if chown(new, account.userID, account.groupID) == 0, rename(new, own) == 0 { return }
@@ -83,12 +84,12 @@ enum UserSwitcher {
 
 /// Sends a single blocking request to the certificate issuer, for a process without an event loop.
 enum IssuerGrantClient {
-    /// How long to keep retrying while the issuer starts up, in milliseconds.
+    /// How long to keep trying to connect while the certificate issuer starts up, in milliseconds. Also the timeout for its reply.
     private static let timeoutMilliseconds = 5_000
 
     /// Tells the issuer which user may run as which workload. The grant is valid until this process exits.
     static func registerGrant(_ grant: RunAsWorkloadGrant, _ paths: MeshPaths) throws(LaunchFailure) {
-        // Retry once, because a node that exits during the request is restarted.
+        // Retry once if there is no reply. The node daemon may have exited during the request, and is then restarted.
         var answer = try sendGrantRequest(grant, paths)
         if answer == nil { answer = try sendGrantRequest(grant, paths) }
         guard let answer else {

@@ -49,9 +49,10 @@ enum NodeStarter {
             limits: wanted)
     }
 
-    /// Starts the node when a sidecar reports that none is running. Does nothing for the system-wide node, which only root can start.
+    /// Starts the node daemon when a sidecar reports that none is running. Does nothing for the system-wide node, which only root
+    /// can start.
     ///
-    /// - Parameter givesUp: whether to throw the last node's error, if it left one, instead of retrying.
+    /// - Parameter givesUp: if true, and the previous node left a startup error, throws that error instead of starting another node.
     static func startOnSidecarRequest(_ paths: MeshPaths, throwsLastError givesUp: Bool) throws(LaunchFailure)
     {
         var status = stat()

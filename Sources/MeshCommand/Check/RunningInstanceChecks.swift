@@ -87,8 +87,8 @@ enum RunningInstanceChecks {
         }
     }
 
-    /// Warns about an instance that has its own address but uses the `slirp` datapath. Its callees can't connect back to the
-    /// source address that they see.
+    /// Warns about an instance that has its own address but uses the user-space network stack (`slirp`). The workloads that the
+    /// instance calls can't connect back to the source address that they see.
     private static func checkSourceAddress(_ instance: Instance) -> [CheckFinding] {
         guard instance.report["datapath"].text == "slirp",
             FileStatus(instance.directory + "/" + InstanceAddressAndDNSInfo.fileName) != nil

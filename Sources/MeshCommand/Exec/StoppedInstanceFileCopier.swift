@@ -17,8 +17,8 @@ struct StoppedInstanceFileCopier {
     @Boxed private var spec: WorkloadSpec
     private let paths: MeshPaths
 
-    /// Creates a copier for the stopped instance that `text` names. Returns nil if `text` doesn't match exactly one managed
-    /// workload, or if an instance of that name is running on this host.
+    /// Creates a copier for the stopped instance that `text` names. Returns nil if such an instance is running on this host, or
+    /// unless `text` matches exactly one workload deployed by `mesh apply`.
     init?(of text: String, _ paths: MeshPaths) throws {
         guard (try? Instance.instances(matching: text, in: paths)) == nil else { return nil }
         let specs: [WorkloadName: WorkloadSpec] = DeploymentOrderDiskReader.specs(in: paths)

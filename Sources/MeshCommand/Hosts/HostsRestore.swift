@@ -53,7 +53,8 @@ struct HostsRestore: Command {
         var notes = aside.map { ["the previous data is in \($0)"] } ?? []
         notes += try HostsRestore.restoreNodeConfigFile(label, paths)
 
-        // Connect to the runner before starting the node. When a runner first starts, it stops the node of the login session.
+        // Connect to the runner daemon, which may start it, before starting the node daemon. A runner's first start stops the
+        // node that belongs to the login session.
         _ = try RunnerClient.connectOrStartIfWorkloadsExist(options.directories.value)
         DomainSchedulingMembership.joinSchedulingIfPermitted(options.directories)
         let node = try RunningNodeClient(options.directories.value)
@@ -135,8 +136,8 @@ struct HostsRestore: Command {
         return FileStatus(aside) == nil ? nil : aside
     }
 
-    /// Records a signed restoration time. Regardless of this machine's clock, this time is later than the last restoration that
-    /// the backup records. If the backup records none, this time is later than the backup's creation.
+    /// Signs and stores the time of this restore. Whatever this machine's clock says, the time is later than the previous restore
+    /// recorded in the backup. If the backup records no restore, the time is later than the backup's creation.
     private static func recordRestorationTime(after label: HostBackupHeader, _ paths: MeshPaths)
         throws(CommandError)
     {

@@ -34,7 +34,8 @@ struct JoinRequestExchange {
         throw dialler.connectionError(isForGuests: false)
     }
 
-    /// Validates and returns the inviter's grant. Throws unless it admits `key` to the domain that the token names.
+    /// Validates and returns the inviting host's answer, which holds this host's certificate. Throws unless the answer admits
+    /// `key` to the domain that the join token names.
     func validatedAdmission(token code: JoinToken, key: SigningPublicKey) throws(CommandError) -> (
         grant: IssuerCertificateGrant, inviter: String, manages: Bool
     ) {

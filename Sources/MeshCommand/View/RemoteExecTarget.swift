@@ -14,7 +14,8 @@ struct RemoteExecTarget {
     let workload: String
     /// The instance's name, in the form that `mesh exec` accepts on that host.
     let instance: String
-    /// Whether the remote host reports when the program reads its standard input. `NonConsumingStdinReader` requires these reports.
+    /// Whether the remote host reports when the program reads its standard input. `NonConsumingStdinReader` can't work without
+    /// these reports.
     var reportsReads: Bool = false
 }
 
@@ -115,8 +116,8 @@ extension RemoteExecTarget {
         }
     }
 
-    /// Prints the query session's warning. Throws if `--host` names another host, because the command must not then fall back to
-    /// this host.
+    /// Prints any warning from querying the other hosts. Throws if `--host` names another host, because the command must not then
+    /// run on this host instead.
     private static func requireLocalFallbackAllowed(_ view: DomainQuerySession, name: String)
         throws(CommandError)
     {

@@ -42,7 +42,8 @@ struct VolumeList: Command {
         let hosts = try domain?.allHosts() ?? []
         let groups = try domain?.volumeGroups() ?? []
         let own = ImageServerWorkload.localHostName(paths) ?? ""
-        // Read this host's volume records directly, because they are newer than its host status.
+        // Read this host's volume information from disk, because that is newer than the status that this host has reported to the
+        // others.
         let held: [(host: String, record: VolumeRecord)] =
             VolumeRecordStore(paths: paths).all.map { (own, $0) }
             + hosts.filter { $0.hostStatus.host != own }.flatMap { host in

@@ -1,4 +1,4 @@
-// The load of each living host from its assignments and reservations, as far as this host knows.
+// The load of each live host, as far as this host knows. The load comes from the instances that a host runs or has been asked to take.
 
 import Identity
 import Primitives
@@ -41,7 +41,7 @@ struct HostLoads {
         loads[host, default: Load()].add(spec?.placement.reserve ?? PlacementSettings.ResourceRequest())
     }
 
-    /// Counts each host's assignments and reservations of the workload.
+    /// Counts, for each host, the instances of the workload that the host runs or has been asked to take.
     mutating func countInstancesPerHost(
         of spec: SchedulingSpec, knowledge: HostAndSpecIndex, ownStatus own: HostStatus
     ) {

@@ -11,7 +11,8 @@ extension HostPlacer {
             nextEvictionAt = nil
             return
         }
-        // Delay the eviction until all hosts can have learned of the pressure, since any of them may choose the instance's next host.
+        // Delay the eviction until all hosts have had time to learn that this host is short of resources. Any of them may choose
+        // the instance's next host.
         let due =
             handover == nil ? nextEvictionAt ?? now + Limits.disruptionDelay : now + Limits.evictionInterval
         nextEvictionAt = due

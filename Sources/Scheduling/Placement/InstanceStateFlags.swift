@@ -21,14 +21,14 @@ package struct InstanceStateFlags: OptionSet, Hashable, Sendable {
     package static let unhealthy = InstanceStateFlags(rawValue: 32)
     /// The instance's program has failed, and its spec allows no further start.
     package static let failed = InstanceStateFlags(rawValue: 64)
-    /// The instance's current run must never be started a second time, so the instance isn't handed over to another host.
+    /// The instance's current execution must never be started a second time. So the instance isn't moved to another host.
     package static let once = InstanceStateFlags(rawValue: 128)
 
     package static let ready: InstanceStateFlags = [.started, .healthy, .settled]
     package static let completed: InstanceStateFlags = [.started, .succeeded, .settled]
 
-    /// Creates the default flags for an assignment in the given phase. Hosts omit default flags from their reports, and hosts of
-    /// earlier releases report no flags.
+    /// Creates the flags to assume for an instance in the given phase if its host reports none. Hosts omit flags that equal these
+    /// defaults, and hosts of earlier releases report no flags at all.
     init(usualFor standing: HostStatus.InstanceAssignment.AssignmentPhase) {
         switch standing {
         case .ready, .leaving: self = .ready

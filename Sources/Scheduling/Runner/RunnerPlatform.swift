@@ -8,8 +8,8 @@ import Workloads
 
 /// A process that the runner starts.
 package enum RunnerChildProcess {
-    /// The launcher of an instance. The child process writes its `LauncherProcessRecord` to the path `record` before the runner's
-    /// lock is released.
+    /// The launcher process that supervises an instance. The child writes its `LauncherProcessRecord` to the path `record` before
+    /// it releases the lock that it inherited from the runner.
     case launch(WorkloadSpec, variables: [String], record: String)
     /// A subcommand of `mesh`.
     case command([String], variables: [String], parentDeathSignal: Int32?)

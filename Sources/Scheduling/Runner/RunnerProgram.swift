@@ -34,15 +34,16 @@ package enum RunnerProgram {
     /// - Parameter ready: a pipe that receives one byte once a runner accepts requests. From then on, this runner logs to its
     ///   file instead of the waiting parent's stderr.
     private static func runRunner(readyPipe ready: Int32?) -> Int32 {
-        // Leave the security profile inherited from `mesh`, because the runner would otherwise pass it on to its preparation steps.
+        // Drop the AppArmor profile inherited from `mesh`. Otherwise the setup commands that the runner runs for workloads would
+        // inherit that profile too.
         LinuxSecurityModule.dropUnconfinedModeAppArmorProfile()
         // Never use /run/user, because it is removed when the user's last session ends.
         let paths = MeshPaths.fromEnvironment(isRuntimeDirectoryUsable: { _ in false })
         do throws(RunnerFailure) {
             try makePrivateDirectory(paths.state)
             try makePrivateDirectory(paths.runtime)
-            // Resolve the login session's paths before creating the runner's directory. Once that directory exists, every process
-            // of this user gets the runner's runtime directory instead of the session's.
+            // Look up the login session's paths before creating the runner's directory. Once that directory exists, the same
+            // lookup returns the runner's runtime directory instead, in every process of this user.
             let session = MeshPaths.fromEnvironment(isRuntimeDirectoryUsable: { Directory.isPrivate($0) })
             try makePrivateDirectory(paths.runnerDirectory)
             guard let lock = try acquireLock(paths) else {
@@ -150,7 +151,8 @@ package enum RunnerProgram {
         exit(byte == 1 ? 0 : failure)
     }
 
-    /// The resource limits and priority of a detached runner: those after a login, regardless of the process that started it.
+    /// The resource limits and priority of a runner in the background. These are the values that a new login gets, regardless of
+    /// which process started the runner.
     private static let standing = mesh_standing(
         open_files: 1024, address_space: .max, data: .max, file_size: .max, processor_seconds: .max,
         processes: .max, nice: 0)

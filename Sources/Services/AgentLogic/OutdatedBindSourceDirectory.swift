@@ -1,5 +1,5 @@
-// Detects that a user's directory is outdated, because its data has moved elsewhere and has changed there. The detection doesn't
-// depend on the volume name or mount role under which the directory is mounted now.
+// Detects that a user's bind-mounted directory is outdated, because its data has moved elsewhere and has changed there. The
+// result is the same whatever volume name the directory has now, and however its mount is classified.
 
 import Identity
 import Orders
@@ -10,8 +10,8 @@ import Workloads
 package struct PastVolumeUseEvidence: Hashable, Sendable {
     package let directory: String
     package let marker: VolumeIdentityMarker?
-    /// The name of the volume that has moved out of this directory, according to this host's records. `marker` alone can't
-    /// identify the volume, because a restore changes the volume's ID.
+    /// The name of the volume whose data has moved out of this directory, according to this host's records. The volume ID in
+    /// `marker` isn't enough to identify the volume, because a restore changes that ID.
     package let formerVolume: String?
 
     package init(directory: String, marker: VolumeIdentityMarker?, formerVolume: String?) {
@@ -25,12 +25,12 @@ package struct OutdatedBindSourceDirectory {
     package let directory: String
     /// The volume's name, as `NAMESPACE/NAME`.
     package let volume: String
-    /// The host with the current data.
+    /// The host that has the volume's current data.
     package let host: String
     private let view: VolumePlacementView
 
-    /// Returns nil unless the data has since been used on a later home (the host that stores a volume). A copy that the user has
-    /// made of a directory that is still in use doesn't count as outdated.
+    /// Returns nil unless the directory's data has since moved and been used in its new location. If the user has merely copied a
+    /// directory that is still in use, the copy doesn't count as outdated.
     package init?(_ marks: [PastVolumeUseEvidence], _ view: VolumePlacementView) {
         var found: [(epoch: UInt64, host: String, volume: String, directory: String)] = []
         for status in marks.isEmpty ? [] : view.hosts.map(\.hostStatus) + view.list.formerStatuses {
@@ -65,32 +65,32 @@ package struct OutdatedBindSourceDirectory {
     }
 }
 
-/// A bind mount whose service doesn't use the user's directory on this host. Either the data has moved away, or the directory
-/// belongs to another checkout of the project.
+/// A bind mount for which the service uses data stored somewhere other than the user's directory on this host. Either the data
+/// has moved away, or the directory belongs to another checkout of the project.
 package struct BindMountWithDataElsewhere: Hashable, Sendable {
-    /// The changes that the user has made to the directory since the data moved.
+    /// The changes that the user has made to the local directory since the service's data moved out of it.
     package struct LocalEdits: Hashable, Sendable {
         /// The edited files, relative to the directory.
         package var files: [String] = []
-        /// The files that the service has changed too.
+        /// The files that both the user and the service have changed.
         package var conflicts: [String] = []
-        /// Files whose edits were delivered earlier, but which have since gone back to an older version on the volume's home
-        /// host. These files are blocked from delivery.
+        /// Files whose edits were sent earlier to the host that stores the volume, but that have since gone back to an older
+        /// version there. Sending these files is blocked.
         package var reverted: [String] = []
-        /// The files that the user hasn't edited, but that are different or missing on the volume's home host. These aren't
-        /// included in `files`.
+        /// The files that the user hasn't edited, but that are different or missing on the host that stores the volume. These
+        /// files aren't included in `files`.
         package var differing: [String] = []
-        /// The files that, on the volume's home host, are part of a database.
+        /// The files that are part of a database on the host that stores the volume.
         package var databases: [String] = []
         /// The files that a running service has open for writing, or has mapped.
         package var openFiles: [String] = []
-        /// Whether this host has no earlier record of the directory to compare with. In that case, `files` lists the files that
-        /// differ from the service's copies.
+        /// Whether this host has no earlier listing of the directory in which to look for edits. In that case, `files` lists the
+        /// files that differ from the service's copies.
         package var isFirst: Bool = false
-        /// Why the home host can't accept the edits; empty if it can.
+        /// Why the host that stores the volume can't accept the user's edits; empty if it can.
         package var obstacle: String = ""
-        /// Whether the user has removed so many files that the removals count as a cleanup of the unused directory, rather than
-        /// as edits.
+        /// Whether the user has removed so many files that mesh assumes a cleanup of the unused directory. The removals then
+        /// don't count as edits.
         package var isCleared: Bool = false
         /// Whether the directory has more than `filesMaximum` files, so that its edits are unknown.
         package var isTooLarge: Bool = false
@@ -104,9 +104,9 @@ package struct BindMountWithDataElsewhere: Hashable, Sendable {
     /// The volume's name, as `NAMESPACE/NAME`.
     package let volume: String
     package let directory: String
-    /// The volume's home host; empty on a standalone host.
+    /// The host that stores the volume; empty on a standalone host.
     package let home: String
-    /// A workload that mounts the volume, and that this host's operator key covers.
+    /// A workload that mounts the volume, and that this host is authorized to operate.
     package let workload: WorkloadName
 
     package init(volume: String, directory: String, home: String, workload: WorkloadName) {

@@ -8,7 +8,7 @@ import Primitives
 import Workloads
 
 package struct SiteController {
-    /// The server's reason for each route that it rejects, keyed by route ID.
+    /// Maps the ID of each route that the web server rejects to the server's reason.
     package private(set) var refusals: [String: String] = [:]
     private var accepted: Set<String> = []
     /// The routes that the server loaded last.
@@ -32,8 +32,8 @@ package struct SiteController {
             !accepted.contains($0.id) && refusals[$0.id] == nil
         }
         if !new.isEmpty, let reason = refusal(SiteServingPlan(new)) {
-            // Search for rejected routes only if an empty plan passes the check. A check that always fails, as on a full disk,
-            // says nothing about the routes.
+            // Search for the rejected routes only if the web server accepts a config without routes. If every config check fails,
+            // as on a full disk, the failure says nothing about the routes.
             if refusal(SiteServingPlan([])) == nil {
                 findRejectedRoutesByBisection(new[...], for: reason, refusal)
             }
@@ -60,11 +60,12 @@ package struct SiteController {
         }
     }
 
-    /// Returns the ports to open, and the reason why each other port is blocked. A blocked port doesn't affect other sites.
+    /// Returns the ports that the web server should open, and the reason why each remaining port is blocked. A blocked port
+    /// doesn't affect sites on other ports.
     ///
     /// - Parameters:
     ///   - held: the ports that the web server has open.
-    ///   - gateway: the ports that the host's gateway publishes, except those that a site claimed earlier.
+    ///   - gateway: the ports that this host publishes for workloads, except those that a website requested first.
     ///   - obstacle: returns why the host refuses a port.
     package static func splitIntoOpenAndBlockedPorts(
         of plan: SiteServingPlan, alreadyOpen held: [ServicePort], gateway: [PortPublication],
@@ -73,8 +74,8 @@ package struct SiteController {
         let wanted: [ServicePort] = plan.isWanted ? Set(plan.routes.flatMap(\.ports)).sorted() : []
         var blocked: [ServicePort: ConfigurationError] = [:]
         for port in wanted {
-            // A site's claim to a port has no timestamp if an earlier release made the claim. In that case, the web server keeps
-            // the port if it already has the port open.
+            // An earlier release didn't record when a website requested its port. Such a website keeps the port even if a
+            // workload publishes it, provided that the web server already has the port open.
             let isEarlier: Bool = plan.routes.contains {
                 $0.ports.contains(port) && $0.timeClaimed(.sitePort(port)) == 0
             }
@@ -91,9 +92,9 @@ package struct SiteController {
         return (wanted.filter { blocked[$0] == nil }, blocked)
     }
 
-    /// Records that the web server has loaded this plan. Requests that are already open finish under the previous plan.
+    /// Records that the web server has loaded the routes in `plan`. Requests that are already open finish under the previous routes.
     ///
-    /// - Returns: the backend ports whose connections must be closed, because the new plan may no longer allow some of the clients.
+    /// - Returns: the backend ports whose connections must be closed, because the new routes may no longer allow some of the clients.
     package mutating func recordPlanAndFindRevokedBackends(_ plan: SiteServingPlan)
         -> [WorkloadConfiguration.OutboundAccessRule]
     {
@@ -109,8 +110,8 @@ package struct SiteController {
                                 == former.site.claimOnSiteAddress(name: name)
                             && $0.site.admitsAllClients(of: former.site)
                     }
-                    // Consider only new routes of the same project as `former`. An access restriction in another project is no
-                    // reason to terminate this project's requests.
+                    // Consider only new routes from the same project as the old route (`former`). Another project's access
+                    // restriction is no reason to terminate this project's requests.
                     return !stays
                         || fresh.contains {
                             $0.workload.namespace == former.workload.namespace && $0.site.names.contains(name)
@@ -123,7 +124,8 @@ package struct SiteController {
         return Set(withdrawn.map(\.call)).sorted { $0.spelling < $1.spelling }
     }
 
-    /// Returns whether the previous plan already had a route for exactly this name and path, as opposed to only a wider one.
+    /// Returns whether the web server's previous config had a route for exactly this name and `route`'s path. A route that covers
+    /// a wider range of paths doesn't count.
     private func loadedPlanHasExactRoute(_ route: SiteServingPlan.Route, forName name: String) -> Bool {
         loaded.contains {
             $0.site.names.contains(name)

@@ -1,5 +1,6 @@
-// Keeps an image name consistent across the domain. Every manager resolves the name to the digest in the current deployment
-// orders. The exception is a host on which a user has pulled, imported or built another image while that digest was deployed.
+// Makes an image name mean the same image on all hosts. Every host that may deploy resolves the name to the digest that is
+// currently deployed. The exception is a host on which a user has pulled, imported or built another image while that digest was
+// deployed.
 
 import Glibc
 import HostClient
@@ -11,14 +12,16 @@ import SystemIO
 import Workloads
 
 extension ImageStore {
-    /// Returns the path of a file that lists, one per line, the deployed digests that the local image `name` is meant to replace.
+    /// Returns the path of the file that says which deployed images the local image `name` is meant to replace. The file lists
+    /// one digest per line.
     func replacedDigestsFile(_ name: ContainerImageName) -> String {
         paths.imageMetadataFile(name) + ".replaces"
     }
 
-    /// Records the digests of deployed images that the newly stored image `name` is meant to replace.
+    /// Records the digests of the deployed images that the newly stored image `name` is meant to replace.
     ///
-    /// - Parameter isChosen: true if a user pulled, imported or built the image; false if it was fetched for a deployment order.
+    /// - Parameter isChosen: true if a user pulled, imported or built the image. False if mesh fetched the image for a
+    ///   deployment, in which case it replaces nothing.
     func recordDeployedDigestsToReplace(of name: ContainerImageName, isChosenByUser isChosen: Bool)
         throws(CommandError)
     {
@@ -31,9 +34,9 @@ extension ImageStore {
         try KeyFiles.writeAtomically(path, Array(text.utf8))
     }
 
-    /// Returns the digest that the workload's deployment order pins for the image `name`, if this host should switch to that
-    /// image. Returns nil if the domain has no such order, or if the local image is the same version or is meant to replace the
-    /// deployed one.
+    /// Returns the digest with which the workload has the image `name` deployed, if this host should switch to that image.
+    /// Returns nil if the workload isn't deployed across the hosts with that image. Also returns nil if the local image is the
+    /// same version, or is meant to replace the deployed one.
     package func deployedDigestToSwitchTo(for name: ContainerImageName, in workload: WorkloadName) -> String?
     {
         guard
@@ -44,8 +47,8 @@ extension ImageStore {
         guard let own = image(name) else { return digest }
         guard own.digest != digest, order.spec?.pinsSameMultiPlatformImage(as: own, named: name) != true
         else { return nil }
-        // Earlier releases didn't write the file of replaced digests. Without the file, check whether the image arrived after the
-        // deployment order was issued.
+        // The local image is meant to replace the deployed one if `replacedDigestsFile` lists the digest. Earlier releases didn't
+        // write that file. Without the file, check whether the local image arrived after the deployment was issued.
         let isMeant: Bool =
             FileBytes.readText(replacedDigestsFile(name))?.split(separator: "\n").contains(digest[...])
             ?? (Int64(clamping: own.arrived) > order.issuedAt.milliseconds)
@@ -58,8 +61,8 @@ extension ImageStore {
         try recordDeployedDigestsToReplace(of: name, isChosenByUser: false)
     }
 
-    /// Returns the digest and the origin (multi-platform image info) to put in a deployment order for this host's image. The
-    /// deployed digest is retained if `image` is only another platform's build of the same version.
+    /// Returns the digest and the multi-platform image info with which to deploy this host's `image`. Keeps the currently
+    /// deployed digest if `image` is only another platform's build of the same version.
     package func digestAndOriginToDeploy(
         of image: StoredImage, named name: ContainerImageName, currentSpec standing: WorkloadSpec?
     )
@@ -77,8 +80,7 @@ extension ImageStore {
             )
         }
         guard image.index.isEmpty else { return (image.digest, MultiPlatformImageInfo(of: image)) }
-        // A pulled image may have no known origin (multi-platform image info), because an earlier release didn't record the
-        // image's platforms.
+        // The multi-platform info of a pulled image may be unknown, because an earlier release didn't record the image's platforms.
         return (
             image.digest,
             registryOrigin(ofDigest: image.digest, named: name)
@@ -86,7 +88,7 @@ extension ImageStore {
         )
     }
 
-    /// Returns whether the name's current image came from its registry.
+    /// Returns whether the image that is now stored as `name` was pulled from a registry.
     package func wasPulledFromRegistry(_ name: ContainerImageName) -> Bool {
         var target = [CChar](repeating: 0, count: 128)
         let count = readlink(originSymlinkPath(name), &target, target.count)
@@ -95,9 +97,9 @@ extension ImageStore {
     }
 
     /// Returns an image's health check. The host that pulled or imported the image has the check in its `StoredImage`. Other
-    /// hosts find the check in the specs of deployment orders.
+    /// hosts find the check in the deployed workloads that use the image.
     ///
-    /// - Parameter versions: the specs to search; see `DeploymentOrderDiskReader.currentAndPreviousSpecs`.
+    /// - Parameter versions: the workload versions to search; see `DeploymentOrderDiskReader.currentAndPreviousSpecs`.
     package func healthCheck(
         ofImage digest: String, named name: ContainerImageName, fallbackSpecs versions: [WorkloadSpec]
     )
@@ -115,6 +117,6 @@ extension WorkloadSpec {
         !image.index.isEmpty && imageOrigins[name.fullName]?.index == image.index
     }
 
-    /// The health check, if it comes from the image and not from the file.
+    /// The workload's health check if the image defines it, or nil if the workload's config file does.
     package var healthOfImage: HealthCheck? { decodedConfiguration?.health == nil ? health : nil }
 }

@@ -55,7 +55,7 @@ package struct ManagedVolume {
         return volume
     }
 
-    /// Returns the workloads in `kept` that use this volume.
+    /// Filters the managed workloads `kept` down to those that use this volume.
     package func workloadsUsingVolume(among kept: [ManagedWorkload], in paths: MeshPaths) -> [ManagedWorkload]
     {
         kept.filter { workload in

@@ -17,7 +17,7 @@ final class PeerSessions: PeerLinkDelegate {
     private var zone: Zone?
     private(set) var links: [LinkID: PeerLink] = [:]
     private var acceptedLinkCount: UInt64 = 0
-    /// The links that are waiting for a callee to open a reverse connection.
+    /// The outgoing sessions that are waiting for the called sidecar to connect back to this one.
     private var pendingCallbacks: [CallbackID: (link: LinkID, target: PeerDialTarget)] = [:]
     private var handshakes = PendingHandshakeLimiter<LinkID>()
     /// The earliest time at which another failed handshake is logged. Until then, failures are only counted.
@@ -134,7 +134,7 @@ final class PeerSessions: PeerLinkDelegate {
     }
 
     /// Counts a failed handshake. The peer knew this sidecar's key, but then disconnected or sent an invalid version, payload or
-    /// certificate. Logging is rate-limited, because an unauthenticated peer may have recorded the key.
+    /// certificate. An unauthenticated peer that has captured the key can cause such failures too, so logging is rate-limited.
     private func recordHandshakeFailure(_ link: PeerLink, _ reason: CloseReason, _ detail: String) {
         driver.counters.failedHandshakes += 1
         let now = MonotonicTime.current()
@@ -217,7 +217,7 @@ final class PeerSessions: PeerLinkDelegate {
         }
     }
 
-    /// Pings each link, and calls `done` once all have responded or closed.
+    /// Sends a PING on each of these sessions, and calls `done` once every session has responded or closed.
     private func ping(_ ids: [LinkID], _ done: @escaping () -> Void) {
         let asked = ids.compactMap { links[$0] }
         var awaited = asked.count
@@ -226,7 +226,7 @@ final class PeerSessions: PeerLinkDelegate {
         for link in asked {
             link.ping { [loop = driver.loop] _ in
                 awaited -= 1
-                // Defer `done`, so that it runs after the frames that arrived with the PONG have been handled.
+                // Call `done` later on the event loop, so that any frames that arrived together with the PONG are handled first.
                 if awaited == 0 { loop.execute { bound.value() } }
             }
         }

@@ -1,5 +1,5 @@
-// Observes the workload's refused connections on the `veth` datapath, where the kernel itself refuses those without a listener
-// and notifies only the workload.
+// Lets the sidecar see which of the workload's connection attempts were refused. If the workload's network uses a veth pair, the
+// kernel itself refuses a connection that has no listener, and notifies only the workload.
 
 import CLinuxShims
 import Glibc
@@ -7,14 +7,16 @@ import Workloads
 
 enum RefusedConnectionReader {
     private static let batch: Int = 64
-    /// The maximum number of reads per call, so that a flood of refusals can't block the thread. The limit is more than the
-    /// socket's buffer can hold.
+    /// The maximum number of packets that one `readRefusals` call reads, so that a flood of refused connections can't block the
+    /// thread. The socket's buffer holds fewer packets than this.
     private static let readsMaximum: Int = 1_024
 
-    /// Returns a packet socket that receives the refusals in the calling thread's network namespace, or -1 if that isn't supported.
+    /// Returns a packet socket that receives the kernel's rejections of connection attempts in the calling thread's network
+    /// namespace. Returns -1 if that isn't supported.
     static func openPacketSocket(_ range: VirtualAddressRange) -> Int32 { mesh_refused_dials(range.first) }
 
-    /// Returns the new refusals, without duplicates. The kernel drops any that arrive faster than they are read.
+    /// Returns the newly refused connection attempts, without duplicates. The kernel drops rejection packets that arrive faster
+    /// than they are read.
     static func readRefusals(_ socket: Int32) -> [RefusedConnection] {
         var dials: [RefusedConnection] = []
         var bytes = [UInt8](repeating: 0, count: 128)

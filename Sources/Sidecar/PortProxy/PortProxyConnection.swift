@@ -30,7 +30,8 @@ struct PortProxyConnection {
     /// The data that hasn't been sent to the workload, or to the client, yet.
     var toWorkload = PortProxyBuffer()
     var toClient = PortProxyBuffer()
-    /// Whether reading from the client (or the workload) has paused to let other connections run, and is queued in `PortProxy.again`.
+    /// Whether reading from the client has paused to let other connections run, and is queued in `PortProxy.again`.
+    /// `isWorkloadQueued` says the same about reading from the workload.
     var isClientQueued = false
     var isWorkloadQueued = false
     var hasClientEnded = false
@@ -73,7 +74,8 @@ struct PortProxyConnection {
     }
 }
 
-/// The connection count of a published port. The event loop decrements it for the connections that were handed to it.
+/// Counts the connections at a published port. The port proxy's thread hands some connections to the event loop, which then
+/// decrements the count for them.
 final class PublishedPortConnectionCounter: Sendable {
     private let connections = Atomic(0)
 
@@ -82,7 +84,8 @@ final class PublishedPortConnectionCounter: Sendable {
     func adjustCount(by number: Int) { connections.add(number, ordering: .relaxed) }
 }
 
-/// A client's connection that the port proxy passes to the event loop, because it is forwarded to another workload.
+/// An outside client's connection that must be forwarded to another workload. The port proxy's thread hands such a connection to
+/// the event loop.
 struct CrossWorkloadClientConnection: Sendable {
     let socket: Int32
     let client: Endpoint
@@ -94,11 +97,11 @@ struct CrossWorkloadClientConnection: Sendable {
 
 /// A choice of source and destination address for connecting an outside client to the workload. The cases are tried in order.
 enum PortProxyAddressingMode: UInt8, CaseIterable {
-    /// From the client's real address. Available only on the `veth` datapath.
+    /// Connect from the client's real address. Available only if the workload's network uses a veth pair.
     case client
-    /// From a substitute address that represents the client, to the workload's own address.
+    /// Connect to the workload's own address, from a substitute address that represents the client.
     case standIn
-    /// From a substitute address to 127.0.0.1, for programs that listen only there.
+    /// Connect to 127.0.0.1 from a substitute for the client's address. This reaches programs that listen only on 127.0.0.1.
     case loopback
     /// To ::1, for programs that listen only on IPv6.
     case loopbackV6

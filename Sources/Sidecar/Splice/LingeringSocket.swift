@@ -29,7 +29,8 @@ final class LingeringSocket {
         var isReset: Bool
     }
 
-    /// Returns whether the data is still authorized. Checked before each write, so that the policy continues to apply.
+    /// Returns whether the remaining data may still be delivered. Called before each write, so that the access policy continues
+    /// to apply.
     var isAllowed: () -> Bool = { true }
     /// Called once, when the socket is closed, with the number of bytes that were dropped because delivery stalled.
     var completion: (_ lostBytes: Int) -> Void = { _ in }
@@ -123,8 +124,9 @@ final class LingeringSocket {
     /// The number of bytes in the kernel that could be lost if the socket were closed now.
     private var queuedByteCount: Int {
         guard remainder.isReset else { return Socket.unsentByteCount(of: socket, isFinished: isFinished) }
-        // Before a reset, count unacknowledged bytes, because the reset stops retransmissions. If the socket leads to the
-        // user-space stack, count nothing: the stack can still read the data after the close, and waits for delivery itself.
+        // The connection will end with a reset, which stops retransmissions, so count the unacknowledged bytes. Count nothing if
+        // the socket leads to the user-space TCP stack. That stack can still read the data after the close, and waits for
+        // delivery itself.
         return stack == nil ? Socket.unacknowledgedByteCount(of: socket) : 0
     }
 

@@ -121,7 +121,8 @@ struct ReplicaDriverDependencies {
     let loop: StateEventLoop
     let directory: StateDirectory
     let reporter: StateProcessReportSender
-    /// Supplies keepalives for a strongly consistent replica while the state thread is busy; nil for an eventual one.
+    /// Supplies keepalive messages while the thread that runs the state store is busy. Set for a strongly consistent replica, and
+    /// nil for an eventually consistent one.
     let pulse: StateThreadKeepalive?
     let end: @Sendable () -> Void
 }

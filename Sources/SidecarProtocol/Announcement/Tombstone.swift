@@ -11,16 +11,17 @@ package struct Tombstone: Hashable, Sendable {
     package let incarnation: UInt64
     /// The highest announcement sequence number that this tombstone cancels.
     package let sequence: UInt64
-    /// The `Certificate.hash` of the leaf whose key signs the tombstone.
+    /// The `Certificate.hash` of the sidecar's certificate. That certificate's key signs this exit notice.
     package let certificateHash: [UInt8]
-    /// The expiry of the sidecar's leaf certificate. After this time, no announcement is left for the tombstone to cancel.
+    /// When the sidecar's certificate expires. After this time, none of the sidecar's announcements is left for this exit notice
+    /// to cancel.
     package let notAfter: WallTime
 
     private var signed: SignedBytes?
 
-    /// Creates an unsigned tombstone.
+    /// Creates an unsigned notice that a sidecar has exited.
     ///
-    /// - Parameter certificate: the sidecar's own leaf certificate. Any other kind is a programming error.
+    /// - Parameter certificate: the sidecar's own leaf certificate. Passing any other kind of certificate is a programming error.
     package init(certificate: Certificate, incarnation: UInt64, sequence: UInt64) {
         guard let instance = certificate.contents.instance else {
             preconditionFailure("only a leaf leaves a tombstone")

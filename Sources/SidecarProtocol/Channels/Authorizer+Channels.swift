@@ -40,7 +40,8 @@ extension Authorizer {
         return restrictByPolicy(question, configDecision: named, at: now)
     }
 
-    /// Decides from `publishes` or `subscribes` alone whether the channel may be shared with `workload`.
+    /// Decides whether this workload may publish to `workload` on the channel, or receive from it if `isPublisher` is false.
+    /// Considers only the config's `publishes` or `subscribes` rules.
     func channelDecisionFromConfig(_ channel: [UInt8]?, isPublisher: Bool, with workload: WorkloadName)
         -> Decision
     {
@@ -62,9 +63,9 @@ package struct ChannelVerdictCache {
 
     package init() {}
 
-    /// Returns the cached verdict for `channel`, and calls `decide` if there is none.
+    /// Returns whether the pub/sub channel is allowed. Calls `decide` if no answer is cached.
     ///
-    /// - Parameter epoch: the current decision epoch. Verdicts from another epoch are discarded.
+    /// - Parameter epoch: the current version of the authorization inputs. Answers cached under another version are discarded.
     package mutating func isChannelAllowed(
         _ channel: [UInt8], in epoch: DecisionEpoch, onCacheMiss decide: () -> Bool
     ) -> Bool {
@@ -80,6 +81,6 @@ package struct ChannelVerdictCache {
 }
 
 extension Limits {
-    /// The maximum number of channel names whose verdict is cached, per stream.
+    /// The maximum number of channel names for which one pub/sub stream caches its allow-or-deny decision.
     static let channelVerdictsMaximum = 1_024
 }

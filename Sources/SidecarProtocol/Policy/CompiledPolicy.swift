@@ -70,7 +70,8 @@ package struct CompiledPolicy: Sendable {
         for (index, lock) in document.locks.enumerated() { locks[lock.pattern, default: []].append(index) }
     }
 
-    /// Returns the policy's verdict on a flow, regardless of whether the policy is enforced or only audited.
+    /// Returns whether the policy allows a connection, and by which rule. The result is the same whether the policy is enforced
+    /// or only audited.
     package func verdict(_ question: PolicyQuery, at time: WallAndSteadyTime) -> PolicyVerdict {
         for subject in [question.from, question.to] + question.beside.flatMap({ [$0.from, $0.to] }) {
             if let refusal = revocationOrLockDenial(of: subject, at: time) { return refusal }
@@ -141,8 +142,8 @@ package struct CompiledPolicy: Sendable {
                     .init(name: ruleLabel(rule.ruleLabel(index: index)), requests: rule.requests ?? []))
             }
         }
-        // Under `unmatched: deny`, restrict the flow to the allowed requests. In audit mode, skip the restriction if no rule
-        // allows any request, because the flow's own log record then reports the denial.
+        // With `unmatched: deny`, limit the connection to the HTTP requests that rules allow. If the policy is only audited and
+        // no rule allows any request, set no limit, because the connection's own log entry then reports the denial.
         if document.unmatched == .deny, needsRule && restriction.isEnforced || !allowed.isEmpty,
             allowingRuleLabel(question, time) == nil
         {
@@ -151,7 +152,8 @@ package struct CompiledPolicy: Sendable {
         return restriction.denied.isEmpty && restriction.allowed == nil ? nil : restriction
     }
 
-    /// Returns the label that flow records show for the first matching rule. Flow rules for port 6379 also apply to pub/sub channels.
+    /// Returns the label of the first matching rule, as shown in the connection log. Rules for connections to port 6379 also
+    /// apply to pub/sub channels.
     private func firstMatchingRuleLabel(
         of rules: PolicyRuleIndex, _ channelRules: PolicyRuleIndex, _ question: PolicyQuery,
         _ action: PolicyRule.Action, _ time: WallAndSteadyTime
@@ -170,7 +172,8 @@ package struct CompiledPolicy: Sendable {
             .map { document.channelRules[$0].ruleLabel(index: $0) }
     }
 
-    /// Returns the denial for a subject that is revoked or locked, and so may have no flows at all. Returns nil otherwise.
+    /// Returns a denial if the policy has revoked or temporarily blocked (locked) this identity, which then may have no
+    /// connections at all. Returns nil otherwise.
     package func revocationOrLockDenial(of subject: PolicySubject, at time: WallAndSteadyTime)
         -> PolicyVerdict?
     {
@@ -232,8 +235,8 @@ package struct CompiledPolicy: Sendable {
 }
 
 extension PolicyQuery {
-    /// Returns the queries to match a rule against: this query, and the alternative descriptions of the same flow in `beside`.
-    /// For an allow rule, only the alternatives with `mayAllow` are included.
+    /// Returns the queries to match a rule against: this query, and the other descriptions of the same connection in `beside`.
+    /// For an allow rule, a description in `beside` is included only if its `mayAllow` is true.
     fileprivate func selfAndAlternativeQueries(for action: PolicyRule.Action) -> [PolicyQuery] {
         [self] + beside.filter { $0.mayAllow || action == .deny }
     }
@@ -246,7 +249,8 @@ extension PolicyRule.TimeWindow {
     }
 }
 
-/// The times at which a policy's verdicts can change because a window opens or closes or a lock expires.
+/// The times at which a policy's decisions can change: when a rule's time window opens or closes, or a temporary block of an
+/// identity expires.
 private struct PolicyTimeBoundaries: Sendable {
     /// The absolute boundary times, in ascending order.
     private let moments: [WallTime]

@@ -21,12 +21,12 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
         case send(Peer, PolicyMessage)
         /// Parse these bytes off the event loop, and pass the result to `finishParsing`.
         case toBeRead([UInt8], as: PolicyEpochAndHash)
-        /// This policy is now in force. The sidecar or node must persist it and report it to all peers. The store may hold other
-        /// policies beside it.
+        /// This policy is now in force, possibly alongside other stored policies. The sidecar or node must persist this policy
+        /// and report it to all peers.
         case adopted(SignedPolicy)
-        /// This policy is now in force alongside the current one, because neither replaces the other.
+        /// This policy conflicts with the current policy: neither replaces the other, so both are now in force.
         case conflict(SignedPolicy)
-        /// A beacon that extends freshness, and its sender.
+        /// A signed policy heartbeat that keeps the policy fresh for longer, and the peer that sent the heartbeat.
         case beacon([UInt8], from: Peer?)
         case refused(PolicyError, from: Peer?)
     }
@@ -47,13 +47,14 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
     package private(set) var freshness = PolicyFreshnessTracker()
     private let readsAside: Bool
     private var transfer: PolicyDownload?
-    /// The needed policy heads and the peers that have them, in the order in which they were reported.
+    /// The policy versions that still need to be fetched, each with a peer that has reported it, in the order of the reports.
     private var offers: [(peer: Peer, head: PolicyEpochAndHash)] = []
     private var refused: [PolicyEpochAndHash] = []
-    /// Recent offers that were skipped because a stored policy seemed to supersede them. They are reconsidered if the stored
-    /// policy becomes invalid.
+    /// Policy versions that peers reported recently, and that weren't fetched because a stored policy seemed to supersede them.
+    /// These versions are reconsidered if the stored policy becomes invalid.
     private var passedOffers: [(peer: Peer, head: PolicyEpochAndHash)] = []
-    /// The last beacon that arrived during a policy transfer, to be verified again against the new policy.
+    /// The last signed policy heartbeat that arrived while a new policy was being fetched. The heartbeat is verified again
+    /// against the new policy.
     private var earlyBeacon: (bytes: [UInt8], peer: Peer?)?
 
     package init(domain: TrustDomainID, readsAside: Bool = false, keepsReplaced: Bool = false) {
@@ -61,7 +62,8 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
         self.readsAside = readsAside
     }
 
-    /// The messages for a peer that has just connected.
+    /// The messages to send to a peer that has just connected: the versions of the stored policies, and the current signed policy
+    /// heartbeat, if any. Empty if there is no current policy.
     package var openingMessages: [PolicyMessage] {
         store.current == nil ? [] : store.heads.map { .head($0) } + beacons
     }
@@ -97,12 +99,12 @@ extension PolicyExchange {
         }
     }
 
-    /// Records that `peer` has the policy identified by `head`, and starts fetching it if it is needed.
+    /// Records that `peer` has the policy version `head`, and starts fetching that policy if it is needed.
     package mutating func handlePeerPolicyHead(
         _ head: PolicyEpochAndHash, from peer: Peer, at now: MonotonicTime
     ) -> [Event] {
-        // Drop this peer's earlier offers only if they have a lower epoch (policy version). A peer may hold several policies, and
-        // reports the one with the highest epoch first.
+        // Forget only the lower policy versions that this peer reported earlier. A peer may hold several policies at once, and
+        // reports the highest version first.
         if !store.heads.contains(head) {
             offers.removeAll { $0.peer == peer && $0.head.epoch < head.epoch }
         }
@@ -145,16 +147,16 @@ extension PolicyExchange {
         } catch .repeatedBeacon { return [] } catch { return [.refused(error, from: peer)] }
     }
 
-    /// Verifies a beacon that arrived during a transfer. Call this after a policy has arrived, because beacons aren't resent and
-    /// the next one takes seconds.
+    /// Verifies the signed policy heartbeat that arrived while a policy was being fetched. Call this after the policy has
+    /// arrived, because heartbeats aren't resent and the next one takes seconds.
     package mutating func verifyBeaconReceivedDuringDownload(at now: Now) -> [Event] {
         guard transfer == nil, let beacon = earlyBeacon else { return [] }
         earlyBeacon = nil
         return handleFreshnessBeacon(beacon.bytes, from: beacon.peer, at: now)
     }
 
-    /// Starts a grace period as long as one lease. The period applies if the current policy is the first to require beacons
-    /// (signed policy heartbeats).
+    /// Starts a grace period of `Limits.lease` for the first signed policy heartbeat to arrive. The period applies if the current
+    /// policy is the first to require such heartbeats.
     package mutating func startFreshnessGracePeriod(at now: MonotonicTime) {
         freshness.startGracePeriodForFirstBeacon(at: now)
     }
@@ -183,7 +185,8 @@ extension PolicyExchange {
     package mutating func handleFetchTimeout(at now: MonotonicTime) -> [Event] {
         guard let transfer, let due = nextDeadline, due <= now else { return [] }
         self.transfer = nil
-        // Drop the timed-out peer's offers. If it reports its head again, it is retried after the other peers.
+        // Forget the policy versions that the timed-out peer has reported. If the peer reports its version again, it is retried
+        // after the other peers.
         offers.removeAll { $0.peer == transfer.peer }
         return fetchNextOfferedPolicy(at: now)
     }
@@ -284,8 +287,8 @@ extension PolicyExchange {
         }
     }
 
-    /// Records that the policy with this version (head) was rejected. A `wrongHead` error isn't recorded, because it means that
-    /// the peer sent a different policy.
+    /// Records that the policy version `head` was rejected. Records nothing for a `wrongHead` error, which means that the peer
+    /// sent a different policy.
     private mutating func markRejected(_ head: PolicyEpochAndHash, for error: PolicyError) {
         if case .wrongHead = error { return }
         if refused.count >= Limits.policyRefusedMaximum { refused.removeFirst() }
@@ -294,12 +297,13 @@ extension PolicyExchange {
 
     // MARK: Answering
 
-    /// Returns the messages that answer a request for the policy `head`, starting at the byte `offset`.
+    /// Returns the messages that answer a request for the policy version `head`. The messages carry the policy's bytes from
+    /// `offset` on, or the current versions if that policy isn't stored.
     package func policyPartMessages(for head: PolicyEpochAndHash, from offset: Int, partBytes: Int)
         -> [PolicyMessage]
     {
         guard let policy = store.policy(of: head) else {
-            // The requested policy has been replaced, so reply with the current heads.
+            // The requested policy has been replaced, so reply with the versions of the current policies.
             return store.heads.map { .head($0) }
         }
         let bytes = policy.encoded
@@ -314,7 +318,8 @@ extension PolicyExchange {
                         bytes: Array(bytes[start..<end]))))
             start = end
         }
-        // Append the beacon to the last part, because the peer can verify it only once it has the whole policy.
+        // Send the signed policy heartbeat after the last part, because the peer can verify the heartbeat only once it has the
+        // whole policy.
         return start < bytes.count ? parts : parts + beacons
     }
 }

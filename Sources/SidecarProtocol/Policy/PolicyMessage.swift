@@ -8,12 +8,13 @@ import Identity
 import Primitives
 
 package enum PolicyMessage: Hashable, Sendable {
-    /// The sender's current policy head. In a sidecar session, a dedicated HEAD frame carries it instead.
+    /// The version number and hash of the sender's current policy. Between two sidecars, a dedicated HEAD frame is used instead
+    /// of this message.
     case head(PolicyEpochAndHash)
-    /// Requests the policy with this head, starting at the byte `offset`.
+    /// Requests the policy with this version number and hash, starting at the byte `offset`.
     case request(PolicyEpochAndHash, offset: UInt32)
     case part(PolicyChunk)
-    /// A signed, encoded `FreshnessBeacon`.
+    /// A signed policy heartbeat: an encoded `FreshnessBeacon`.
     case beacon([UInt8])
     /// A message of a later version; to be skipped.
     case unknown(kind: UInt64)
@@ -77,13 +78,14 @@ extension PolicyChunk {
 extension Limits {
     /// The maximum number of policy bytes in one message between sidecars or to a node.
     package static let policyPartBytesMaximum = 32 << 10
-    /// The maximum number of policy bytes in one message between nodes, whose records are small.
+    /// The maximum number of policy bytes in one message between the node daemons of two hosts. Connections between nodes carry
+    /// only small records.
     package static let policyPartBytesBetweenNodes = 3 << 10
     /// The maximum number of policy parts sent in response to one request.
     package static let policyPartsOfRequest = 8
     /// The timeouts for the response to one policy request, and for a whole policy transfer.
     package static let policyRequestDuration = MonotonicTime.Duration.seconds(2)
     package static let policyTransferDuration = MonotonicTime.Duration.seconds(20)
-    /// The maximum number of rejected policy heads that are remembered, so that they aren't requested again.
+    /// The maximum number of rejected policy versions that are remembered, so that they aren't requested again.
     package static let policyRefusedMaximum = 16
 }

@@ -24,7 +24,7 @@
 import Primitives
 
 package struct CertificateIssuancePolicy: Sendable {
-    /// A requesting process, identified by the number under which the I/O layer watches it.
+    /// A process that sends requests to the certificate issuer. `number` is the ID that the I/O layer uses to watch the process.
     package struct RequesterProcess: Hashable, Sendable {
         package let number: UInt64
         package init(number: UInt64) { self.number = number }
@@ -223,7 +223,8 @@ package struct CertificateIssuancePolicy: Sendable {
             digest: digest, attested: isGranted ? .issuer : .own, interpreter: request.interpreter)
     }
 
-    /// Records a grant. Returns the reason if it is rejected, or nil if it is accepted.
+    /// Records that a user may request certificates for a workload name. Returns the reason if this permission is refused, or nil
+    /// if it is recorded.
     package mutating func recordGrantOrReturnRefusal(
         _ grant: RunAsWorkloadGrant, from process: RequesterProcess, userID: UInt32
     ) -> String? {
@@ -240,7 +241,8 @@ package struct CertificateIssuancePolicy: Sendable {
         return nil
     }
 
-    /// Handles a process's exit: drops its grants, and the instances for which it was the last process.
+    /// Handles a process's exit. Forgets each instance that has no other process, and each permission to use a workload name that
+    /// no other process has given.
     package mutating func handleProcessExit(_ process: RequesterProcess) {
         for (id, instance) in instances where instance.processes.contains(process) {
             instances[id]?.processes.remove(process)

@@ -69,8 +69,8 @@ extension WorkloadConfiguration {
         httpPorts[port]?.rawValue ?? "\(port.protocol)"
     }
 
-    /// Returns whether the entry `accept` lets the workload `caller` connect to `port`. An entry with request rules opens only
-    /// HTTP ports, because the rules can't be enforced on others.
+    /// Returns whether `accept`, an entry of the config's `accepts` list, lets the workload `caller` connect to `port`. An entry
+    /// with HTTP request rules opens only HTTP ports, because such rules can't be enforced on other ports.
     package func isCallerAllowed(_ caller: WorkloadName, on port: ServicePort, by accept: InboundAccessRule)
         -> Bool
     {
@@ -179,7 +179,8 @@ extension WorkloadConfiguration {
 }
 
 extension ConfigurationKey {
-    /// Returns a copy of this key whose flag may be given several times for one calling workload, each time with more request rules.
+    /// Returns a copy of this config key whose command-line flag can be repeated for the same calling workload. Each repetition
+    /// adds more HTTP request rules.
     func allowingRepeatedRequestRules() -> ConfigurationKey {
         ConfigurationKey(
             name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,
@@ -237,7 +238,7 @@ extension WorkloadConfiguration.InboundAccessRule {
         try row.require(row.count == (requests.isEmpty ? 2 : 3))
     }
 
-    /// The entry and its request rules, in the syntax of the command-line flag.
+    /// This `accepts` entry and its HTTP request rules, written as in the command-line flag.
     var spellingWithRequests: String {
         "\(from)" + (ports.isEmpty ? "" : ":" + ports.map(String.init).joined(separator: ",")) + "="
             + requests.map(\.description).joined(separator: ", ")

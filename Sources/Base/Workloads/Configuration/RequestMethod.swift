@@ -1,6 +1,6 @@
 /// The methods of HTTP requests.
 package enum RequestMethod {
-    /// The methods that every release forwards.
+    /// The HTTP methods that every release of mesh forwards.
     package static let common: Set<String> = [
         "GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE", "QUERY", "COPY", "LOCK", "MKCOL",
         "MOVE",

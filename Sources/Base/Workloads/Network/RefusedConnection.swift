@@ -69,7 +69,8 @@ package struct OutgoingIPHeader {
     package let source: IPAddress
     package let destination: IPAddress
     let `protocol`: UInt8
-    /// The offset of the header that follows the IP header. At least four bytes of it are present.
+    /// The offset of the header that follows the IP header, such as TCP's or UDP's. The packet contains at least four bytes from
+    /// this offset on.
     let payload: Int
 
     package init?(_ bytes: [UInt8]) {

@@ -104,8 +104,8 @@ extension PreLaunchSetup.SetupCommand {
 }
 
 extension PreLaunchSetup {
-    /// The path from a systemd unit's `PIDFile=`, if there is one. Stored specs have no field for the path, so it is taken from
-    /// the first step, which removes that file.
+    /// The path from a systemd unit's `PIDFile=`, if there is one. The stored workload config has no field for this path. So the
+    /// path is read from the first setup command, which removes the PID file.
     package var pidFile: String? {
         steps.first?.words.last.flatMap { steps[0] == SetupCommand(removingPIDFile: $0) ? $0 : nil }
     }

@@ -1,14 +1,14 @@
-// Graceful replacement of an instance, as callee and as caller.
+// Graceful replacement of an instance, both in the sidecar of that instance and in the sidecars that call it.
 //
 // Theory of operation
 //
-//   In its VERDICTS frames, the old instance marks each port as both down and starting, which means "back shortly". Earlier
-//   releases read that mark as down. The old instance stays announced, so that new callers get the same verdicts. The old
-//   instance also still accepts flows that arrive.
+//   An instance reports the status of its ports to callers in VERDICTS frames. The old instance marks each port as both down and
+//   starting, which means "back shortly". Earlier releases read that mark as down. The old instance stays discoverable, so that
+//   new callers get the same report. The old instance also still accepts connections that arrive.
 //
-//   Callers route new flows to other instances. If no other instance has the port open, the caller's listener stays open and new
-//   flows wait. The wait ends when an instance opens the port, or `flowWait` after the old instance exits. Flows addressed to a
-//   single instance or to the local host wait for the replacement instance in the same way.
+//   Callers route new connections to other instances. If no other instance has the port open, the caller's listener stays open
+//   and new connections wait. The wait ends when an instance opens the port, or `flowWait` after the old instance exits.
+//   Connections addressed to a single instance or to the local host wait for the replacement instance in the same way.
 
 import Identity
 import Primitives
@@ -48,7 +48,8 @@ extension SidecarCore {
 
     // MARK: Replacement of a callee's instance
 
-    /// Updates the ports that wait for a replacement, after an instance sends verdicts or disconnects.
+    /// Recomputes which ports of the workload `name` are waiting for a replacement instance. Called after one of its instances
+    /// reports the status of its ports, or disconnects.
     mutating func updatePortsAwaitingReplacement(of name: WorkloadName) {
         guard let callee = callees[name] else { return }
         let awaited: Set<ServicePort> = recomputePortsAwaitingReplacement(
@@ -79,7 +80,7 @@ extension SidecarCore {
         return awaited
     }
 
-    /// Whether the flow's destination port is waiting for a callee instance to be replaced.
+    /// Whether the connection's destination port is waiting for an instance of the called workload to be replaced.
     func isPortBeingReplaced(_ flow: Flow, of callee: CalleeState) -> Bool {
         guard let subset = flow.route.subset, !subset.isVersion else {
             return callee.awaited.contains(flow.port)
@@ -87,14 +88,15 @@ extension SidecarCore {
         return callee.routes.subsets[subset]?.awaited.contains(flow.port) == true
     }
 
-    /// Returns whether a flow keeps waiting for a replacement instance, given the best availability among the current instances.
+    /// Returns whether a connection keeps waiting for a replacement instance. `availability` is the destination port's best
+    /// status among the current instances.
     func shouldFlowWaitForReplacement(_ flow: Flow, bestAvailability availability: PortAvailability?) -> Bool
     {
         switch availability {
         case nil, .starting?, .down?: true
         case .open?, .silent?: false
-        // Keep waiting if no instance lists the port. With port discovery, an instance doesn't list a port until its program
-        // opens that port.
+        // Keep waiting if no instance lists the port. If ports are detected automatically, an instance doesn't list a port until
+        // its program opens that port.
         case .denied?:
             !mostPermissivePortVerdicts(of: flow.workload, in: flow.route.subset).contains {
                 $0.port == flow.port

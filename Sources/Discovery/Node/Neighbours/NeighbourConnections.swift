@@ -38,7 +38,7 @@ protocol NeighboursDelegate: AnyObject {
     var hosts: [KnownHost] { get }
     /// The callees that run on hosts which this node can't reach directly, only through a neighbour.
     var indirectCallees: [RelayedCalleeIdentifiers] { get }
-    /// Whether the policy in force has removed the host of this link.
+    /// Whether the current policy has removed the host at the other end of this connection from the domain.
     func isPeerRemovedFromDomain(_ link: NeighbourLink) -> Bool
     /// Returns the messages that inform a removed host of its removal. See `TopicTable.policyMessagesForRemovedHost`.
     func messagesForRemovedHost(after message: NodeMessage?) -> [NodeMessage]
@@ -60,7 +60,7 @@ final class NeighbourConnections: NeighbourLinkDelegate, NodeListenerDelegate {
     private var listenProblems: [String: String] = [:]
     let joins: JoinServer
     private(set) var guestTokens: GuestTokenService!
-    /// The certificate of this node's issuer if the node runs in a guest, and otherwise nil.
+    /// The certificate of this node's issuer if the node runs in a container that joined without being a host; otherwise nil.
     var guestIssuer: Certificate?
     private(set) var presence: HostAnnouncer!
     private(set) var calls: InboundConnectionDispatcher!
@@ -145,12 +145,13 @@ final class NeighbourConnections: NeighbourLinkDelegate, NodeListenerDelegate {
 
     func start() { credential.renew() }
 
-    /// Whether other hosts may need this node even if no local client does, because it listens or has seeds.
+    /// Whether other hosts may need this node even if no local client does. True on a host whose node is configured to listen, or
+    /// to dial other nodes.
     var isNeededByOtherHosts: Bool {
         !isGuest && !(configuration.listen.isEmpty && configuration.otherSeeds.isEmpty)
     }
 
-    /// Whether this node runs in a guest container.
+    /// Whether this node runs in a guest: a container that joined the domain without being a host.
     var isGuest: Bool { credential.current?.chain.first?.isGuest == true }
 
     private func startNetworkingIfNeeded() {
@@ -234,8 +235,8 @@ final class NeighbourConnections: NeighbourLinkDelegate, NodeListenerDelegate {
         links[neighbour]?.send(message)
     }
 
-    /// Handles a change of the trust bundle or of this host's issuer. If only the manager statements have changed, they are
-    /// broadcast. Otherwise all links are closed, so that peers reauthenticate and resend their state.
+    /// Handles a change of the trusted roots or of this host's certificate issuer. If only the signed changes to the set of
+    /// managers differ, broadcasts them. Otherwise closes all connections, so that peers reauthenticate and resend their state.
     func handleTrustChange(_ bundle: TrustBundle, after former: TrustBundle) {
         guard hasBegun else { return }
         credential.renew()
@@ -395,7 +396,7 @@ final class NeighbourConnections: NeighbourLinkDelegate, NodeListenerDelegate {
         return link
     }
 
-    /// Removes the links to `seed` whose channel never became active. Dialling creates a link for each address that it tries.
+    /// Removes the connection attempts to `seed` that never got connected. Dialling creates an entry for each address that it tries.
     private func removeInactiveConnections(toSeed seed: String) {
         for link in links.values where link.seed == seed && !link.isConnected {
             links[link.neighbour] = nil
@@ -405,8 +406,8 @@ final class NeighbourConnections: NeighbourLinkDelegate, NodeListenerDelegate {
     // MARK: Links
 
     func linkDidCompleteHandshake(_ link: NeighbourLink) {
-        // A connection from a host that was removed from the domain still counts as a pending handshake, so that the handshake
-        // limit also bounds that host's connections.
+        // If the peer's host was removed from the domain, keep counting this connection as a pending handshake. The limit on
+        // pending handshakes then also limits that host's connections.
         guard !delegate.isPeerRemovedFromDomain(link) else { return notifyRemovedHost(over: link) }
         handshakes.remove(link.neighbour)
         guard !hasGuestRootOrTokenChanged(since: link.session.ownIssuer) else {
@@ -433,7 +434,7 @@ final class NeighbourConnections: NeighbourLinkDelegate, NodeListenerDelegate {
                 at: MonotonicTime.current()))
         if let seed = link.seed { internet?.recordHostConnected(seed) }
         delegate.handleTopicTableInput(.neighbourCame(link.neighbour, host: link.hostName))
-        // A connection without a seed address is inbound, which already proves that the neighbour can reach this host.
+        // If this node didn't dial the connection (`seed` is nil), the neighbour did, which proves that it can reach this host.
         if link.seed == nil { reach.recordReachabilityProbe(by: link.neighbour, didReachThisHost: true) }
         reportConnectionState(link, isConnected: true)
         guestTokens.handleNeighbourConnected(link.neighbour)

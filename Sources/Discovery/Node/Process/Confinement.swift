@@ -16,7 +16,8 @@ extension Confinement {
     package static let issuerCalls =
         SystemCalls.runtime + SystemCalls.eventLoop + SystemCalls.files + SystemCalls.processes
 
-    /// The capabilities that root's issuer needs to inspect other users' programs when those programs request workload names.
+    /// The Linux capabilities that the certificate issuer needs when it runs as root. The issuer uses them to inspect other
+    /// users' programs that request a workload name.
     private static let issuerCapabilities: UInt64 =
         1 << UInt64(MESH_CAN_TRACE) | 1 << UInt64(MESH_CAN_READ_ALL)
 

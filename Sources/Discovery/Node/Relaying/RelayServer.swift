@@ -32,7 +32,7 @@ final class RelayServer {
     }
 
     private var callees: [TopicTable.NeighbourConnectionID: [RelayedCalleeIdentifiers]] = [:]
-    /// The callees on hosts that this node can reach only through its neighbours.
+    /// The instances that can be called on hosts that this node reaches only through a directly connected host.
     private var further: [RelayedCalleeIdentifiers] = []
     /// The number of connections that this host is currently fetching from other relays.
     private var fetching = 0
@@ -97,7 +97,7 @@ final class RelayServer {
         if callees.removeValue(forKey: neighbour)?.isEmpty == false { changed() }
     }
 
-    /// Replaces the list of callees on hosts that this node can reach only through its neighbours.
+    /// Replaces the list of instances that can be called on hosts that this node reaches only through a directly connected host.
     func setCalleesReachedViaNeighbours(_ further: [RelayedCalleeIdentifiers]) {
         guard further != self.further else { return }
         self.further = further
@@ -189,7 +189,7 @@ final class RelayServer {
         return socket
     }
 
-    /// Joins the callee's connection to the waiting connection with this number.
+    /// Starts forwarding between the called side's `socket` and the caller's connection that is waiting under `number`.
     ///
     /// - Returns: false if no such connection is waiting.
     func spliceWaitingConnection(toCalleeSocket socket: Int32, callbackID number: CallbackID) -> Bool {
@@ -214,9 +214,11 @@ final class RelayServer {
 }
 
 extension Limits {
-    /// The maximum number of connections that a host relays concurrently. Each is a session, which carries many flows.
+    /// The maximum number of connections that a host relays concurrently. Each connection joins two sidecars, and carries many
+    /// connections of their programs.
     static let relayedCallsMaximum = 1_024
-    /// The maximum number of connections that a host fetches from other relays concurrently. Each uses a thread.
+    /// The maximum number of relayed connections that this host is concurrently picking up from other relay hosts. Each pickup
+    /// uses a thread.
     static let fetchedCallsMaximum = 32
     /// The maximum number of sidecar keys stored per neighbour. The oldest are dropped first.
     static let relayedCalleesMaximum = 2_048

@@ -190,7 +190,8 @@ extension ConfigurationCompiler {
         var values: [String: YAMLValue] = [:]
         for (key, value) in pairs {
             guard case .text(let name, _) = key.content, known.contains(name) else {
-                // Suggest no spelling correction for a node config's key, so that `seeds` isn't taken for a typo of `needs`.
+                // Don't suggest a spelling correction for a key that is valid in the node daemon's config. For example, `seeds`
+                // must not be taken for a typo of `needs`.
                 let isNodes = NodeConfigurationKey.all.contains { $0.name == key.text }
                 let near = (isNodes ? nil : key.text).flatMap { word in
                     SpellingSuggestions.closestMatch(to: word, in: known)

@@ -1,4 +1,4 @@
-// Waits until the hosts have carried out a deployment order, or until it is clear that they won't.
+// Waits until the hosts have carried out a requested deployment, or until it is clear that they won't.
 
 import AgentLogic
 import HostSupport
@@ -17,9 +17,9 @@ extension DomainHosts {
 
     /// How long a command waits before it prints the reason for waiting.
     static let silentMilliseconds = 2_000
-    /// How long the other hosts get to react to a deployment order before their answers are evaluated.
+    /// How long the other hosts get to react to a requested deployment before their answers are evaluated.
     private static let answerMilliseconds = 1_500
-    /// How long a volume's home host gets to examine the volume again and report the result.
+    /// How long the host that stores a volume gets to examine the volume again and report the result.
     private static let examinationMilliseconds = 5_000
 
     /// Waits until the instances of a deployment are running, and the instances that they replace have exited.
@@ -97,7 +97,8 @@ extension DomainHosts {
         }
     }
 
-    /// Returns the instances of the workload's newest version, or nil if any of them hasn't executed its program.
+    /// Returns the instances of the workload's newest version, provided that each of them has got as far as executing its
+    /// program. Returns nil otherwise.
     private func launchedInstances(_ name: WorkloadName, _ view: HostPlacer) throws(CommandError)
         -> [PlacedInstance]?
     {
@@ -143,8 +144,8 @@ extension DomainHosts {
         return failure
     }
 
-    /// Returns a direct or transitive dependency that its home host has accepted but doesn't start, if there is one. Without this
-    /// check, such a dependency would appear to be starting.
+    /// Returns a direct or transitive dependency that is blocked, if there is one. The host that stores such a dependency's
+    /// volumes has accepted the dependency but doesn't start it. Without this check, the dependency would appear to be starting.
     private func dependencyBlockedOnHomeHost(startingFrom first: StartDependency, placer view: HostPlacer)
         throws(CommandError)
         -> WaitingWorkload?
@@ -163,7 +164,8 @@ extension DomainHosts {
         -> DeploymentOutcome
     {
         var found: (host: String, setback: DeploymentProblemReport)?
-        // Wait briefly, because the host status that gives the reason may arrive just after the new deployment order.
+        // Wait briefly for a host to report why the deployment was replaced. That report may arrive just after the replacing
+        // deployment.
         try runner.wait(
             deadline: MonotonicTime.millisecondsExcludingSuspend() + (scope == .host ? 10 : 1_000)
         ) {
@@ -247,7 +249,7 @@ extension DomainHosts {
                     fix: held.advice.joined(separator: "; "))
             }
             // The runner may be unable to store the new version, for example on a full disk. The old instance then keeps running,
-            // so check whether the runner has reported a refusal.
+            // so check whether the runner has reported that it can't start the new version.
             if scope == .host, let refusal = answers.first?.refusal, refusal.kind == .obstacle {
                 return .failed(
                     "cannot start: \(refusal.reason)", fix: "the runner retries by itself; see mesh ps")
@@ -262,8 +264,8 @@ extension DomainHosts {
             "\(progress.running.count) of \(progress.wanted) instances run\(rest): \(reasons)", fix: fix)
     }
 
-    /// If a workload that is deployed on this host alone waits for an unknown dependency, looks the dependency up in the domain.
-    /// Such a workload may depend on a workload of the domain.
+    /// Looks up an unknown dependency among the workloads deployed across the hosts, if the waiting workload is deployed on this
+    /// host alone. Such a local workload may depend on one of those workloads.
     package func lookUpUnknownDependency(in waitReason: WaitReason) throws(CommandError) -> WaitReason {
         guard scope == .host, case .need(let need, .unknown) = waitReason,
             let domain = try? DomainHosts(runner)

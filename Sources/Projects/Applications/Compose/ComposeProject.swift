@@ -60,7 +60,7 @@ package struct ComposeProject: Sendable {
     package let directory: String
     /// The merged contents of all files.
     package let root: ComposeValue
-    /// Notes about the variables that are referenced but not set, each at its first reference.
+    /// A note for each variable that the files refer to but that isn't set. Each note points to the variable's first use.
     package let missing: [FileLineDiagnostic]
     let profiles: Set<String>
     let variables: [String: String]
@@ -243,7 +243,7 @@ private struct ComposeFileLoader {
 
     // MARK: Variables
 
-    /// A function that looks up a name in the current set of variables, and records its use.
+    /// A function that returns a variable's current value, and reports the variable as used.
     private var lookup: (String) -> String? {
         { [variables, noteUse = readerContext.noteUse] name in
             noteUse(name)

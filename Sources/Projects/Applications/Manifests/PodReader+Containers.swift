@@ -80,7 +80,8 @@ extension PodReader {
         return program
     }
 
-    /// Merges the Pod-wide results of reading one container into this reader.
+    /// Merges the values that apply to the whole Pod, such as ports and limits, from `reader` into this reader. `reader` has read
+    /// one container.
     private mutating func mergeContainerResults(_ reader: PodReader) {
         findings += reader.findings
         files = reader.files

@@ -14,10 +14,11 @@ import SystemIO
 import Workloads
 
 extension DomainHosts {
-    /// How long to wait for other reachable hosts to appear in the replicated host state. Replicas normally connect sooner.
+    /// How long to wait for the other reachable hosts to appear in the store that the hosts replicate. The store's replicas
+    /// normally connect sooner than this.
     private static let meetingMilliseconds: Int = 3_000
 
-    /// Returns whether this host's view of the domain is complete enough to include any workload that the domain runs.
+    /// Waits for the other hosts' data. Returns whether this host has received enough of it to know every workload that the hosts run.
     func waitForCompleteDomainView() throws(CommandError) -> Bool {
         let begin: Int = MonotonicTime.millisecondsExcludingSuspend()
         return try runner.wait(recheckMilliseconds: RunnerClient.clockRecheck) {
@@ -28,8 +29,8 @@ extension DomainHosts {
                 !$0.isOwn
             }
             guard others.contains(where: \.isHere) else { return false }
-            // Other hosts are up, but haven't appeared in the replicated host state. After the timeout, assume that they don't
-            // take part in scheduling.
+            // Other hosts are up, but haven't appeared in the store that the hosts replicate. After the timeout, assume that
+            // those hosts don't take part in scheduling.
             return MonotonicTime.millisecondsExcludingSuspend() - begin > DomainHosts.meetingMilliseconds
                 ? true : nil
         }
@@ -41,8 +42,8 @@ extension DomainHosts {
         try hosts.waitForFirstHostStatuses()
         try hosts.waitForNewHosts()
         guard try hosts.waitForCompleteDomainView() else { return nil }
-        // Include the workloads that hosts report as assigned to them, because a host's status may arrive before the deployment
-        // orders do.
+        // Also include the workloads that hosts say they run. A host's status report may arrive before the deployments of those
+        // workloads do.
         let assigned: [WorkloadName] = try hosts.allHosts().flatMap {
             $0.hostStatus.assignments.keys.map(\.workload)
         }
@@ -65,7 +66,7 @@ extension DomainHosts {
 }
 
 extension HostsByPath {
-    /// The query timeout, which allows for the agent of a newly joined host to start.
+    /// The timeout for querying the other hosts. A newly joined host needs this time to start the agent daemon that answers the query.
     private static let timeoutMilliseconds: Int = 10_000
 
     /// Queries each other host for which of the paths exist there.

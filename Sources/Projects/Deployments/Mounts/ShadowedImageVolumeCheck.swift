@@ -16,7 +16,7 @@ package enum ShadowedImageVolumeCheck {
                 let before = former.configurationWithoutPeers, mounts != before.images.flatMap(\.volumes)
             else { return [] }
             let shared: [String] = workload.compose?.imageVolumes.map(\.target) ?? []
-            // Don't warn about an image's volume that the new config mounts by name at the same path, because its data stays visible.
+            // Don't warn if the new config mounts the image-declared volume by name at the same path. That volume's data stays visible.
             var unstated: WorkloadSpec = former
             unstated.mounts = former.mounts.filter { mount in
                 !mount.isBackedByImplicitVolume

@@ -29,7 +29,7 @@ package struct ProjectSourceArchiver {
     private var variables: [String: String] = [:]
     private var arguments: [String] = []
 
-    /// Returns the sets of source files to archive: one for the compose project, and one for all other files.
+    /// Returns up to two archivers: one for the compose project's files, and one for all other source files.
     ///
     /// - Parameter options: the command-line arguments that can't be expressed in a file.
     package static func archivers(

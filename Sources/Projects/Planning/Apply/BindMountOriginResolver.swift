@@ -12,13 +12,13 @@ struct BindMountOriginResolver {
     private let view: VolumePlacementView
     private let standing: [WorkloadName: WorkloadSpec]
 
-    /// Maps a volume to one currently deployed mount of that volume. Covers the volumes that back bind mounts or image-declared
-    /// volumes.
+    /// Maps a volume's name to one deployed mount of that volume. Includes only the volumes that mesh creates implicitly, for
+    /// bind mounts and for volumes that images declare.
     private var dataMounts: [String: Mount] = [:]
     private let draft: ChangePlanBuilder
-    /// The origin paths that don't exist on this host. Other hosts are asked about all of them in a single query.
+    /// The bind mounts' source paths that don't exist on this host. A single query asks the other hosts about all of these paths.
     private var absent: [String] = []
-    /// The other hosts that have the `absent` paths, or nil until those hosts have been queried.
+    /// For the paths that this host lacks (`absent`), the other hosts that have them. Nil until the other hosts have been queried.
     private var owners: HostsByPath?
 
     private var here: String { view.list.host }
@@ -55,7 +55,8 @@ struct BindMountOriginResolver {
         }
     }
 
-    /// Fills in the origins that are known before home hosts are chosen, and pins their volumes to those origin hosts.
+    /// Fills in which host has each bind mount's initial data, where that is already known, and pins the mount's volume to that
+    /// host. Runs before hosts are chosen for the remaining volumes.
     mutating func resolveOrigins(_ workloads: inout [WorkloadToApply], _ homes: inout VolumeHomeAssignments) {
         absent = Set(workloads.flatMap(\.spec.mounts).compactMap(\.origin?.path)).sorted().filter {
             !$0.isEmpty && !draft.exists($0)
@@ -63,8 +64,8 @@ struct BindMountOriginResolver {
         guard draft.openQuestions.isEmpty else { return }
         var found: [String: Mount.OriginalDataLocation?] = [:]
         // Process writable mounts before read-only ones. A reading service may have run on a different host than the writing
-        // service, and seen a stale directory there. Within each kind, process non-empty directories first, so that those decide
-        // the home host of their volume group.
+        // service, and seen a stale directory there. Within each kind, process non-empty directories first, so that they decide
+        // which host stores the volumes that must stay together.
         for (isReadOnly, isFilled) in [(false, true), (false, false), (true, true), (true, false)] {
             for (index, workload) in workloads.enumerated() {
                 for (number, mount) in workload.spec.mounts.enumerated()
@@ -85,8 +86,8 @@ struct BindMountOriginResolver {
         }
     }
 
-    /// Sets the origin host of the spec's mounts to the spec's home host, wherever the origin host is currently `former`. The
-    /// default, an empty string, selects the mounts whose origin host is undecided.
+    /// Replaces `former` with the host that stores the workload's volumes, in each mount that names `former` as the host with its
+    /// initial data. The default, an empty string, selects the mounts for which that host is undecided.
     static func setOriginHostsToHomeHost(in spec: inout WorkloadSpec, replacing former: String = "") {
         let home = spec.placement.home
         for index in spec.mounts.indices where spec.mounts[index].origin?.host == former {
@@ -127,16 +128,17 @@ struct BindMountOriginResolver {
             return former.origin?.host == here
                 ? former.origin.map { known in
                     var moved: Mount.OriginalDataLocation = known
-                    // Switch the origin to the newly applied path only if that path has files, or the old path no longer exists.
-                    // A second checkout of the project has none of the first checkout's data.
+                    // Change the mount's source to the newly applied path only if that path has files, or if the old path no
+                    // longer exists. The new path may be in a second checkout of the project, which has none of the first
+                    // checkout's data.
                     if originPathHasLocalFiles(mount) || !draft.exists(known.path) {
                         moved.path = mount.origin?.path ?? known.path
                     }
                     return moved
                 } : former.origin
         }
-        // The volume's workloads are no longer deployed, but the volume still exists. Use as its origin the host whose status
-        // reports a directory for the volume.
+        // The volume's workloads are no longer deployed, but the volume still exists. Take the initial data from the host that
+        // reports a user's directory for the volume, or else from this host.
         if mount.isBackedByImplicitVolume, anyHostHasVolumeOrCopy(of: [volume]) {
             let holder = view.hosts.map(\.hostStatus).first {
                 $0.details.lineages?[volume]?.location.isEmpty == false
@@ -151,9 +153,9 @@ struct BindMountOriginResolver {
         var host: String? = hostThatUsedDataBeforeRoleChange(mount, in: spec)
         if host == nil { host = chooseOriginHostForNewMount(of: mount, in: spec, group, homes) }
         guard let host else {
-            // If the directory is empty, mark its origin as optional, so that the home host needn't have the directory. A path
-            // outside the project stays required in two cases: the placement conditions exclude this host, or the path is missing
-            // here and another host may have it.
+            // If the source directory is empty, mark it as optional, so that the host that stores the volume needn't have the
+            // directory. A path outside the project stays required in two cases: the placement conditions exclude this host, or
+            // the path is missing here and another host may have it.
             let isNamed: Bool =
                 view.status(of: here).map {
                     !spec.placement.conditions.allSatisfy($0.meetsPlacementConstraint)
@@ -191,8 +193,8 @@ struct BindMountOriginResolver {
         }
     }
 
-    /// Handles a mount whose role has changed. Returns the host on which the deployed workload used the mount's data before that
-    /// change, or nil if no such host is known.
+    /// Handles a mount that mesh now classifies differently than in the deployed workload. Returns the host on which the deployed
+    /// workload used the mount's data, or nil if no such host is known.
     private func hostThatUsedDataBeforeRoleChange(_ mount: Mount, in spec: WorkloadSpec) -> String? {
         guard let former = standing[spec.workload],
             !former.mounts.contains(where: {

@@ -1,4 +1,5 @@
-// A plan under construction: its operations, the deployment orders that will result from them, and the unanswered queries.
+// A change plan under construction. Holds the planned operations, the deployments that will result from them, and the planner's
+// queries that have no answer yet.
 
 import AgentLogic
 import Identity
@@ -16,8 +17,7 @@ final class ChangePlanBuilder {
     let facts: PlannerInputFacts
     let defect: InjectedPlannerBug
     var plan = ChangePlan()
-    /// The volumes that back bind mounts, for which the mounted directory on this host differs from the files that the service
-    /// actually uses.
+    /// The volumes of bind mounts whose source directory on this host differs from the files that the service actually uses.
     var volumesWithOtherFiles: Set<String> = []
     private(set) var openQuestions: [PlannerQuery] = []
     private var asked: Set<PlannerQuery> = []
@@ -44,8 +44,8 @@ final class ChangePlanBuilder {
 
     // MARK: Deployment orders
 
-    /// Returns the subject of the workload's deployment order, as it will be after the planned operations. Returns nil if the
-    /// workload has no order or is removed.
+    /// Returns the deployment action that will apply to the workload after the planned operations. Returns nil if the workload
+    /// will be removed or isn't deployed.
     func plannedOrderSubject(of name: WorkloadName, in scope: DeploymentOrderScope)
         -> PlacementOrder.DeploymentAction?
     {
@@ -58,7 +58,7 @@ final class ChangePlanBuilder {
         plannedOrderSubject(of: name, in: scope)?.spec
     }
 
-    /// Returns the workload names of all deployment orders, including those planned so far.
+    /// Returns the name of every workload that has a stored or planned deployment action, including a removal.
     func namesOfWorkloadsWithOrders(in scope: DeploymentOrderScope) -> [WorkloadName] {
         Set((facts[scope]?.orders ?? [:]).keys).union((planned[scope] ?? [:]).keys).sorted()
     }
@@ -70,8 +70,8 @@ final class ChangePlanBuilder {
         }
     }
 
-    /// Returns each workload's volume group key (see `SharedSnapshotGroupPlanner`), as it will be once `specs` have replaced the domain's
-    /// current specs.
+    /// Returns each workload's group key, as it will be once `specs` are deployed. Workloads with the same nonempty key have
+    /// their volumes snapshotted together; see `SharedSnapshotGroupPlanner`.
     func volumeGroupKeys(afterApplying specs: [WorkloadSpec]) -> [WorkloadName: String] {
         let names = Set(specs.map(\.workload))
         let current: [WorkloadSpec] = domainSpecs
@@ -79,8 +79,9 @@ final class ChangePlanBuilder {
         var keys: [WorkloadName: String] = SharedSnapshotGroupPlanner(among: facts.domain?.view.hosts ?? [])
             .groupKeys(
                 for: all.filter { !$0.placement.home.isEmpty })
-        // Keep the volume group key of a workload whose home host is changing. A new key would reissue the workload's stale
-        // deployment order, and the agent would then no longer detect and repair that order.
+        // Keep the snapshot group key of a workload whose volumes are partway through a move to another host. A new key would
+        // reissue the workload's outdated deployment, and the agent daemon would then no longer detect and repair that
+        // deployment.
         for spec in SharedSnapshotGroupPlanner.specsInGroupsWithSeveralHomes(in: current)
         where keys[spec.workload] == "" {
             keys[spec.workload] = spec.placement.data.group
@@ -160,7 +161,8 @@ final class ChangePlanBuilder {
 
     // MARK: Queries for facts that the planner lacks
 
-    /// Returns the answer that `facts` holds for a query. If there is none yet, adds the query to `openQuestions` and returns nil.
+    /// Returns the answer to a planner query if `facts` has one. Otherwise adds the query to `openQuestions`, the list of queries
+    /// still to be answered, and returns nil.
     @discardableResult
     func answerOrRecordQuery(_ question: PlannerQuery) -> PlannerQueryResult? {
         if let answer = facts.answers[question] { return answer }

@@ -9,9 +9,9 @@ package struct VolumeIdentityRecord: Hashable, Sendable {
         package enum Reason: String, Sendable {
             /// The volume's directory doesn't exist.
             case missing
-            /// The directory has no identity marker, or the marker of another volume.
+            /// The extended attribute that identifies the volume is missing from the directory, or names another volume.
             case foreign
-            /// The identity marker in the directory has an older version than the host has recorded.
+            /// The volume version in the directory's extended attribute is older than the version that the host has recorded.
             case older
             /// The directory is empty, although it used to have entries.
             case emptied
@@ -24,7 +24,7 @@ package struct VolumeIdentityRecord: Hashable, Sendable {
         }
 
         package let reason: Reason
-        /// The host that has the volume's data, or a newer version of it. Empty if no such host is known.
+        /// The host that has the volume's data, or a newer version of that data than this host has. Empty if no such host is known.
         package let host: String
 
         package init(_ reason: Reason, host: String = "") {
@@ -33,22 +33,26 @@ package struct VolumeIdentityRecord: Hashable, Sendable {
         }
     }
 
-    /// The volume's identity and version history. Nil if this record exists only to store `hold`, the reason why no program may start.
+    /// The volume's ID and version history. Nil if this value exists only to store `hold`, the reason why no program may start on
+    /// the volume.
     package var lineage: VolumeLineage?
-    /// The volume version in the directory's identity marker, or nil if the directory has no marker. A volume that is a single
-    /// file never has a marker.
+    /// The volume version that is written in an extended attribute of the directory, or nil if the directory lacks that
+    /// attribute. A volume that is a single file never has the attribute.
     package var marked: VolumeVersion?
     /// Whether the volume's directory has ever existed. The first launch creates it.
     package var isMade = false
     package var hadEntries = false
     /// Whether the volume's own program has emptied the directory before. If so, an empty directory is normal for this volume.
     package var isSpool = false
-    /// The user's directory that holds the data, or empty if the data is in mesh's own directory.
+    /// The path of the user's own directory, if the volume's data is stored there. Empty if the data is in a directory that mesh
+    /// manages.
     package var location = ""
-    /// This data supersedes all other copies of the volume up to this epoch (a counter that increases with each new home host).
-    /// Set when the data is explicitly adopted, restored or accepted, and cleared once the volume is in use.
+    /// This data supersedes all other copies of the volume whose epoch is at most this value. The epoch increases each time the
+    /// volume moves to another host. Set when the data is explicitly adopted, restored or accepted, and cleared once the volume
+    /// is in use.
     package var chosenOver: UInt64?
-    /// Whether the data in use was explicitly adopted, restored or accepted, rather than created here by `mesh apply`.
+    /// Whether the volume's current data was explicitly chosen, by adopting, restoring or accepting it. False for data that `mesh
+    /// apply` created on this host.
     package var wasChosen: Bool = false
     package var hold: StartBlocker?
     /// The mount points inside the directory, each with a leading slash.
@@ -56,8 +60,8 @@ package struct VolumeIdentityRecord: Hashable, Sendable {
 
     package init() {}
 
-    /// The epoch up to which the data supersedes other copies (`chosenOver`), if the data starts a new history; otherwise nil.
-    /// A new history has the version number 0, as restored, imported and accepted data does.
+    /// The value of `chosenOver` if the data starts a new version history; otherwise nil. The data then supersedes other copies
+    /// up to that value. Restored, imported and accepted data starts a new history, at version number 0.
     package var epochSupersededByRestore: UInt64? { lineage?.point.number == 0 ? chosenOver : nil }
 
     package var item: CBOR {

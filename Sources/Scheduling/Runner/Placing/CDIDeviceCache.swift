@@ -6,7 +6,7 @@ import SystemIO
 import Workloads
 
 final class CDIDeviceCache {
-    /// The names, sizes and change times of the CDI files when `answers` was cached.
+    /// The names, sizes and change times of the Container Device Interface files at the time when `answers` was filled.
     private var files: [String] = []
     private var answers: [String: CDIContainerEdits] = [:]
 

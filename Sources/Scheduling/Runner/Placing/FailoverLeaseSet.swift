@@ -1,6 +1,7 @@
-// This host's lease records on disk and its lease message queues, for all services with `takeover` (automatic failover).
+// This host's stored lease state and its queues of lease messages, for all services with automatic failover (`takeover`). A lease
+// is a host's expiring permission to run such a service.
 //
-// Lease messages are sent on the heartbeat channel. Hosts of earlier releases ignore these messages.
+// Lease messages travel on the channel that carries the hosts' heartbeats. Hosts of earlier releases ignore these messages.
 
 import Glibc
 import Identity
@@ -17,12 +18,13 @@ struct FailoverLeaseSet {
     private let paths: MeshPaths
     private let run = UInt64.random(in: 0 ... .max)
     private(set) var all: [WorkloadName: FailoverLease] = [:]
-    /// The leases that each workload needs in order to run: those of all services with which it shares volumes.
+    /// Maps a workload to the services whose failover leases this host must hold to run the workload. These are the services with
+    /// a lease among the workload itself and all services with which it shares volumes.
     private(set) var needed: [WorkloadName: Set<WorkloadName>] = [:]
-    /// Whether orders have changed since the leases were last renewed.
+    /// Whether the deployments have changed since the failover leases were last renewed.
     var isOutdated = false
-    /// The volumes whose use is blocked on this host. This host doesn't take part in the failover leases for these volumes, so
-    /// that another host takes over.
+    /// The volumes that programs may not use on this host. This host stays out of the failover leases of the services that use
+    /// these volumes, so that another host takes those services over.
     var heldVolumes: Set<String> = []
     /// When to retry after a lease record couldn't be written to disk.
     private var savesAt = MonotonicTime(nanoseconds: 0)
@@ -35,7 +37,8 @@ struct FailoverLeaseSet {
 
     var nextDeadline: MonotonicTime? { all.values.map { max($0.nextDeadline, savesAt) }.min() }
 
-    /// Returns the time until which a workload may run on this host, or nil if one of its leases isn't held.
+    /// Returns the time until which a workload may run on this host. Returns nil if this host lacks one of the failover leases
+    /// that the workload needs, or if the workload needs none.
     func earliestLeaseDeadline(of name: WorkloadName) -> MonotonicTime? {
         let deadlines = (needed[name] ?? []).map { all[$0]?.deadline }
         return deadlines.contains(nil) ? nil : deadlines.compactMap { $0 }.min()
@@ -65,7 +68,8 @@ struct FailoverLeaseSet {
         }
     }
 
-    /// Advances a lease. The step is discarded if its record can't be written.
+    /// Passes `message` to a failover lease's state machine, or runs its timers if `message` is nil. The result is discarded if
+    /// the lease's new state can't be written to disk.
     fileprivate mutating func advanceLease(
         _ name: WorkloadName, _ facts: FailoverLease.LeaseInputs, _ message: LeaseMessage?,
         at now: MonotonicTime
@@ -158,8 +162,9 @@ extension PlacementContext {
         }
         for voter in record.voters.hosts where voter != host {
             if let status = others.first(where: { $0.host == voter }) {
-                // If the service's first home host runs an earlier release, that host never votes on leases, so treat it as
-                // powered off. This is safe because the placer waits until that host's programs have exited.
+                // The host that first stored the service's volumes may run an earlier release, which never votes on failover
+                // leases. Treat such a host as powered off. This is safe because the scheduler waits until that host's programs
+                // have exited.
                 if record.voters.version == 0, !status.details.copiesVolumes { facts.off.insert(voter) }
             } else if case .host(_, PlacementOrder.removedDuty, _)? =
                 orders[PlacementOrder.storeKey(ofHost: voter)]?.order.subject

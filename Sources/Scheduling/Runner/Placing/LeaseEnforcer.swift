@@ -1,4 +1,5 @@
-// Lets programs that depend on a lease run only while this host holds it, and passes the lease's deadline to each launcher.
+// Lets a service with automatic failover run only while this host holds the service's lease, an expiring permission to run it.
+// Passes the lease's deadline to the launcher process that supervises each instance.
 
 import Glibc
 import Orders
@@ -12,7 +13,7 @@ final class LeaseEnforcer {
 
     private let paths: MeshPaths
     private let log: (String) -> Void
-    /// The last deadline written for each instance that runs under a lease.
+    /// The deadline that was last written to the lease file of each instance that needs a failover lease.
     private var leaseDeadlines: [Slot: MonotonicTime] = [:]
 
     init(paths: MeshPaths, log: @escaping (String) -> Void) {
@@ -20,7 +21,8 @@ final class LeaseEnforcer {
         self.log = log
     }
 
-    /// Renews the leases, passes their deadlines to the launchers, and kills the launchers whose lease is lost.
+    /// Renews the failover leases, and passes their deadlines to the launcher processes that supervise the instances. Kills a
+    /// launcher if this host has lost its instance's lease.
     func enforceLeases(
         _ supervisor: InstanceSupervisor, _ placing: PlacementContext?, at now: MonotonicTime,
         restart: Restart
@@ -38,7 +40,7 @@ final class LeaseEnforcer {
         }
     }
 
-    /// Returns the slots that may not start now, because their lease isn't held or is about to expire.
+    /// Returns the instances that may not start now, because this host lacks their failover lease or the lease is about to expire.
     func slotsWithoutLease(
         _ supervisor: InstanceSupervisor, _ placing: PlacementContext?, at now: MonotonicTime
     )
@@ -54,7 +56,8 @@ final class LeaseEnforcer {
         }
     }
 
-    /// Writes the lease file, and returns the environment variables that point the launcher to it.
+    /// Writes the deadline of the instance's failover lease to a file, and returns the environment variable that tells the
+    /// launcher the file's path. If the instance needs no lease, removes the file and returns no variable.
     func writeLeaseFileForLaunch(of slot: Slot, _ placing: PlacementContext?) throws(RunnerFailure)
         -> [String]
     {
@@ -70,7 +73,8 @@ final class LeaseEnforcer {
         return ["\(LeaseDeadlineFile.variableName)=\(path)"]
     }
 
-    /// Recreates the lease files after the runtime directory was cleaned, because no lease could be extended without them.
+    /// Recreates the files that hold the failover leases' deadlines, after the runtime directory was cleaned. No lease could be
+    /// extended without its file.
     func recreateLeaseFiles() {
         for (slot, deadline) in leaseDeadlines {
             try? FileBytes.replace(
@@ -78,8 +82,8 @@ final class LeaseEnforcer {
         }
     }
 
-    /// Removes an exited instance's lease file, and calls `restart` if the lease had expired. Must run before the supervisor
-    /// records the exit, so that an expired lease doesn't count as a failure.
+    /// Removes the file with an exited instance's failover lease deadline, and calls `restart` if that deadline has passed. Call
+    /// this before the supervisor records the exit, so that an expired lease doesn't count as a failure.
     func handleInstanceExit(of slot: Slot, at now: MonotonicTime, restart: Restart) {
         guard let deadline = leaseDeadline(of: slot) else { return }
         if deadline <= now { restart(slot, "its lease expired", now) }
@@ -95,8 +99,8 @@ final class LeaseEnforcer {
         let slot = entry.slot
         let name = entry.slot.workload
         guard let needed = placing.leases.needed[name] else {
-            // The lease is no longer needed. Either `takeover` was switched off, or the workload was removed. A removed workload
-            // gets its usual time to stop.
+            // The workload no longer needs a failover lease. If automatic failover (`takeover`) was switched off, lift the
+            // deadline. If the workload was removed, leave the deadline; the workload gets its usual time to stop.
             if placing.leases.isOutdated, placing.currentDeploymentOrder(of: name) != nil,
                 leaseDeadline(of: slot) != nil
             {
@@ -109,8 +113,8 @@ final class LeaseEnforcer {
             return restart(slot, "it was started without a lease", now)
         }
         let successor = needed.compactMap { placing.works[$0]?.homeHost }.first { $0 != placing.host }
-        // Kill the instance if another host has taken over, or if the deadline is so close that an extension might reach the
-        // launcher too late.
+        // Kill the instance if another host has taken the service over. Also kill it if the lease's deadline is so close that the
+        // launcher process might read an extension too late.
         if written <= now + LeaseDeadlineFile.readingDuration || successor != nil {
             restart(
                 slot, successor.map { "\($0) has taken over" } ?? "its lease expired", now)
@@ -122,7 +126,8 @@ final class LeaseEnforcer {
         }
     }
 
-    /// Returns the instance's lease deadline, if any. Falls back to the file, because a previous runner may have started the instance.
+    /// Returns the deadline of the instance's failover lease, if any. Reads the lease file if the deadline isn't in memory,
+    /// because a previous runner process may have started the instance.
     private func leaseDeadline(of slot: Slot) -> MonotonicTime? {
         leaseDeadlines[slot]
             ?? FileBytes.read(paths.leaseFile(of: slot), limit: LeaseDeadlineFile.bytes, followsLink: false)

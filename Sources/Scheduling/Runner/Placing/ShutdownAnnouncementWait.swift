@@ -3,9 +3,9 @@
 import Identity
 import Primitives
 
-/// Delays a shutdown until the other hosts have probably received the status that announces it. Without that status they treat
-/// the shutdown as a failure, and replace instances that should wait for the reboot. Statuses aren't acknowledged, so two
-/// heartbeats that arrive after the write serve as evidence of a working connection.
+/// Delays this host's shutdown until the other hosts have probably received the status report that announces it. Otherwise they
+/// would treat the shutdown as a failure, and replace instances that should wait for the reboot. Hosts don't acknowledge status
+/// reports. Instead, two heartbeats that arrive after the report was written count as evidence of a working connection.
 struct ShutdownAnnouncementWait {
     let deadline: MonotonicTime
     private var writtenAt: MonotonicTime?

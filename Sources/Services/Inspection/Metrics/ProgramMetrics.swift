@@ -14,7 +14,7 @@ package struct ProgramMetrics {
 
     init(_ json: JSON) { self.json = json }
 
-    /// - Parameter host: the data from the runner of the instance's host.
+    /// - Parameter host: the metrics collected from the runner daemon on the instance's host.
     package init(_ instance: Instance, _ host: HostMetrics) {
         guard let launcher = instance.report["launcher_pid"].integer.flatMap({ Int32(exactly: $0) }),
             instance.report["workload_pid"] != instance.report["sidecar_pid"],

@@ -14,7 +14,8 @@ package struct RotatedFlowRecordFiles {
     /// The files that exist, the oldest first.
     package let paths: [String]
 
-    /// Groups `files` into series, and returns each series once.
+    /// Returns one value for each instance that has a connection log in `files`. Each value covers the current file and its
+    /// rotated files.
     package static func groupedByInstance(_ files: [FlowRecordFile]) -> [RotatedFlowRecordFiles] {
         var seen: Set<String> = []
         return files.compactMap { file in
@@ -24,7 +25,7 @@ package struct RotatedFlowRecordFiles {
         }.sorted { ($0.workload, $0.base) < ($1.workload, $1.base) }
     }
 
-    /// - Parameter path: the path of any file in the series.
+    /// - Parameter path: the path of the instance's current connection log, or of any of its rotated files.
     package init(holding path: String) {
         let base = RotatedFlowRecordFiles.basePath(of: path)
         let parts = base.split(separator: "/").map(String.init)
@@ -52,7 +53,7 @@ package struct RotatedFlowRecordFiles {
         return String(path[..<dot])
     }
 
-    /// Whether the series has reached the rotation limit, so that the sidecar may have deleted older files.
+    /// Whether the log has been rotated up to the maximum number of files, so that the sidecar may have deleted older files.
     package var mayLackBeginning: Bool {
         paths.contains { $0 == "\(base).\(Limits.recordFilesMaximum - 1)" }
     }

@@ -3,7 +3,7 @@
 import HostSupport
 
 package struct FlowEventLine {
-    /// The record as the sidecar wrote it.
+    /// The connection event's JSON, as the sidecar wrote it.
     let record: JSON
 
     /// Returns nil unless the line is an `open`, `close`, `denied`, `refused` or `gap` record.
@@ -14,7 +14,7 @@ package struct FlowEventLine {
         record = json
     }
 
-    /// - Parameter workload: the workload whose sidecar reported the record.
+    /// - Parameter workload: the workload whose sidecar reported this connection event.
     package func text(reportedBy workload: String) -> String {
         let flow = FlowRecordJSON(json: record)
         if flow.event == "gap" { return FlowTable.formatLostFlowRecordsLine(flow, seenBy: workload) }

@@ -21,7 +21,8 @@ package enum ShutdownVolumeCopier {
             AgentLog.write("skipping the final volume copies: the other hosts are unreachable")
             exit(1)
         }
-        // Copy the groups in parallel, so that a large volume doesn't use up the time available for the other volumes.
+        // Copy each group of volumes in its own process, in parallel. A large volume then doesn't use up the time available for
+        // the other groups.
         let children: [pid_t?] = groups.map { group in
             ChildProcess.fork(parentDeathSignal: SIGKILL) { sendFinalCopies(group, view, paths) ? 0 : 1 }
         }
@@ -32,12 +33,12 @@ package enum ShutdownVolumeCopier {
     private static func sendFinalCopies(_ group: VolumeGroup, _ view: VolumePlacementView, _ paths: MeshPaths)
         -> Bool
     {
-        // Update every reachable host that already has a copy. A host that is shutting down too isn't chosen for new copies, but
-        // still accepts updates to its existing ones.
+        // Update every reachable host that already has a copy of the volumes. This includes hosts that are shutting down too:
+        // such a host isn't chosen for new copies, but still accepts updates to its existing ones.
         let holders: [String] = view.hosts.filter(\.isAlive).map(\.hostStatus).filter {
             $0.host != group.home && !$0.details.volumeCopies(containingAnyOf: group.volumes).isEmpty
         }.map(\.host)
-        // If a host with a copy fails, for example because its disk is full, send a copy to the next candidate instead.
+        // If updating a host's copy fails, for example because its disk is full, send a copy to the next suitable host instead.
         let targets: [String] =
             holders + group.copyCandidateHosts(in: view.hosts).filter { !holders.contains($0) }
         let wanted: Int = max(1, holders.count)

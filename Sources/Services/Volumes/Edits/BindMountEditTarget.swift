@@ -1,4 +1,4 @@
-// Finds the host and the service that receive the user's edits to a bind mount.
+// Finds the host and the service to which the user's edits in a bind-mounted directory must be sent.
 
 import AgentLogic
 import HostClient
@@ -9,7 +9,7 @@ import Workloads
 
 package struct BindMountEditTarget {
     private let volume: String
-    /// The volume's home host, or an empty string on a standalone host.
+    /// The host that stores the volume, or an empty string on a standalone host.
     package let home: String
     private let workload: WorkloadName
     /// The service's mount of this volume. Nil if no service mounts the volume, such as after `mesh down`, or between a restore

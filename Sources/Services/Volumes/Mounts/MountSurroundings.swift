@@ -1,4 +1,4 @@
-// Collects the facts about this host and its domain that `MountRoleAssigner` needs to classify a project's mounts.
+// Collects facts about this host and the other hosts. `MountRoleAssigner` needs these facts to classify a project's mounts.
 
 import Applications
 import Glibc

@@ -83,8 +83,8 @@ extension StateReplica {
         case LogRecordType.delta:
             do {
                 let delta = try Delta(encoded: payload)
-                // Restore the delta's timestamp, which was accepted before the delta was logged. The timestamp stays valid even
-                // if the clock has since been set back.
+                // Restore the store's clock from the delta's timestamp. The timestamp was accepted before the delta was logged,
+                // so it stays valid even if the system clock has since been set back.
                 store.clock.restoreTimestamp(delta.time)
                 server.apply(try store.mergeDelta(delta, at: now), now: now)
                 store.joined.removeAll(keepingCapacity: true)
@@ -99,7 +99,7 @@ extension StateReplica {
         }
     }
 
-    /// Starts a new epoch after the whole log has been read.
+    /// Gives this replica a new id with a higher restart counter (epoch). Called after the whole log has been read.
     private mutating func beginEpoch(_ opening: StateLogOpenResult, at now: Now) {
         if let damage = opening.damage { effects.append(.log(.error, "discarded damaged data: \(damage)")) }
         if opening.tornBytes > 0 {
@@ -118,8 +118,8 @@ extension StateReplica {
         keptDepartures = store.removed
         guard persistEpoch(epoch) else { return }
         phase = .beginning(record: lastRecord)
-        // Request a sync of the log, but don't flush here. `endTurn` flushes later, so that the disk jobs that are already queued
-        // are emitted first.
+        // Only request the log's sync here, and leave the flush to `endTurn`. The disk jobs that are already queued are then
+        // emitted before the flush.
         log.requestSync()
     }
 
@@ -139,7 +139,8 @@ extension StateReplica {
 
     private mutating func startServing(at now: Now) {
         phase = .serving
-        // Write any follow-up changes (amendments) that were still pending when the last process exited while merging remote changes.
+        // The previous process may have exited while it was merging other replicas' changes. Write any conflict-resolving changes
+        // that were still pending then.
         if let amended = store.writePendingConflictAmendments(at: now) {
             persistDelta(store.committed)
             server.apply(amended, now: now)
@@ -173,7 +174,8 @@ extension StateReplica {
             return
         }
         isSnapshotWanted = false
-        // Log the epoch again, because the snapshot replaces all earlier records, including the epoch record.
+        // Write the replica's restart counter (epoch) to the log again. The snapshot replaces all earlier log records, including
+        // the one with that counter.
         guard persistEpoch(store.replica.epoch) else { return }
         if mergeKeeping == .wanted { mergeKeeping = .inSnapshot }
         export = SnapshotJob(store)

@@ -17,10 +17,10 @@ struct SnapshotScanServer {
     enum WorkerMode: String {
         /// The worker process exits after serving one scan session.
         case once
-        /// The worker stays alive between scan sessions if it is watching the volumes for changes. The worker's standard output
-        /// descriptor is the agent's pidfd, through which it detects the agent's exit.
+        /// The worker process stays alive between scans if it is watching the volumes for changes. In place of standard output,
+        /// the worker gets a pidfd of the agent daemon, with which it detects the agent's exit.
         case stay
-        /// The worker exits after one scan session, as with `once`, and only hashes the files instead of copying them.
+        /// The worker process only hashes the files instead of copying them. As with `once`, the worker exits after one scan session.
         case live
     }
 
@@ -89,7 +89,7 @@ struct SnapshotScanServer {
         return false
     }
 
-    /// Handles one session's requests, and returns whether the session ended with a saved snapshot.
+    /// Handles the requests of one volume scan session from `stream`. Returns whether the session ended with a saved snapshot.
     private func serveSession(_ scan: SnapshotScan, _ stream: FramedStream) -> Bool {
         var isSaved = false
         while let request = try? SnapshotWorkerMessage(

@@ -30,7 +30,8 @@ extension CRDTKeyEntry.Contents {
         let after = kind
         let expiry = visibleExpiry(change.replicas)
         if let hidden = hiddenAt {
-            // A key that has expired on this replica stays hidden from the keyspace until its expiry time changes.
+            // The key has expired on this replica, and is hidden from clients. Keep the key hidden unless this change has deleted
+            // it or altered its expiry time.
             if after != nil, expiry == hidden { return }
             hiddenAt = nil
         }

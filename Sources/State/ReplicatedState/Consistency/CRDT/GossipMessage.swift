@@ -11,10 +11,11 @@ enum GossipMessage: Hashable, Sendable {
     case deltas([[UInt8]])
     /// A piece of a delta that doesn't fit in one message.
     case part(DeltaFragment)
-    /// Reports the counters up to which the sender has received these replicas' changes, and its progress in receiving a delta
-    /// that arrives in pieces.
+    /// Reports, for each listed replica, the number of the last change that the sender has received. Also reports how much has
+    /// arrived of a delta that is sent in pieces.
     case acknowledgement(VersionVector, DeltaFragmentProgress?)
-    /// The recipient needs changes made by the given replica, but the sender's log no longer holds those changes.
+    /// The sender can't supply changes that the recipient needs, because the sender's log no longer holds them. The ID is that of
+    /// the replica that made the changes.
     case truncated(ReplicaID)
     /// Asks how the receiver's state differs from the sender's in these key ranges.
     case rangesAsked(session: UInt64, round: UInt64, [RangeHashQuery])
@@ -22,8 +23,8 @@ enum GossipMessage: Hashable, Sendable {
     /// Asks the receiver to stream its state for the selected key ranges, starting at `offset` in the stream.
     case stateWanted(session: UInt64, offset: UInt64)
     case statePiece(StateTransferChunk)
-    /// The sender rejects the digests (state summaries) that the receiver sends under the given replica id. If `isPermanent`, the
-    /// sender also rejects that replica's later epochs.
+    /// The sender rejects the state summaries that the receiver sends under this replica id. If `isPermanent`, the sender also
+    /// rejects the ids that the same replica gets after later restarts.
     case refused(ReplicaID, isPermanent: Bool)
 
     /// A summary of the sender: its identity, and the changes that it has seen.
@@ -35,12 +36,12 @@ enum GossipMessage: Hashable, Sendable {
         var wantsAnswer: Bool
         /// The sequence number among the sender's digests.
         var number: UInt64
-        /// `birth` is the time of the sender's first change. `lastSeal` is the time of the latest seal (a replica's final change)
-        /// that the sender has seen. See `ReplicatedStore.birth` and `ReplicatedStore.lastSeal`.
+        /// `birth` is the time of the sender's first change. `lastSeal` is the latest time, as far as the sender has seen, at
+        /// which a departed replica's changes were declared final. See `ReplicatedStore.birth` and `ReplicatedStore.lastSeal`.
         var birth: HybridTimestamp
         var lastSeal: HybridTimestamp
-        /// `closed` lists the replicas from which the sender accepts no more changes. `seals` lists the replicas' final changes
-        /// that the sender knows of. Both lists are sorted by replica.
+        /// `closed` lists the departed replicas from which the sender accepts no more changes. `seals` gives the agreed final
+        /// change of departed replicas, as far as the sender knows. Both lists are sorted by replica.
         var closed: [DepartedReplica]
         var seals: [DepartedReplicaSeal]
     }

@@ -27,18 +27,17 @@ package struct StateGossip: Sendable {
 
     package enum Effect: Equatable, Sendable {
         case send(InstanceID, [UInt8])
-        /// This delta was joined (merged) into the store. Append the delta to the durable log before performing the next `apply`
-        /// effect.
+        /// This delta was merged into the store. Append the delta to the durable log before performing the next `apply` effect.
         case joined([UInt8])
         /// Persist the store's whole state, because it was merged with another replica's.
         case reconciled
-        /// A state transfer has kept these values, because it couldn't tell whether they had been deleted.
+        /// Merging another replica's state has kept these values, although the other replicas may have deleted them.
         case kept(PossiblyDeletedValues)
         case apply([Mutation])
         /// A peer may have acknowledged more of this replica's changes, so the result of `countPeersWithOwnChanges` may have changed.
         case acknowledged
         case refused(InstanceID, GossipRefusal)
-        /// A peer rejects this replica's messages. If `isPermanent`, it will do so even after a restart.
+        /// A peer rejects this replica's messages. If `isPermanent`, the peer will reject them even after this replica restarts.
         case refusedBy(InstanceID, isPermanent: Bool)
     }
 
@@ -56,19 +55,19 @@ package struct StateGossip: Sendable {
     package internal(set) var nextDeadline: MonotonicTime?
     var sessions: UInt64 = 0
     var turns = DigestRoundRobinCursors()
-    /// The number of digests sent so far, which provides their sequence numbers.
+    /// The number of state summaries sent so far. Each summary takes its sequence number from this counter.
     var digests: UInt64 = 0
 
-    /// The group that these replicas belong to.
+    /// The ID of the group of replicas that share this state. A peer with a different ID is refused.
     let group: StateGroupID?
-    /// The element count at which a delta counts as large. A large delta isn't joined (merged) immediately, but stays in
-    /// `deferred` until it is passed to `mergeDeferredDeltasIntoStore`.
+    /// The element count at which a delta counts as large. A large delta isn't merged immediately, but waits in `deferred` for a
+    /// call to `mergeDeferredDeltasIntoStore`.
     var largeElements = Int.max
     var deferred: (deltas: [[UInt8]], peer: InstanceID)?
     /// See `BackgroundWorkState.isSnapshotRunning`.
     var isSnapshotRunning = false
-    /// Set if a peer has changes under this replica's name, in the current or a later epoch, that this process didn't make. The
-    /// value is the highest such epoch.
+    /// Set if a peer has changes that carry this replica's name but that this process didn't make. Only changes with the current
+    /// or a higher restart counter (epoch) count. The value is the highest such counter.
     private(set) var usedEpoch: UInt32?
 
     /// Repairs (resending of missing deltas) aren't rate-limited up to this number of peers. With more peers, repairs back off,
@@ -83,7 +82,8 @@ package enum GossipRefusal: Error, Equatable, Sendable {
     case join(DeltaApplicationError)
     case unknownPeer
     case tooManyPeers(maximum: Int)
-    /// The peer belongs to another workload or trust domain. A nil ID means that the replica belongs to no group.
+    /// The peer belongs to another workload or trust domain. The values are the replica group IDs of the peer and of this
+    /// replica; nil means no group.
     case otherGroup(StateGroupID?, own: StateGroupID?)
 }
 
@@ -143,7 +143,8 @@ extension StateGossip {
         }
     }
 
-    /// Returns the store's digest without a sequence number, so that digests with the same contents compare equal.
+    /// Returns the summary of the store that is sent to peers. The sequence number is left at 0, so that summaries with the same
+    /// contents compare equal.
     func makeDigest(of store: ReplicatedStore) -> GossipMessage.Digest {
         GossipMessage.Digest(
             group: group, replica: store.replica, version: store.version, wantsAnswer: false, number: 0,
@@ -196,13 +197,13 @@ extension StateGossip {
             return receiveDigest(digest, index, &store, now, &effects)
         }
         if case .refused(let name, let isPermanent) = message {
-            // Ignore a late refusal that refers to an earlier id of this replica.
+            // Ignore a refusal that arrives late and names an id that this replica no longer uses.
             guard name == store.replica else { return }
             peers[index].refuses = true
             return effects.append(.refusedBy(id, isPermanent: isPermanent))
         }
-        // Ignore the remaining message types if the peer has left, or if no digest from the peer has been accepted yet; see
-        // `ReplicaLifecycle`.
+        // Ignore the remaining message types if the peer has left, or if this replica hasn't accepted a state summary from the
+        // peer yet. See `ReplicaLifecycle`.
         guard store.isKnownLiveReplica(peers[index].replica) else { return }
         peers[index].refuses = false
         switch message {
@@ -226,7 +227,7 @@ extension StateGossip {
         _ digest: GossipMessage.Digest, _ index: Int, _ store: inout ReplicatedStore, _ now: Now,
         _ effects: inout [Effect]
     ) {
-        // Ignore an older digest that arrives late, because it may list replicas that have been forgotten since.
+        // Ignore an older state summary that arrives late, because it may list replicas that have been forgotten since.
         guard digest.number > peers[index].digestNumber else { return }
         peers[index].digestNumber = digest.number
         let replica = digest.replica
@@ -237,7 +238,8 @@ extension StateGossip {
             return
         }
         if let epoch = store.highestOwnEpochWithUnknownChanges(in: digest) {
-            // This replica's disk has lost some changes that the replica made, so the counters of the lost changes must not be reused.
+            // The peer has changes that this replica made but has lost from its disk. The sequence numbers of those changes must
+            // not be reused.
             usedEpoch = max(usedEpoch ?? 0, epoch)
             return effects.append(.refused(peers[index].id, .join(.impostor(store.replica))))
         }
@@ -263,16 +265,16 @@ extension StateGossip {
         }
     }
 
-    /// Returns whether the same replica is still active as a peer under another epoch. If so, `replica` runs from a copy of that
-    /// peer's disk, and admitting `replica` would evict the peer. A replica that has merely restarted is admitted when it sends
-    /// one of its next digests.
+    /// Returns whether an active peer has the same identity as `replica` but another restart counter (epoch). If so, `replica`
+    /// runs from a copy of that peer's disk, and admitting `replica` would evict the peer. A replica that has merely restarted is
+    /// admitted when it sends one of its next state summaries.
     private mutating func isOtherEpochOfReplicaActive(
         _ replica: ReplicaID, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]
     ) -> Bool {
         for (index, peer) in peers.enumerated() {
             guard let other = peer.replica, other.hash == replica.hash, other != replica else { continue }
-            // First ask a quiet peer (one whose liveness is checked by other means) for a digest. Such a peer rarely sends
-            // digests unasked, so its silence doesn't show that it is gone.
+            // If the peer's liveness is checked by other means (`isQuiet`), the peer rarely sends state summaries unasked.
+            // Silence then doesn't show that the peer is gone, so ask for a summary first.
             let mayBeQuiet: Bool = peer.pace.isQuiet && peers.count > fewPeers
             if mayBeQuiet, peer.pace.askedAt == nil {
                 sendDigest(makeDigest(of: store), wantsAnswer: true, index, now, &effects)

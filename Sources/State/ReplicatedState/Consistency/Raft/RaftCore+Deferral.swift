@@ -11,7 +11,8 @@
 import Primitives
 
 extension RaftCore {
-    /// Returns the indices of the peers whose replication is deferred until `leaderState.deferredUntil`.
+    /// Returns the indices of the Raft followers that get no new log entries until `leaderState.deferredUntil`, because the
+    /// quorum doesn't need them.
     mutating func peersWithDeferredReplication(at now: MonotonicTime) -> [Int] {
         guard let duration = configuration.deferral, let leaderState else { return [] }
         let peerIndices = peersNotNeededForQuorum(leaderState)
@@ -30,7 +31,7 @@ extension RaftCore {
             leaderState.transfer == nil
         else { return [] }
         let voters = leaderState.peers.indices.filter { members.voters.contains(leaderState.peers[$0].id) }
-        // Defer no follower's replication while a voter is catching up, because the quorum then needs the other voters.
+        // While a voting follower is catching up, the quorum needs the other voters. So don't delay log entries to any follower.
         guard voters.allSatisfy({ leaderState.peers[$0].isStreaming }) else { return [] }
         let order = voters.sorted { one, other in
             let one = leaderState.peers[one]
@@ -50,6 +51,6 @@ extension RaftFollowerProgress {
         if case .streaming = mode { true } else { false }
     }
 
-    /// Whether the follower's clients are waiting for an entry that hasn't been sent to it.
+    /// Whether this follower's clients are waiting for a log entry that the leader hasn't sent to the follower yet.
     fileprivate var hasWaitingClients: Bool { max(requested, awaited) >= nextIndex }
 }

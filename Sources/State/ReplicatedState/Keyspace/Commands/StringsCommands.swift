@@ -85,8 +85,8 @@ extension Keyspace {
             if !keepingExpiry {
                 setExpiry(key, at: existing, Item.never)
             } else if old.otherKind != nil {
-                // On the other replicas, the `delete` mutation recorded above also removes the key's expiry. So record the expiry
-                // again.
+                // The key keeps its expiry, but the `delete` mutation recorded above removes the expiry on the other replicas. So
+                // record the expiry again.
                 recordMutation(.setExpiry(stored, WallTime(milliseconds: old.expiry)))
             }
         }

@@ -9,13 +9,15 @@ struct ScriptLibrary {
     }
 
     let name: ByteString
-    /// The library's code, then the words that `ScriptEngine.loadLibrary` returned.
+    /// The library's code, followed by three strings for each function: its name, description and flags, as
+    /// `ScriptEngine.loadLibrary` returned them.
     let words: [ByteString]
     private(set) var functions: [Function] = []
 
     var code: ByteString { words[0] }
 
-    /// Decodes a library from its catalog entry. Returns nil if the words are malformed.
+    /// Decodes a stored library from `words`: its code, followed by three strings for each function. Returns nil if `words` is
+    /// malformed.
     init?(_ name: ByteString, stored words: [ByteString]) {
         guard words.count % 3 == 1 else { return nil }
         self.name = name

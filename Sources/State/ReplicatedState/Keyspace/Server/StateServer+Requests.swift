@@ -69,7 +69,7 @@ extension StateServer {
         }
     }
 
-    /// Updates the count of bytes that the client has sent and that haven't run yet.
+    /// Updates the count of bytes that the client has sent and the server hasn't executed yet.
     private mutating func updateUnreadInputCount(_ client: StateClient) {
         let unread = client.isHungry || clients[client.id] == nil ? 0 : client.parser.pendingBytes
         unreadInput += unread - client.unreadInput
@@ -135,7 +135,7 @@ extension StateServer {
                 keyspace.reply.bytes.removeLast(keyspace.reply.bytes.count - start)
             }
             if client.replies == .allButThis { client.replies = .all }
-        // CLIENT REPLY SKIP has just run. It has no reply itself, and suppresses the next one.
+        // CLIENT REPLY SKIP has just run. That command gets no reply, and also suppresses the reply to the next command.
         case (_, .allButNext): client.replies = .allButThis
         default: break
         }
