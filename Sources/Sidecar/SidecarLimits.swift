@@ -17,8 +17,8 @@ extension Limits {
     static let answeringPortsMaximum = 16
     /// The maximum number of the workload's listening sockets that are examined.
     static let listenersMaximum = 1_024
-    /// The maximum number of distinct pending DNS queries. Each lookup by the host's resolver has at most three queries waiting
-    /// for it, so those lookups always leave room for queries about mesh names.
+    /// The maximum number of distinct pending DNS queries. At most three queries wait for each lookup by the host's resolver.
+    /// Queries for outside names therefore can't use up this limit, and leave room for queries about mesh names.
     package static let nameQueriesMaximum = 4096
     /// The maximum number of clients waiting for DNS answers. `nameConnectionsMaximum` limits the DNS clients' TCP connections.
     package static let nameAskersMaximum = 16_384

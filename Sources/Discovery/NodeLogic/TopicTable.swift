@@ -45,35 +45,37 @@ package struct TopicTable: Sendable {
         case trust(TrustBundle, DiscoveryKey)
         /// Restores the instance records that a previous node process saved. Sent after `trust`.
         case saved([ExitedInstanceRecord])
-        /// Restores a saved signed policy. Sent after `trust`, once for each policy in force.
+        /// Restores a signed access policy from disk. Sent after the `trust` input, once for each policy in force.
         case savedPolicy([UInt8])
-        /// A connection to another host's node was established and authenticated. The next two cases report that such a
-        /// connection has delivered a message, or has closed.
+        /// A connection to another host's node was established and authenticated. `neighbourSaid` reports a message on such a
+        /// connection, and `neighbourLeft` reports that the connection has closed.
         case neighbourCame(NeighbourConnectionID, host: String? = nil)
         case neighbourSaid(NeighbourConnectionID, NodeMessage)
         case neighbourLeft(NeighbourConnectionID)
-        /// A guest's node has connected. Its messages and its disconnection are reported like a neighbour's.
+        /// The node of a guest (a container that joined without being a host) has connected. As for a host, `neighbourSaid` and
+        /// `neighbourLeft` report the guest's messages and its disconnection.
         case guestCame(NeighbourConnectionID, issuer: Certificate)
         /// This host's announcement, and its certificate chain.
         case announceHost([UInt8], CertificateChain)
         /// Another host's announcement was received on the local network.
         case discovered(LANAnnouncement)
-        /// A connection to the host with this certified name has opened (true) or closed (false).
+        /// A connection to a host has opened (true) or closed (false). The host's name comes from its certificate.
         case hostIsLinked(String, issuerKeyID: [UInt8], Bool)
         /// A host has reported its wall-clock time.
         case hostClock(String, issuerKeyID: [UInt8], WallTime)
-        /// The host was probed, and didn't answer.
+        /// The named host has disconnected, and didn't accept a test connection at any of its endpoints.
         case hostIsSilent(String)
         /// Restores the known hosts that a previous node process saved. Sent after `trust`.
         case savedHosts([UInt8])
         /// Sets the endpoints of this node through which peers can reach this host's sidecars; empty if there are none.
         case reachable([Endpoint])
-        /// Sets the relays for callers that can't connect to this host. `detours` are the relays that local sidecars may use to
-        /// call unreachable hosts. `isOpen` is whether other hosts can connect to this host.
+        /// Sets the relays through which callers can reach this host if they can't connect directly. `detours` are the relays for
+        /// outgoing calls from local sidecars to unreachable hosts. `isOpen` is whether other hosts can connect to this host
+        /// directly.
         case relays([Endpoint], detours: [Endpoint] = [], isOpen: Bool = false)
         /// Sets this host's zone as given in the config file.
         case zone(Zone?)
-        /// Restores the zone from the host's labels, as saved by a previous node process.
+        /// Restores this host's zone (its group of nearby hosts), which a previous node process took from the host's labels and saved.
         case savedZone(Zone?)
         case deadline
     }
@@ -83,7 +85,7 @@ package struct TopicTable: Sendable {
         /// Append this encoded `ExitedInstanceRecord` to the file that the node reads after a restart. The write completes before
         /// any later `send` effect.
         case persist([UInt8])
-        /// Persist the policies that the table holds, because this signed policy has been added to them.
+        /// Save all access policies that this node holds, because the given signed policy has just been added.
         case persistPolicy([UInt8])
         /// The instance has registered, or registered again. Keep the instance's directory, and watch its launcher process.
         case instanceCame(InstanceID, directory: String, launcher: Int32)
@@ -92,14 +94,14 @@ package struct TopicTable: Sendable {
         case tell(NeighbourConnectionID, NodeMessage)
         /// Connect to another node instead of this neighbour, and avoid this neighbour for a while.
         case replace(NeighbourConnectionID, because: String)
-        /// Close a guest's connection, after giving the guest time to read the messages sent to it.
+        /// Close the connection to a container that joined without being a host. First give the container time to read its messages.
         case dismiss(NeighbourConnectionID, because: String)
-        /// Publish a new announcement of this host, with this filter as the set of topics that the host listens to.
+        /// Announce this host to the other hosts again, with this Bloom filter of the topics that the host subscribes to.
         case listen(TopicBloomFilter)
         /// Test whether the host with this name accepts a connection at any of these endpoints.
         case seek(String, [Endpoint])
-        /// Announce this host again with a new list of unreachable hosts. The bytes are the concatenated IDs of each unreachable
-        /// host's latest announcement.
+        /// Announce this host again, with a new list of the hosts that it can't reach. Each unreachable host is identified by the
+        /// ID of its latest announcement, and the bytes are those IDs concatenated.
         case miss([UInt8])
         /// Persist this encoded list of known hosts.
         case persistHosts([UInt8])
@@ -107,31 +109,32 @@ package struct TopicTable: Sendable {
         case persistZone(Zone?)
         /// Test whether the neighbour can be reached at this port, as it has requested.
         case probe(NeighbourConnectionID, port: UInt16)
-        /// A neighbour asks the root for a new issuer certificate. The next case, `takeIssuer`, means that this host has received
-        /// its own renewed issuer certificate.
+        /// A connected host asks for a new certificate for its certificate authority, signed by a root key. `takeIssuer` means
+        /// that this host has received such a renewed certificate for itself.
         case renewIssuer(NeighbourConnectionID, request: [UInt8])
         case takeIssuer([UInt8])
         /// The neighbour has probed this host's port. `isReached` is whether it could connect, and `seenAt` is this host's
         /// endpoint as the neighbour sees it.
         case wasProbed(NeighbourConnectionID, isReached: Bool, seenAt: Endpoint?)
-        /// Register the instance's static public key. With the key, the node can recognize callers' first handshake messages for
-        /// that instance, and pass on those callers' connections.
+        /// Register the static public key of a local workload instance. The node uses the key to recognize a first handshake
+        /// message that is meant for the instance, and then passes the connection on.
         case answers(ClientConnectionID, TopicID, X25519PublicKey, of: InstanceID)
-        /// This client waits for a callee to connect back with this callback ID. When the callee does, hand the connection to the
-        /// client.
+        /// The local client has asked a workload to connect back with this callback ID. Hand that connection to the client when
+        /// it arrives.
         case awaits(ClientConnectionID, CallbackID)
-        /// `relay`: the neighbour asks this node to relay connections to the listed callees. `isRelay`: the neighbour reports
+        /// Another node asks this node to relay inbound connections to the listed instances. In `isRelay`, another node reports
         /// whether it relays connections for this node.
         case relay(NeighbourConnectionID, [RelayedCalleeIdentifiers], isAll: Bool)
         case isRelay(NeighbourConnectionID, Bool)
-        /// Notify this client that an incoming connection for it is waiting at the neighbour, which acts as a relay.
+        /// Notify the local client that an incoming connection is waiting for it at the node `from`, which acts as a relay.
         case fetch(ClientConnectionID, CallbackID, from: NeighbourConnectionID)
-        /// A connection is waiting at this neighbour, which acts as a relay. Forward the connection to the instance, which runs
-        /// on another neighbour's host.
+        /// A connection is waiting at the node `from`, which acts as a relay. Forward the connection to the instance `to`, which
+        /// runs on another connected host.
         case passOn(CallbackID, to: InstanceID, from: NeighbourConnectionID)
         /// Read the config file, and then answer this client.
         case reload(ClientConnectionID)
-        /// Allow a host or guest to join with this secret, and then reply to this client. The duration is nil for a guest token.
+        /// Allow a machine or a container to join with this secret, and then reply to the local client. The duration is nil for a
+        /// guest token, with which containers join without being hosts.
         case invite(
             ClientConnectionID, InvitationSecret, for: MonotonicTime.Duration?,
             addresses: [JoinToken.Address] = [])
@@ -152,7 +155,8 @@ package struct TopicTable: Sendable {
         var owner: ClientConnectionID
         var incarnation: UInt64
         var chain: AnnouncementStore.VerifiedCertificateChain
-        /// The tombstone to publish when the instance exits; nil once it has been published at the instance's own request.
+        /// The notice that the instance is gone, to be published when the instance exits. Nil if the instance has already asked
+        /// the node to publish the notice.
         var tombstone: [UInt8]?
         var topics: Set<TopicID>
         var directory: String
@@ -162,11 +166,12 @@ package struct TopicTable: Sendable {
         /// The neighbour's host name, from its certificate.
         let host: String?
         let came: MonotonicTime
-        /// The neighbour's guests, by key ID.
+        /// The containers that are connected to the other host without being hosts themselves, by key ID.
         var guests: [[UInt8]: KnownGuest] = [:]
-        /// Whether the remote host has accepted this node as its guest. Used only on guest nodes.
+        /// Whether the remote host has accepted this node. Used only if this node runs in a container that joined without being a host.
         var hasAccepted: Bool = false
-        /// Rate limits on how often the neighbour requests updates, and on how often it compares its stored updates with this node's.
+        /// Rate limits for the other node. `asked` limits its requests for gossip updates, and `compared` limits how often it
+        /// compares its stored updates with this node's.
         var asked = TokenBucket(burst: Limits.updatesAskedBurst, perSecond: Limits.updatesAskedPerSecond)
         var compared = TokenBucket(
             burst: Limits.updatesComparedBurst, perSecond: Limits.updatesComparedPerSecond)
@@ -183,7 +188,7 @@ package struct TopicTable: Sendable {
     var clients: [ClientConnectionID: ClientState] = [:]
     var subscribers: [TopicID: Set<ClientConnectionID>] = [:]
     var neighbours: [NeighbourConnectionID: NeighbourState] = [:]
-    /// For each neighbour and guest, the hashes of the leaf certificates that have been exchanged with it in either direction.
+    /// For each connected host or container, the hashes of the leaf certificates that this node has sent to it or received from it.
     var sentChains: [NeighbourConnectionID: Set<[UInt8]>] = [:]
     var guests = GuestState()
     /// Whether this node runs in a guest container rather than on a host.
@@ -359,8 +364,8 @@ package struct TopicTable: Sendable {
 
     var sortedNeighbours: [NeighbourConnectionID] { neighbours.keys.sorted { $0.number < $1.number } }
 
-    /// Returns an encoded `ExitedInstanceRecord` for each instance that has a tombstone. The result replaces the contents of the
-    /// file to which such records are appended.
+    /// Returns an encoded `ExitedInstanceRecord` for each instance that has been announced as gone. The result replaces the
+    /// contents of the file to which the node appends such records.
     package func encodedInstanceRecords(at now: Now) -> [UInt8] {
         (store?.memories ?? [:]).flatMap { instance, memory in
             memory.tombstone == nil ? [] : ExitedInstanceRecord(instance, memory, at: now).encoded()
@@ -399,7 +404,7 @@ package struct TopicTable: Sendable {
         _ bundle: TrustBundle, _ discoveryKey: DiscoveryKey, at now: Now, effects: inout [Effect]
     ) {
         if store != nil { effects.append(.log(.notice, "the trust bundle has changed")) }
-        // Forget which updates were already seen, because an update that was rejected may be valid under the new trust bundle.
+        // Forget which gossip updates were already seen, because a rejected update may be valid under the new root certificates.
         updates.forgetSeenUpdates()
         setTrustBundleForPolicies(bundle)
         if store?.updateTrustBundle(bundle, discoveryKey, at: now) == true { return }

@@ -38,7 +38,7 @@ package enum DHTProcessRequest: Hashable, Sendable {
 
 /// A message from the DHT process.
 package enum DHTProcessReport: Hashable, Sendable {
-    /// A single DHT node's response has listed these endpoints as peers under the key.
+    /// A single DHT node has answered a search for the key, and has listed these endpoints as peers.
     case found([DHTEndpoint], under: DHTKey)
     case ended(DHTKey, DHTNode.SearchOutcome)
     /// The nodes to bootstrap from next time, and the total number of known nodes.

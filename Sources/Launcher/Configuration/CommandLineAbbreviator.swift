@@ -7,7 +7,7 @@ import Primitives
 extension Limits {
     /// The size of the largest command that is reported verbatim. A longer command is reported as a prefix and a hash.
     package static let toldCommandBytesMaximum = 32_768
-    /// The size of the prefix that is reported for a command that can't be reported verbatim.
+    /// If a command line can't be reported verbatim, for example because it is too long, this many of its first bytes are reported.
     package static let toldCommandBeginningBytes = 1_024
 }
 

@@ -7,10 +7,10 @@ import Workloads
 struct DeviceAccessPlan {
     private(set) var volumes: [MountedVolume] = []
     private(set) var edits = CDIContainerEdits()
-    /// The groups that own the devices. When root launches, they are added to the image user's groups.
+    /// The Unix groups that own the devices. If the launcher runs as root, the user inside the image is added to these groups.
     private(set) var groups: [UInt32] = []
-    /// Whether a non-root user's supplementary groups must be retained, because a device is accessed through a group such as
-    /// dialout. The user namespace can inherit such a group but can't map it.
+    /// Whether the program must keep the supplementary groups of the non-root user who launches it, because a device is accessed
+    /// through a group such as dialout. The user namespace can inherit such a group but can't map it.
     private(set) var keepsGroups = false
 
     init(_ settings: ImageSettings, programs: ExecutableLocator) throws(LaunchFailure) {
@@ -27,7 +27,8 @@ struct DeviceAccessPlan {
                 )
             }
         }
-        // A compose file's devices are encoded as volumes, so that hosts running earlier releases understand them.
+        // Look for devices among the volumes too. A compose file's devices are encoded as volumes, so that hosts running earlier
+        // releases understand them.
         for volume in settings.volumes {
             guard case .path(let path) = volume.source, HostDevice.isHardwareDevicePath(path) else {
                 continue
@@ -37,7 +38,8 @@ struct DeviceAccessPlan {
         if !names.isEmpty { try addCDIDevices(named: names, programs) }
     }
 
-    /// Adds the variables from the CDI (Container Device Interface) files. They override the image's, but not the workload's `own`.
+    /// Adds the environment variables from the CDI (Container Device Interface) files. These override the image's variables, but
+    /// not the variables that the workload's config sets (`own`).
     func addCDIVariables(to variables: inout WorkloadEnvironment, unlessSetIn own: [String]) {
         for variable in edits.environment {
             let name = variable.prefix { $0 != "=" } + "="

@@ -6,8 +6,8 @@ struct PrivateRunDirectoryWarnings {
         case privateDirectory
         /// An open was denied, because another process created a file with that name first.
         case refusedOpen
-        /// The workload has used a new file in its private /run, but the file never appeared on the host, because another process
-        /// took the same name.
+        /// The workload has used a new file in its private /run, but another process took the same name in the host's /run. So
+        /// the workload's file never appeared on the host.
         case conflict
         /// A file that the workload deleted remains on the host, because another process holds a lock on it.
         case keptLock

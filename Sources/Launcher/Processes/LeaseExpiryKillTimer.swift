@@ -1,8 +1,8 @@
-// Kills the launch when its service's lease expires.
+// Kills the launcher and its programs when the service's lease (a time-limited permission to run) expires.
 //
-// A kernel timer kills the launcher at the deadline, and init and all programs die with it. No mesh process has to be scheduled
-// for that, so it works while the runner is dead or the launcher is stopped, and it includes time during which the host was
-// suspended. The launcher only resets the timer whenever the runner writes a later deadline.
+// A kernel timer kills the launcher at the deadline, and init and all programs die with the launcher. No mesh process has to be
+// scheduled for that, so the timer works while the runner is dead or the launcher is stopped. The timer also counts the time
+// during which the host was suspended. The launcher only resets the timer whenever the runner writes a later deadline.
 
 import CLinuxShims
 import Glibc
@@ -16,7 +16,7 @@ struct LeaseExpiryKillTimer {
     private let path: String
     private var deadline: UInt64?
 
-    /// Returns nil if the launch has no lease.
+    /// Returns nil if the environment names no lease file, which means that the service needs no time-limited permission to run.
     init?() {
         guard let path = MeshDirectorySetup.environmentVariable(LeaseDeadlineFile.variableName) else {
             return nil

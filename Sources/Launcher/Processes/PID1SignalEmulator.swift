@@ -62,9 +62,9 @@ struct PID1SignalEmulator {
         return false
     }
 
-    /// Stops the program with SIGSTOP, and returns whether `signal` is still neither handled nor blocked. While a program such as
-    /// tini waits in sigtimedwait(2), its signal masks look empty; stopping interrupts that call. The program is resumed unless
-    /// the result is true.
+    /// Stops the program with SIGSTOP, and returns whether `signal` is still neither handled nor blocked. The stop interrupts
+    /// sigtimedwait(2), during which the signal masks of a program such as tini look empty. The program is resumed unless the
+    /// result is true.
     private func stopAndCheckIfUnhandled(_ signal: Int32) -> Bool {
         kill(process, SIGSTOP)
         for _ in 0..<PID1SignalEmulator.stopReadingsMaximum {

@@ -1,4 +1,5 @@
-// Finds the ends of a flow that aren't running on this host: instances on other hosts, and callers that have exited.
+// Finds the callers and callees of a connection that aren't running on this host: instances on other hosts, and callers that have
+// exited.
 
 import HostClient
 import HostSupport
@@ -24,8 +25,8 @@ struct RemoteFlowEndLookup {
         parseRunningParticipants(in: try queryHostsForFlowEnds(about: name))
     }
 
-    /// Returns the running callers with this name. If there are none, returns a participant with the last config of each exited
-    /// workload of this name.
+    /// Returns the running callers named `name`. If there are none, returns a stand-in for each exited workload of that name,
+    /// built from the workload's last config.
     mutating func runningElseExitedCallers(named name: String) throws -> [FlowParticipant] {
         let reports = try queryHostsForFlowEnds(about: name)
         let running = parseRunningParticipants(in: reports)
@@ -58,7 +59,7 @@ struct RemoteFlowEndLookup {
 }
 
 extension FlowParticipant {
-    /// The instance id that stands for a workload that has exited.
+    /// The placeholder instance ID for a workload that has exited.
     static let ended = "ended"
 
     init?(told: JSON, _ policy: CompiledPolicy?) {
@@ -70,8 +71,8 @@ extension FlowParticipant {
         self.init(instance: told["instance"].text ?? "", end: end)
     }
 
-    /// If this caller has exited, returns a copy with the callee's policy state. The caller is then evaluated as if it had been
-    /// started again.
+    /// If this caller has exited, returns a copy that uses the same access policy as `callee`. The caller's access is then
+    /// evaluated as if the caller had been started again.
     func adoptingPolicyStateIfExited(from callee: FlowParticipant?) -> FlowParticipant {
         guard instance == FlowParticipant.ended, let callee else { return self }
         var caller = self

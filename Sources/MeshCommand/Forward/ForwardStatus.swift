@@ -95,7 +95,8 @@ struct ForwardStatus {
                 port: port.calleePort))?.description
     }
 
-    /// The refusals since the last call, worded as in `mesh why`. Each is shown once, and again whenever its count doubles.
+    /// Returns the newly refused connections, worded as in `mesh why`. Each refusal is shown once, and again whenever its count
+    /// doubles.
     mutating func takeUnreportedRefusalsText() -> String {
         var list = RefusedConnectionList()
         for file in FlowRecordFile.all(in: paths) where file.instance == instance.id {

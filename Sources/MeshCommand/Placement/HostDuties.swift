@@ -92,7 +92,8 @@ extension HostStatusLookup {
         -> CommandOutput
     {
         let hosts = try DomainHosts.connectOrStart(options.directories.value)
-        // Setting the status also readmits a host that was declared powered off when it was merely unreachable.
+        // A host may have been marked as powered off (`mesh hosts drain --off`) when it was merely unreachable. Setting the
+        // scheduling status readmits such a host.
         try HostStatusLookup.requireKnownHost(name, hosts)
         try hosts.changeHostSettings(name) { $0.duty = duty.rawValue }
         let isDone = try hosts.runner.wait(deadline: MonotonicTime.millisecondsExcludingSuspend() + 5_000) {

@@ -9,7 +9,7 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-/// The content of a policy file: a `PolicyDocument` without its domain, epoch and issue time.
+/// The content of a policy file: a `PolicyDocument` without its trust domain, version counter and issue time.
 struct CompiledPolicyFile {
     var mode = PolicyDocument.EnforcementMode.enforce
     var unmatched = PolicyDocument.UnmatchedFlowAction.deny
@@ -20,13 +20,15 @@ struct CompiledPolicyFile {
     /// The traffic splits. They are set by `mesh policy split`, and have no key in the file.
     var splits: [TrafficSplit] = []
     var freshnessKeys: [SigningPublicKey] = []
-    /// The line number of each rule, grouped by kind, and of each lock.
+    /// Line numbers in the policy file. `ruleLines` has those of the rules, grouped by kind. `lockLines` has those of the locks,
+    /// which temporarily block a workload's connections.
     var ruleLines: [PolicyRule.Kind: [Int]] = [:]
     var lockLines: [Int] = []
 
-    /// Carries over revocations, unexpired locks and traffic splits, so that a file doesn't remove them by omitting them.
+    /// Copies the revocations, unexpired locks (temporary blocks of workloads) and traffic splits from `document`. A new policy
+    /// file therefore doesn't remove these entries by omitting them.
     ///
-    /// - Returns: a note for each entry that was carried over.
+    /// - Returns: a note for each entry that was copied.
     mutating func carryOverRevocationsLocksAndSplits(from document: PolicyDocument, at now: WallTime)
         -> [String]
     {
@@ -41,7 +43,8 @@ struct CompiledPolicyFile {
             + splits.map { "still split: \($0.workload)" }
     }
 
-    /// Keeps the revocations of guest tokens, because a cancelled token's secret may be public.
+    /// Copies from `document` the revocations of `tokens`, with which containers join without being hosts. A cancelled token must
+    /// stay revoked, because its secret may be public.
     mutating func carryOverGuestTokenRevocations(of tokens: [SharedGuestToken], from document: PolicyDocument)
         -> [String]
     {
@@ -72,7 +75,8 @@ struct PolicyCompiler {
         "mesh-policy", "mode", "unmatched", "discover", "freshness", "rules", "revoke", "locks",
     ]
 
-    /// This host's trust domain, if known, and the key that `self` refers to in `freshness`.
+    /// `trustDomain` is this host's trust domain, if known. `ownKey` is the key that the word `self` stands for in the policy
+    /// file's `freshness` section.
     private let trustDomain: String?
     private let ownKey: SigningPublicKey?
     private let now: WallTime
@@ -216,9 +220,9 @@ struct PolicyCompiler {
         }
     }
 
-    /// Returns the line number of a rule or lock.
+    /// Returns the line number of a rule, or of a lock (a temporary block of a workload's connections).
     ///
-    /// - Parameter location: its position in the document, such as `deny[3] "name"` or `locks[0]`.
+    /// - Parameter location: the entry's position in the document, such as `deny[3] "name"` or `locks[0]`.
     private func lineNumber(ofRuleOrLock location: String) -> Int {
         let number = location.split(separator: "[").dropFirst().first.flatMap { Int($0.prefix { $0 != "]" }) }
         let kind: PolicyRule.Kind =

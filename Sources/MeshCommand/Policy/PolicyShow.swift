@@ -96,7 +96,7 @@ extension PolicyLock {
 }
 
 extension Instance {
-    /// The version (epoch and hash) of the policy that the instance's sidecar enforces, or nil if it reports none.
+    /// The version counter and hash of the access policy that the instance's sidecar enforces, or nil if the sidecar reports none.
     var policyHead: PolicyEpochAndHash? {
         let head = report["policy_head"]
         guard let epoch = head["epoch"].integer.flatMap({ UInt64(exactly: $0) }),

@@ -38,7 +38,8 @@ final class ParsedProjectFiles {
         (files, generated) = (try ParsedProjectFiles.parseFiles(of: request, receiver: receiver), nil)
     }
 
-    /// Returns the planner's input for these workloads, with the paths that their files will have once they are installed.
+    /// Returns the planner's input for `workloads`. Files that were received over ssh get the paths that they will have once they
+    /// are moved to their permanent directory.
     func plannerInput(for workloads: [WorkloadToApply]) -> ResolvedProject {
         var project = ResolvedProject(workloads.map { received?.withInstalledPaths($0) ?? $0 })
         (project.isStaged, project.isReceived) = (received?.isStaged == true, received != nil)

@@ -9,7 +9,7 @@ import Workloads
 package enum WaitReason: Hashable, Sendable {
     /// The state of a dependency.
     package enum DependencyState: Hashable, Sendable {
-        /// The dependency has no deployment order.
+        /// No deployment exists for the workload that is depended on.
         case unknown
         case stopped
         /// The dependency in turn depends on the waiting workload.
@@ -17,12 +17,13 @@ package enum WaitReason: Hashable, Sendable {
         case waits(isStuck: Bool)
         /// No live host runs the dependency or can accept it.
         case lost
-        /// The dependency's instance; nil until an instance is assigned to a host.
+        /// The instance that is being waited for; nil until an instance of the dependency is assigned to a host.
         case instance(PlacedInstance?, isStuck: Bool)
     }
 
     case need(StartDependency, DependencyState)
-    /// The rollout waits until this instance of the new version has proved stable.
+    /// The rollout waits until this instance of the new version is ready or has completed, and has run long enough to show that
+    /// it works.
     case trial(PlacedInstance, hasFailed: Bool)
     case budget(BudgetBlockedDisruption)
 
@@ -103,8 +104,8 @@ extension HostPlacer {
     /// Returns the instances on live hosts that the deployment order no longer wants and that haven't exited: those of an earlier
     /// version, those beyond the count, and those on a host that is no longer eligible.
     package func retiringInstances(of name: WorkloadName) -> [PlacedInstance] {
-        // Skip mesh's own workloads, because hosts of different releases run different port relays (workloads that open published
-        // ports) for the same deployment order.
+        // Skip mesh's own workloads. For the same deployment, hosts of different releases run different internal workloads to
+        // open the published ports.
         guard specs[name] != nil, !IdentityPattern.meshOwn.matches(name) else { return [] }
         let wanted: Set<PlacedInstance> = Set(instancesOfNewestVersion(of: name))
         return livingHosts.flatMap { host -> [PlacedInstance] in
@@ -151,7 +152,7 @@ extension HostPlacer {
         }
     }
 
-    /// Returns the workload's instance slots that aren't assigned to any host.
+    /// Returns the workload's numbered instances (slots) that aren't assigned to any host.
     package func unassignedSlots(of name: WorkloadName) -> [Slot] {
         guard let spec = specs[name] else { return [] }
         return (0..<(spec.isForEachHost ? 1 : spec.count)).map { Slot(name, $0) }.filter { slot in

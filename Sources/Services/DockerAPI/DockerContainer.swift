@@ -58,9 +58,9 @@ struct DockerContainer: Equatable {
         all.filter { $0.slot.workload == slot.workload && $0.host == host }
     }
 
-    /// Returns whether this container and `former` describe the same run of the program. For an instance on another host, either
-    /// an unchanged spec version or an unchanged start time suffices. A new config changes only the spec version, and a new
-    /// runner process changes only the start time.
+    /// Returns whether this container and `former` describe the same run of the program. On another host, the run counts as the
+    /// same if either the config version or the start time is unchanged. A new config changes only the version, and a restart of
+    /// that host's runner changes only the start time.
     func isSameProgramRun(as former: DockerContainer) -> Bool {
         guard host == former.host, restarts <= former.restarts else { return false }
         return run == former.run || host != nil && abs(since - former.since) <= 1

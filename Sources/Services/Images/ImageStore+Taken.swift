@@ -14,7 +14,8 @@ extension ImageStore {
         paths.imageMetadataFile(name) + ".taken"
     }
 
-    /// Returns, for each service, the digest of the image called `name` that was imported from Docker for that service.
+    /// Returns the digests of the images that were imported from Docker under `name`, keyed by the service that is pinned to each
+    /// image.
     func dockerImportDigests(of name: ContainerImageName) -> [String: String] {
         let rows: [[Substring]] = (FileBytes.readText(pinnedDockerImportsPath(of: name)) ?? "").split(
             separator: "\n"

@@ -53,8 +53,8 @@ enum SiteAlerts {
                         .site, name, on: "", "run mesh site list for the certificate authority's response")
                 }
             }
-            // Don't warn before the last sixth of the certificate's lifetime, which is halfway through the renewal window. This
-            // cap makes the warning suit short-lived certificates too.
+            // Warn only in the last sixth of the certificate's lifetime, when half of the time for renewal has passed. A limit
+            // relative to the lifetime also suits short-lived certificates.
             end = held.end
             warning = min(warning, (held.end - held.begin) / 6)
             advice = "it wasn't renewed in time"

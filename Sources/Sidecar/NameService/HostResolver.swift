@@ -91,7 +91,7 @@ final class HostResolver {
         }
         onRefusal()
         timer.cancel()
-        // Defer the completion, because the driver may be in the middle of performing the core's effects.
+        // Report the failure later, because the sidecar's I/O driver may be in the middle of performing actions for its state machine.
         loop.execute { finish(failure) }
     }
 

@@ -20,15 +20,15 @@ final class DatagramListener: ChannelInboundHandler {
     private let answers: (([UInt8], Endpoint) -> Void)?
     private var context: ChannelHandlerContext?
     private var associations: [Endpoint: OutboundUDPAssociation] = [:]
-    /// The associations that were open when the callee stopped serving this endpoint. They can now only receive replies.
+    /// The UDP associations that were open when the called workload stopped serving this port. These can now only receive replies.
     private var draining: Set<FlowHandle> = []
-    /// The sources whose association was just denied, each with the time until which its datagrams are dropped.
+    /// The source endpoints whose UDP traffic was just denied. Datagrams from each source are dropped until the given time.
     private var silenced: [Endpoint: MonotonicTime] = [:]
     private var isClosed = false
-    /// The associations that were opened to another port of this callee, and then got a reply from this port. When the workload
-    /// sends to this port, the datagram uses the existing stream of such an association.
+    /// The UDP associations that first sent to another port of the called workload, but got a reply from this port. Keyed by
+    /// source. The source's datagrams to this port reuse that association's stream.
     private var guests: [Endpoint: OutboundUDPAssociation] = [:]
-    /// Whether the callee serves this port. If false, only associations that have had a reply from this port (`guests`) may send to it.
+    /// Whether the called workload serves this UDP port. If false, only sources that already got a reply from this port may send to it.
     var isServed = true
     /// The replies that arrived before NIO had registered the socket.
     private var early: [AddressedEnvelope<ByteBuffer>] = []
@@ -183,7 +183,8 @@ protocol UDPAssociationOwner: FlowHandlerOwner {
     /// never have sent to that endpoint. Returns nil if no listener can be created.
     func findOrOpenListenerForReply(at endpoint: Endpoint) -> DatagramListener?
     func removeListener(_ listener: DatagramListener)
-    /// Queues a datagram for an endpoint that isn't served, then refuses it unless the callee has just opened the port.
+    /// Holds a datagram for a port that the called workload isn't known to serve. Later, the datagram is passed on if that
+    /// workload has just opened the port, and is otherwise refused.
     func holdDatagramForUnservedEndpoint(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint)
     /// Sends the workload an ICMP port unreachable error for its datagram from `source` to `destination`.
     func sendPortUnreachable(source: Endpoint, destination: Endpoint)
@@ -193,8 +194,8 @@ protocol UDPAssociationOwner: FlowHandlerOwner {
 final class OutboundUDPAssociation: UDPAssociation {
     let handle: FlowHandle
     private let source: Endpoint
-    /// The listener that received this association's first datagram. The reference is strong, because the association may still
-    /// need the listener after `owner` has dropped it.
+    /// The listener that received the first datagram of this UDP association. The reference is strong, because the association
+    /// may still need the listener after `owner` has released the listener.
     private let listener: DatagramListener
     private unowned let owner: any UDPAssociationOwner
     private var link: (any StreamTransport)?
@@ -292,7 +293,8 @@ final class OutboundUDPAssociation: UDPAssociation {
     /// Closes the association. After a denial, the source's datagrams are dropped for a second, because they would only be denied
     /// again.
     private func close(_ reason: CloseReason) {
-        // Flush explicitly, because the link doesn't call `flushReceivedPayload` if the last frame of a read closed the stream.
+        // Flush explicitly, because the connection to the peer doesn't call `flushReceivedPayload` if the last frame that it read
+        // closed the stream.
         flushReceivedPayload()
         isOver = true
         link = nil

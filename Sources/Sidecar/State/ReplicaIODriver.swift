@@ -32,7 +32,7 @@ final class ReplicaIODriver<Replica: StateStoreReplica>: AnyReplicaIODriver, @un
     /// How long the disk took for the last job.
     private var lastDuration = MonotonicTime.Duration.seconds(1)
     private var effects: [StateReplica.Effect] = []
-    /// Whether other workloads subscribe to this workload's channels.
+    /// Whether other workloads subscribe to this workload's Redis pub/sub channels.
     private var isWatched = false
     private var isReady = false
     /// The memory limit that the workload's config sets for its state store, in bytes.
@@ -211,7 +211,8 @@ final class ReplicaIODriver<Replica: StateStoreReplica>: AnyReplicaIODriver, @un
     }
 
     private func performEffects() {
-        // Performing an effect never adds another one here, because its result arrives later through the event loop.
+        // A single pass is enough. Performing an effect adds nothing to `effects`, because the result arrives later through the
+        // event loop.
         let batch = effects
         effects.removeAll(keepingCapacity: true)
         for effect in batch {
@@ -248,8 +249,8 @@ extension StateStoreProcessSettings {
         }
         var replica = StateReplica(eventualSettings(seed: random.next()), at: now)
         if workload == WorkloadName.domainStore.description {
-            // In the store that all hosts share, retain no change log for absent replicas. The log may contain the plaintext of
-            // deployment orders that have since been encrypted, and a new replica would receive that plaintext.
+            // In the store that all hosts share, retain no change log for disconnected replicas. The log may contain the
+            // plaintext of deployments that have since been encrypted, and a new replica would receive that plaintext.
             replica.store.absentLogBytesMaximum = 0
             replica.enablePublishedMessageRouting()
         }

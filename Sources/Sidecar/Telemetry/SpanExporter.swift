@@ -111,7 +111,7 @@ final class SpanExporter {
                     ? "cannot export spans to \(endpoint): \(why)" : "resumed exporting spans to \(endpoint)")
         }
         if drained != nil {
-            // Don't retry a failed export while draining, because there is no time.
+            // Give up after a failed export, because `drain` has no time for a retry.
             if queue.isEmpty || fails { return completeDrain() }
             return sendNextBatch()
         }

@@ -25,7 +25,8 @@ package struct Announcement: Hashable, Sendable {
     package var staticKey: X25519PublicKey
     /// The wire protocol versions that the sidecar supports.
     package var versions: ClosedRange<UInt8>
-    /// A set of capability bits, such as `acceptsGuests`.
+    /// A bit set of the features that the sender supports, such as accepting containers that join without being hosts
+    /// (`acceptsGuests`).
     package var capabilities: UInt64 = 0
     /// The instance's load, in thousandths of its capacity.
     package var load: UInt16 = 0
@@ -70,10 +71,10 @@ package struct Announcement: Hashable, Sendable {
 
     // MARK: Verification
 
-    /// Throws unless the announcement matches `certificate`, is signed with its key, and is on a topic that it grants. An expired
-    /// certificate is rejected too.
+    /// Throws unless the announcement matches `certificate`, is signed with the certificate's key, and is on a topic that the
+    /// certificate allows. Also throws if the certificate has expired.
     ///
-    /// - Parameter certificate: a leaf that `TrustBundle.verify` has accepted with the same `skew`.
+    /// - Parameter certificate: a leaf certificate that `TrustBundle.verify` has accepted with the same `skew`.
     package func verify(
         certificate: Certificate, discoveryKey: DiscoveryKey, at now: WallTime,
         skew: MonotonicTime.Duration = Limits.peerClockSkew
@@ -111,8 +112,8 @@ package struct Announcement: Hashable, Sendable {
         (incarnation, sequence) > (other.incarnation, other.sequence)
     }
 
-    /// Whether this announcement only extends the lifetime of `other`: incarnation, certificate, endpoints, versions,
-    /// capabilities and extensions are the same.
+    /// Whether this announcement only extends the lifetime of `other`. Both must have the same `incarnation` (the sidecar's
+    /// restart number), certificate, endpoints, versions, capabilities and extensions.
     func isRenewal(of other: Announcement) -> Bool {
         incarnation == other.incarnation && certificateHash == other.certificateHash
             && endpoints == other.endpoints && versions == other.versions

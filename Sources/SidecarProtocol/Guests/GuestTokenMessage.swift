@@ -1,16 +1,17 @@
 import Identity
 import Primitives
 
-/// The messages by which hosts share guest tokens, and ask managers for their guests' certificates.
+/// Messages between hosts about guests, which are containers that join without being hosts. Hosts use these messages to share the
+/// guests' tokens, and to ask a managing host for a guest's certificate.
 package enum GuestTokenMessage: Hashable, Sendable {
-    /// Lists the IDs of the `SharedGuestToken` records that the sender has and that haven't expired.
+    /// Lists the IDs of the unexpired tokens that the sender knows. Each token lets containers join without being hosts.
     case offer([[UInt8]])
     case fetch([[UInt8]])
-    /// The next bytes of a `SharedGuestToken`, which may be larger than a message.
+    /// The next piece of an encoded `SharedGuestToken`, which is sent in pieces because it may not fit into a single message.
     case part([UInt8], isLast: Bool)
-    /// Forwards a guest's `GuestJoinRequest` to a manager for signing.
+    /// Forwards a container's request to join (`GuestJoinRequest`) to a managing host, which signs the container's certificate.
     case certify(number: UInt64, recordID: [UInt8], request: [UInt8])
-    /// The manager's encoded `HostAdminReply` to a `certify` message.
+    /// The reply to `certify`: an encoded `HostAdminReply` from the host that was asked to sign the certificate.
     case certified(number: UInt64, reply: [UInt8])
 
     package static let idsMaximum: Int = 200

@@ -14,15 +14,15 @@ package struct TrafficSplitPointGenerator: Hashable, Sendable {
     /// The next flow's position on the circle whose arcs are the callee's versions. The circle's circumference is 2⁶⁴.
     private var point: UInt64
 
-    /// The steps between consecutive flows and between consecutive callers: (√5 - 1) / 2 and √2 - 1 of the circle.
+    /// How far the point on the circle advances, as a fraction of 2⁶⁴. `flowStep`, (√5 - 1) / 2, separates a caller's consecutive
+    /// connections. `callerStep`, √2 - 1, separates the starting points of consecutive callers.
     private static let flowStep: UInt64 = 0x9E37_79B9_7F4A_7C15
     private static let callerStep: UInt64 = 0x6A09_E667_F3BC_C908
 
-    /// Creates a sequence whose starting point is derived from the number that the callee assigned to this caller.
+    /// Creates the sequence of points for one caller. The called workload numbers its callers, and that number sets the starting point.
     package init(caller: UInt64) { point = caller &* TrafficSplitPointGenerator.callerStep }
 
-    /// Creates a sequence that starts at `point`. Used if the callee assigns its callers no numbers from which to derive a
-    /// starting point.
+    /// Creates a sequence of points that starts at `point`. Used, for example, if the called workload doesn't number its callers.
     package init(at point: UInt64) { self.point = point }
 
     /// Returns the next flow's point on the circle, and advances the sequence.

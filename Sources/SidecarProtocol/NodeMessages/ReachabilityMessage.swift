@@ -1,25 +1,26 @@
-// Messages of nodes and sidecars for reaching callees behind NAT: callback requests, and connections that wait at a relay. They
-// are the node messages of kinds 38 to 44, which older nodes skip.
+// The messages that nodes and sidecars use to reach a workload behind NAT. Either the workload is asked to connect back to the
+// caller, or the caller's connection waits at a relay. These are the node messages of kinds 38 to 44, which older nodes skip.
 
 import Identity
 import Primitives
 
 package enum ReachabilityMessage: Hashable, Sendable {
-    /// A callback request that is being forwarded to its callee.
+    /// A caller's request that the called workload connect back to it. The request is still being forwarded to that workload.
     case request(ForwardedCallbackRequest)
-    /// To the callee: a callback request, with the issuer key ID and the endpoints of the caller's host.
+    /// To the called sidecar: an encrypted request to connect back to the caller. `issuerKeyID` identifies the certificate
+    /// authority of the caller's host, and `endpoints` are that host's addresses.
     case requested(sealed: [UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
-    /// Between nodes: asks the receiver to act as a relay, accepting connections for these callees and reporting each connection.
-    /// If `isAll` is true, the list replaces all earlier lists; otherwise it adds to them.
+    /// Between nodes: asks the receiver to act as a relay for the listed instances. The relay accepts their inbound connections,
+    /// and reports each connection. If `isAll` is true, the list replaces all earlier lists; otherwise it adds to them.
     case relayMe([RelayedCalleeIdentifiers], isAll: Bool)
     /// The reply to `relayMe`: whether the node is willing to relay.
     case relays(Bool)
-    /// Between nodes: the sender, as the relay of this instance, has accepted a connection that is waiting for the instance.
+    /// From a relaying node to another node: the relay has accepted a connection for the given instance, and the connection is waiting.
     case waits(CallbackID, for: InstanceID)
     /// To the callee: an inbound connection is waiting at a relay with these endpoints.
     case fetch(CallbackID, at: [Endpoint])
-    /// To a calling sidecar: the complete list of reachable hosts that can relay its connections. `isOpen` is whether the
-    /// sidecar's own host accepts inbound connections, even if that host also announces relays.
+    /// To a calling sidecar: the complete list of reachable hosts that can relay its connections. `isOpen` is whether others can
+    /// connect directly to the sidecar's own host, which may be true even if that host also advertises relays.
     case detours([Endpoint], isOpen: Bool)
 }
 

@@ -33,14 +33,15 @@ struct PolicyRuleIndex: Sendable {
         case topic(String)
     }
 
-    /// The secondary index, by condition, for a pattern pair that has many rules.
+    /// A second index for a source and destination that many rules share. This index finds those rules by their conditions.
     private struct RulesByCondition {
         var plain: [Int32] = []
         var byCondition: [RuleCondition: [Int32]] = [:]
     }
 
     private var numbers: [String: UInt32] = [:]
-    /// The range of `entries` that holds each pair's rules, as ascending indices into the policy's rule list.
+    /// For each pair of source and destination patterns, the range of `entries` that lists the pair's rules. The entries are
+    /// ascending indices into the policy's rule list.
     private var ranges: [PatternPair: Range<Int32>] = [:]
     private var entries: [Int32] = []
     private var tables: [PatternPair: RulesByCondition] = [:]
@@ -152,8 +153,8 @@ struct PolicyRuleIndex: Sendable {
                 if rules[Int(index)].matchesAllFlows(of: rule) { found = index }
             }
         }
-        // A rule that matches all flows of `rule` is indexed under one of `rule`'s own conditions, so only those conditions need
-        // to be searched.
+        // Search only under the conditions of `rule`. Any rule that matches every connection that `rule` matches is indexed under
+        // one of those conditions, or has no conditions.
         let conditions = Set(rule.conditionKinds.joined())
         for from in equalOrWiderPatternIDs(than: from) {
             for to in equalOrWiderPatternIDs(than: to) {
@@ -171,7 +172,7 @@ struct PolicyRuleIndex: Sendable {
         return found == .max ? nil : Int(found)
     }
 
-    /// Returns the numbers of the patterns that could match a workload, omitting names that no rule uses.
+    /// Returns the IDs of the name patterns that match `workload`. Skips a pattern if no rule mentions its namespace or name.
     private func matchingPatternIDs(_ workload: WorkloadName) -> [UInt64] {
         matchingPatternIDs(namespace: numbers[workload.namespace], name: numbers[workload.name])
     }

@@ -113,12 +113,12 @@ struct ResponderHandshake {
     private var state: HandshakeState
     private let credential: Credential
     private let ciphers: OptionalRecordCiphers
-    /// The newest trust bundle, which verifies the peer. `credential` may have been replaced, and its older bundle may lack the
-    /// peer's root.
+    /// The newest list of trusted root certificates, against which the peer is verified. The list in `credential` may be older,
+    /// if that credential has been replaced, and may lack the peer's root.
     private let bundle: TrustBundle
     private let offered: MLKEM.KeyPair?
 
-    /// Reads the first flight and writes message 2.
+    /// Reads the initiator's first handshake packet, and writes the response (handshake message 2).
     init(
         _ flight: InitialHandshakePacket, credentials: CredentialSource, versions: ClosedRange<UInt8>,
         ciphers: OptionalRecordCiphers, hybrid: HybridKeyAgreement, ephemeral: () -> X25519KeyPair,

@@ -59,8 +59,9 @@ package final class Certificate: Hashable, Sendable {
         contents.issuerKeyID == key.keyID && signed.isValid(context: .certificate, signedBy: key)
     }
 
-    /// The IDs of this certificate's signing key and of its host key or guest token. Revoking any of these IDs voids the signing
-    /// key's signatures.
+    /// The IDs by which this certificate can be revoked. The first is the ID of its signing key. The IDs of its host's issuer key
+    /// and of the token with which its container joined follow, if present. Revoking any of them voids the signing key's
+    /// signatures.
     package var revocableKeyIDs: [[UInt8]] {
         [contents.signingKey.keyID] + [contents.hostKeyID, guestTokenID].compactMap { $0 }
     }

@@ -9,7 +9,7 @@ import Primitives
 /// An archived read-only directory of a project, as it was when the project was applied.
 package struct ArchivedProjectDirectory: Hashable, Sendable {
     package var digest: String
-    /// The host on which the project was applied, which mounts the original directory instead of the archive.
+    /// The host on which the project was applied. That host mounts the original directory instead of the archive.
     package var host: String
     /// The directory's absolute path on `host`.
     package var path: String
@@ -35,10 +35,10 @@ package struct ArchivedProjectDirectory: Hashable, Sendable {
     }
 }
 
-/// The archive of the files that `mesh apply` has read, for `mesh config export`.
+/// Refers to an archive of the config files that `mesh apply` has read. `mesh config export` uses the archive.
 package struct AppliedConfigArchiveReference: Hashable, Sendable {
     package var digest: String
-    /// The host on which the files were applied; empty if it wasn't in a domain.
+    /// The host on which the files were applied; empty if that host wasn't part of a domain (a group of joined hosts).
     package var host: String
     package var time: WallTime
 

@@ -19,7 +19,7 @@ import Workloads
 extension SidecarCore {
     struct FallbackRelayInfo {
         var endpoints: [Endpoint] = []
-        /// Whether this host accepts inbound connections, even if it also announces relays.
+        /// Whether other hosts can connect to this host directly. May be true even if this host also advertises relays.
         var isOpen = false
     }
 
@@ -58,13 +58,14 @@ extension SidecarCore {
         if isDomainStore { timers.remove(.replicaProbe(id)) }
     }
 
-    /// Probes a replica that hasn't replied by sending a CALLS frame, which every sidecar answers with a VERDICTS frame.
+    /// Probes a replica that hasn't replied. The probe is a CALLS frame (the ports that a caller wants), because every sidecar
+    /// answers that frame with its access decisions.
     mutating func handleReplicaProbeTimer(_ id: LinkID) {
         if links[id]?.stateAwaited != nil { effects.append(.send(id, .calls(.anyPort))) }
     }
 
-    /// The multiplier for the delay before a silent replica is redialled. For the domain store it grows with the domain's size,
-    /// because all hosts redial a silent host and could worsen that host's overload.
+    /// The multiplier for the delay before reconnecting to a silent replica. For the store that all hosts share, the multiplier
+    /// grows with the number of connected replicas. All hosts reconnect to a silent host, and could worsen that host's overload.
     var backoffFactor: UInt64 {
         UInt64(isDomainStore ? 1 + reachedReplicas.count / Limits.replicasPerSilence : 1)
     }
@@ -108,8 +109,8 @@ extension Limits {
     static let detoursTried = 4
     /// How long a replica may be silent before it is dialled again. Each unanswered dial doubles this time, for at most four doublings.
     static let replicaSilence = MonotonicTime.Duration.seconds(2)
-    /// `backoffFactor` increases by one for every this many connected replicas of the domain store.
+    /// In the store that all hosts share, `backoffFactor` increases by one for each group of this many connected replicas.
     static let replicasPerSilence = 8
-    /// How long a domain store replica may be silent before it is probed. Exceeds the heartbeat interval.
+    /// How long a replica of the hosts' shared store may be silent before it is probed. Longer than the heartbeat interval.
     static let replicaProbeDelay = MonotonicTime.Duration.milliseconds(1_200)
 }

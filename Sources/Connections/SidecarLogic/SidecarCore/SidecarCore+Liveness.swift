@@ -85,9 +85,9 @@ extension SidecarCore {
             let due = since + Limits.livenessProbeDelay
             return now.monotonic < due ? timers.set(.livenessProbe(id), at: due) : sendLivenessProbe(on: id)
         }
-        // Extend the wait while data is moving, because the probe's reply may be queued behind the data. Outgoing data may just
-        // be filling kernel buffers, so sending alone earns a limited number of extensions. A peer on an earlier release gets
-        // more extensions, because such a peer closes this session when a new session arrives.
+        // Extend the wait while data is moving, because the probe's reply may be queued behind the data. If data is only being
+        // sent, limit the number of extensions, because the data may just be filling kernel buffers. The limit is higher for a
+        // peer on an earlier release, which would close this session as soon as a replacement session arrived.
         let before = link.liveness.byteCounts
         let after = totalFlowByteCounts(on: link)
         let isFull = after.sent &- before.sent >= Limits.saturatedPathBytes
@@ -116,7 +116,7 @@ extension SidecarCore {
         else { return }
         links[id]?.liveness.isUnresponsive = true
         if link.isRetired {
-            // If the session was already unresponsive before this timeout, the grace period that `failOverSession` started has now expired.
+            // If this replaced session was already unresponsive, this timeout ends the grace period that `failOverSession` gave it.
             if link.liveness.isUnresponsive { cutFlowsStillOpening(on: link) }
             return closeSessionIfUnrecoverable(id)
         }
@@ -127,8 +127,8 @@ extension SidecarCore {
 
     // MARK: Failover
 
-    /// Retires the session `old` in favor of `new`. If `old` is unresponsive, also retries its offered flows (those that still
-    /// hold back their data) elsewhere.
+    /// Replaces the session `old` with `new`. If `old` is unresponsive, also retries elsewhere the outbound connections that are
+    /// still holding back their data until the peer accepts them.
     mutating func failOverSession(from old: LinkID, to new: LinkID) {
         retireDuplicateSession(old, among: new, and: old)
         guard let link = links[old], link.liveness.isUnresponsive else { return }

@@ -26,7 +26,8 @@ struct PolicyHeadTracker {
 
     init(paths: MeshPaths) { self.paths = paths }
 
-    /// Returns the policy head for a certificate issued now. A policy file that can't be read or verified is logged and ignored.
+    /// Returns the policy version (counter and hash) to send with a certificate that is issued now. A policy file that can't be
+    /// read or verified is logged and ignored.
     mutating func currentPolicyHead(of domain: IssuerKeyMaterial) throws(FileError) -> PolicyEpochAndHash {
         let id = domain.bundle.id
         if !hasRead { try loadSavedPolicyHead() }

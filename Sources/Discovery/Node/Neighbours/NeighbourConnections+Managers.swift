@@ -16,7 +16,8 @@ extension NeighbourConnections {
         for statement in bundle.roster.statements { link.send(.manager(statement: statement.encoded)) }
     }
 
-    /// Sends the manager statements to all neighbours and guests after the issuer has changed them in the bundle.
+    /// Sends the signed changes to the set of managing hosts to all connected hosts and containers. Called after this host's
+    /// certificate issuer has updated those changes in `bundle`.
     func broadcastManagerStatements(_ bundle: TrustBundle) {
         for link in links.values where established.contains(link.neighbour) || guests.contains(link.neighbour)
         {
@@ -25,7 +26,7 @@ extension NeighbourConnections {
             guard let issuer = link.session.peerIssuer, bundle.signingRoot(of: issuer) == nil else {
                 continue
             }
-            // Delay the close, so that the neighbour can learn that its root was removed.
+            // Delay the close, so that the other host can learn that the root key that certified it is no longer trusted.
             eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) {
                 link.close("the root that certified this host was removed")
             }
@@ -34,8 +35,8 @@ extension NeighbourConnections {
         else {
             return
         }
-        // Delay the certificate renewal until the managers know that the root was removed. Otherwise the managers would wait for
-        // the removed root to renew the certificates.
+        // Delay the certificate renewal until the managing hosts know that the root key was removed. Otherwise they would leave
+        // the renewal to the removed key.
         eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(500)) {
             self.renewCertificates()
             self.credential.renew()
@@ -49,16 +50,16 @@ extension NeighbourConnections {
     }
 
     func queueStatementsFromClosedLink(_ link: NeighbourLink) {
-        // If no statements arrived over the connection, use those from the handshake. A host whose root was removed completes its
-        // side of the handshake, but receives nothing afterwards.
+        // If no signed changes to the set of managers arrived over the connection, use the changes from the handshake. A host
+        // whose root key is no longer trusted completes its side of the handshake, but receives nothing afterwards.
         let offered = link.statements.isEmpty ? link.session.offeredStatements : link.statements
         guard !offered.isEmpty else { return }
         learning.ofOutsiders = (learning.ofOutsiders + offered).suffix(Limits.managerStatementsMaximum)
         scheduleStatementImport()
     }
 
-    /// Schedules passing the received statements to the issuer. Only one request is in flight at a time, and it includes all
-    /// statements so far.
+    /// Schedules a request that passes the received changes to the set of managers to this host's certificate issuer. Only one
+    /// request is in flight at a time, and it includes all changes so far.
     func scheduleStatementImport() {
         guard !learning.isDue else { return }
         learning.isDue = true
@@ -71,8 +72,8 @@ extension NeighbourConnections {
         guard let roster = delegate.bundle?.roster else { return }
         var known = Set(roster.statements.map(\.encoded))
         var room = Limits.nodeFrameBytesMaximum / 2
-        // Shuffle the neighbours' lists, because the request's size is limited. One neighbour's invalid statements then can't
-        // keep crowding out another's.
+        // Shuffle the lists of signed changes from the connected hosts, because the request's size is limited. Invalid entries
+        // from one host then can't keep crowding out another host's entries.
         let lists = (links.values.map(\.statements) + [learning.ofOutsiders]).shuffled()
         learning.ofOutsiders = []
         let offered = Array(
@@ -107,8 +108,9 @@ extension NeighbourConnections {
         return statements.filter { $0.kind == .takeover && rule.acceptsTakeover($0, in: roster) }.map(\.id)
     }
 
-    /// Starts a repeating timer that reconsiders whether to accept a standby host's takeover as manager. The timer also requests
-    /// certificate renewals if the issuer certificate's lifetime is less than 20 times `Limits.leafLifetime`.
+    /// Starts a repeating timer that reconsiders whether to accept a standby host that has made itself a manager. If this host's
+    /// issuer certificate has a short lifetime (under 20 times `Limits.leafLifetime`), the timer also requests certificate
+    /// renewals.
     func scheduleTakeoverAndRenewalChecks(_ credential: Credential) {
         guard let issuer = credential.chain.first else { return }
         let life = CertificateLifetime(of: issuer)
@@ -130,7 +132,7 @@ struct ManagerStatementImportState {
     let since = MonotonicTime.current()
     var isDue = false
     var isAsking = false
-    /// The statements from closed connections and failed handshakes.
+    /// The signed changes to the set of managers that came from connections that have since closed, or from failed handshakes.
     var ofOutsiders: [[UInt8]] = []
     var timer: Scheduled<Void>?
 }

@@ -17,7 +17,8 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// The host at the other end of a `AuthenticatedHostConnection`, as its certificates describe it.
+/// The host at the other end of an `AuthenticatedHostConnection`: its name, and the workloads that its certificates let it run or
+/// operate.
 package struct AuthenticatedHost {
     package let host: String
     package let runs: [IdentityPattern]
@@ -66,14 +67,14 @@ package final class AuthenticatedHostConnection {
     package private(set) var stream: FramedStream
     package private(set) var peer: AuthenticatedHost!
     private var transport: NoiseTransportKeys
-    /// A reference to the helper workload whose sidecar carries this link. The reference keeps that workload running.
+    /// A reference to the helper workload whose sidecar carries this connection. The reference keeps that workload running.
     private var carrier: AnyObject?
     private let isCaller: Bool
     /// The peer's verified certificates: first the issuer certificate, then the operator key's certificate.
     private var proved: [Certificate] = []
 
-    /// Connects to `host`. A job of the host agent connects through the `AgentOutboundDialer`; otherwise a separate workload is started
-    /// for the link.
+    /// Connects to `host` through a helper workload's sidecar. A child process of this host's agent uses the agent's shared
+    /// helper (`AgentOutboundDialer`) if it can. Otherwise a helper is started just for this connection.
     package convenience init(to host: String, _ paths: MeshPaths) throws {
         let loan = AgentOutboundDialer.SharedWorkloadHandle(for: host)
         var isConnected: Bool = false
@@ -143,8 +144,8 @@ package final class AuthenticatedHostConnection {
             in: try receive(atMost: AuthenticatedHostConnection.recordBytes),
             over: transport.handshakeHash + [isCaller ? 0 : 1])
         try verifyPeerCertificates(paths)
-        // Abort when the peer's heartbeats stop. Otherwise a transfer from a lost home host would keep the volume's copy locked,
-        // and block a failover.
+        // Abort when the other host's heartbeats stop. Otherwise a volume transfer from a dead host would keep the local copy
+        // locked, and block a failover to that copy.
         stream.isPeerAlive = { [host = peer.host] in
             let known = try? DomainHosts.connectIfRunning(paths)?.allHosts()
             return known?.first { $0.hostStatus.host == host }?.isAlive ?? true
@@ -167,10 +168,11 @@ package final class AuthenticatedHostConnection {
         peer = other
     }
 
-    /// Disables the link's check that the peer is alive, for callers that check this themselves.
+    /// Stops this connection from checking the other host's heartbeats. For callers that detect a dead host themselves.
     package func disablePeerHeartbeatCheck() { stream.isPeerAlive = nil }
 
-    /// Returns those of the first two certificates in `proofs` whose keys have signed exactly `body`.
+    /// Returns the certificates in `proofs` that come with a valid signature of exactly `body`. Only the first two entries are
+    /// examined.
     static func certificatesWithValidSignature(in proofs: [UInt8], over body: [UInt8]) -> [Certificate] {
         guard let items = try? CBOR(canonical: proofs).asArray else { return [] }
         return items.prefix(2).compactMap { item in

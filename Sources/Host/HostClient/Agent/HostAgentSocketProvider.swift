@@ -36,7 +36,7 @@ package final class HostAgentSocketProvider {
         descriptor = try HostAgentSocketProvider.receiveSocket(from: launch.channel, milliseconds: 20_000)
     }
 
-    /// Starts a single sidecar for calls to all these hosts.
+    /// Starts a single helper workload, whose sidecar carries the connections to all of `hosts`.
     package init(calling hosts: [String], _ paths: MeshPaths) throws {
         launch = try HostAgentSocketProvider.startAndWaitUntilReady {
             try HostAgentSocketProvider.launchDialingHelper(for: hosts, paths)

@@ -1,4 +1,5 @@
-// The messages between hosts on a `AuthenticatedHostConnection`. A request about a volume covers all volumes that share a service with it.
+// The messages between hosts on an `AuthenticatedHostConnection`. A request that names one volume also applies to all volumes
+// that share a service with that volume.
 
 import HostSupport
 import Placement
@@ -6,56 +7,58 @@ import Primitives
 
 package enum HostMessage: Equatable {
     package enum VolumeAcceptanceScope: UInt64 {
-        /// Accept only the volumes on which mesh has blocked programs from starting.
+        /// Accept the current content of only those volumes that mesh has blocked programs from starting on.
         case held = 0
-        /// Accept all volumes. Used on a host that is about to become their home host.
+        /// Accept the current content of all volumes. Used on a host to which the volumes are about to move.
         case all = 1
-        /// Like `all`, but a missing volume isn't filled with the content of the user's own directory.
+        /// Accept all volumes, like `all`, but don't fill a missing volume from the user's bind-mounted directory.
         case empty = 2
     }
 
-    /// A volume's home host offers a new snapshot with this digest. The receiver responds with `done`, or with `morePages` to get
-    /// the `root` of the snapshot index. After the root, the receiver requests the index's `pages` and the files' `blocks`, and
-    /// gets each part as a separate message. Release 0.2.0 exchanges the whole index instead of the root.
+    /// The host that stores a volume offers a new snapshot with this digest. The receiver responds with `done`, or with
+    /// `morePages` to get the `root` of the snapshot's index of files. The receiver then requests the index's `pages` and the
+    /// files' `blocks`, and gets each part as a separate message. Release 0.2.0 exchanges the whole index instead of the root.
     case offer(VolumeRecord, digest: [UInt8], processor: String)
-    /// Reports that the home host's volumes still match the snapshot with this digest, at the versions (lineage points) in the
-    /// `VolumeRecord`. A host that stores exactly that snapshot updates its copy's time to the record's time.
+    /// Reports that the sender's volumes still match the snapshot with this digest. The `VolumeRecord` has their current versions
+    /// and time. If the receiver's copy is exactly that snapshot, the receiver updates the copy's time to that time.
     case unchanged(VolumeRecord, digest: [UInt8])
-    /// Asks a volume's home host to update all copies, or only the copy on host `to`.
+    /// Asks the host that stores a volume to update all copies on other hosts, or only the copy on host `to`.
     /// `isLast`: the service has stopped, and is moving to host `to`.
     /// `wantsNotices`: any number of `notice` messages may precede the response.
-    /// `workloads`: the workloads in the volume's group according to the requester's deployment orders, which the home host may
-    /// not have received yet. Empty means any workloads.
+    /// `workloads`: the workloads that are copied together with the volume, according to the requester's deployments. The
+    /// receiver may not have those deployments yet. Empty means any workloads.
     case renew(volume: String, to: String, isLast: Bool, wantsNotices: Bool = false, workloads: [String] = [])
-    /// Asks a volume's future home host to fetch what the service needs besides its data.
+    /// Asks the host to which a volume will move to check that it can run the volume's services, and to fetch their images.
     case prepare(volume: String)
-    /// Asks a volume's future home host to turn its copy into the live volume. The copy must be from `time` or later. `isLoss`
-    /// means that the previous home host is lost.
+    /// Asks the receiver to turn its copy into the live volume. The copy must be from `time` or later. `isLoss` means that the
+    /// host that stored the volume until now is considered dead.
     case adopt(volume: String, time: UInt64, isLoss: Bool = false)
-    /// Gives the home host signed deployment orders to keep in reserve, before a move stops the service. If the move's final copy
-    /// fails, these orders restart the service.
+    /// Before a move stops a service, gives the host that stores its volume signed deployments to keep in reserve. If the move's
+    /// final copy fails, these deployments restart the service.
     case hold(volume: String, orders: [[UInt8]])
-    /// Asks a host to delete its copy. `lineages`, if given, are the version histories of the home host's volumes. The copy is
-    /// then deleted only if it is an ancestor of the home host's data, and is otherwise set aside (kept under another name).
+    /// Asks a host to delete its copy of a volume. `lineages`, if given, are the version histories of the live volumes. The copy
+    /// is then deleted only if it is an ancestor of the live data, and is otherwise kept under another name.
     case drop(volume: String, lineages: [String: VolumeLineage] = [:])
-    /// Requests the host's records of volumes and copies. The response is `bytes` with an encoded `HostStatus`.
+    /// Asks which volumes the host stores, and which copies of other hosts' volumes. The response is `bytes` with an encoded
+    /// `HostStatus`.
     case inventory
     /// Asks which of these paths exist. The response is `bytes` with a 1 or a 0 for each path.
     case findPaths([String])
-    /// Asks the home host to accept whatever its volume directories now contain as the valid data of `volume` and the other
-    /// volumes in its group.
+    /// Asks the host that stores `volume` to treat the current content of the volume's directory as valid data. The same applies
+    /// to the other volumes that are copied and moved together with `volume`.
     case accept(volume: String, VolumeAcceptanceScope)
-    /// Asks a host to replace the user's bind-mounted directories with the volumes' data. The request goes to the host on which
-    /// the bind mounts originated. The response is `bytes` with a message for the user.
+    /// Asks a host to write the volumes' data back to the user's bind-mounted directories, replacing them. The receiver is the
+    /// host that has those original directories. The response is `bytes` with a message for the user.
     case returnToOrigin(volume: String)
-    /// Asks the home host to replace a volume with a version that was set aside under the name `NAMESPACE/NAME@…`. The response
-    /// is `bytes` with a message for the user.
+    /// Asks the host that stores a volume to replace it with an old version that was kept under the name `NAMESPACE/NAME@…`. The
+    /// response is `bytes` with a message for the user.
     case useAside(String)
-    /// Asks the home host to apply `BindMountEditSet` to a volume of this workload. The response is `bytes` with their result.
+    /// Asks the host that stores a workload's volume to apply the user's file edits, which are an encoded `BindMountEditSet`. The
+    /// response is `bytes` with the result.
     case edits(volume: String, workload: String, [UInt8])
-    /// A volume's home host starts shipping PostgreSQL's log to a host with a copy. That host sends each `PostgresLogPosition` in
-    /// a `bytes` message, and the home host answers with a `PostgresWALPageBatch`. With `hasLineages`, each batch is followed by a
-    /// frame with the volumes' lineages (version histories).
+    /// The host that stores a volume starts shipping PostgreSQL's write-ahead log to a host with a copy. The receiver sends each
+    /// `PostgresLogPosition` in a `bytes` message, and gets a `PostgresWALPageBatch` in return. With `hasLineages`, each batch is
+    /// followed by a frame with the volumes' version histories.
     case log(volume: String, hasLineages: Bool = false)
     /// Requests the key of a service's backups. The response is `bytes`.
     case key(volume: String)
@@ -66,19 +69,19 @@ package enum HostMessage: Equatable {
     case sites([UInt8])
     /// Requests an archive of project files. The response is `bytes`.
     case projectFiles(digest: String)
-    /// Offers an archive of project files for these workloads. The peer responds with `more` to receive it as `bytes`, or with
-    /// `done` if it has the archive.
+    /// Offers an archive of the project files that `workloads` use. The peer responds with `done` if it already has the archive.
+    /// Otherwise the peer responds with `more`, and is sent the archive as `bytes`.
     case offerFiles(digest: String, workloads: [String])
     /// Carries a `HostToHostQuery`. The responses are `bytes` messages, followed by `done`.
     case query([UInt8])
 
     case done
     case more
-    /// Like `more`, but also says that the responding host accepts a snapshot index in pages. Release 0.2.0 decodes this message
-    /// as `more`.
+    /// Asks the sender to continue, like `more`, and also says that a snapshot's index of files may be sent in pages. Release
+    /// 0.2.0 decodes this message as `more`.
     case morePages
-    /// The root of a snapshot index. `isDraft` means that the files are still changing, so the receiver only retains the new
-    /// files for a later `offer`.
+    /// The root of a snapshot's index of files. `isDraft` means that the files are still changing. The receiver then only saves
+    /// the new files, for use when a later snapshot is offered.
     case root([UInt8], isDraft: Bool)
     /// Requests the pages of a snapshot index that have these hashes.
     case pages([[UInt8]])
@@ -88,7 +91,7 @@ package enum HostMessage: Equatable {
     case notice(String)
     /// Requests blocks of a snapshot. Each row has a file's node number, followed by the numbers of its blocks.
     case blocks([[UInt64]])
-    /// The response to `renew`: these hosts now have the snapshot taken at `time`.
+    /// The response to a request to update a volume's copies (`renew`). `hosts` now have the snapshot that was taken at `time`.
     case renewed(hosts: [String], time: UInt64, pauseMilliseconds: UInt64)
     case refused(what: String, fix: String)
     case bytes([UInt8])

@@ -11,7 +11,8 @@ import SystemIO
 package struct SSHSessionWithPeekedStdin {
     private let offer: NonConsumingStdinReader
     private let token: String = String(UInt64.random(in: 0 ... .max), radix: 16)
-    /// Buffered error output that may be the start of a marker.
+    /// Bytes of ssh's error output that are held back, because they may be the start of a marker with which the remote `mesh`
+    /// reports on its input.
     private var held: [UInt8] = []
     /// Whether the remote `mesh` supports `NonConsumingStdinReader`. An earlier release doesn't, and ignores the input.
     package private(set) var isSupported: Bool = false

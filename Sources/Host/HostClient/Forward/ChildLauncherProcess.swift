@@ -27,7 +27,7 @@ package struct ChildLauncherProcess {
         var words = ["--name", name.description, "--join", "--forward"]
         for call in Set(ports.map { "\($0.callee):\($0.calleePort)" }).sorted() { words += ["--call", call] }
         let lines: [(port: ForwardedPort, line: PortPublication)] = ports.enumerated().map { index, port in
-            // Each `--publish` option needs a port number, so make one up for a listener that isn't bound to a host port.
+            // Each `--publish` option needs a port number. If a forwarded port has no port number on the host, make one up.
             let number = ServicePort(port.port ?? UInt16(index + 1), .tcp)
             return (
                 port,

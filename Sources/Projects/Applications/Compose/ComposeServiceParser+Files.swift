@@ -221,8 +221,8 @@ extension ComposeServiceParser {
     mutating func readVolumesFrom(_ value: ComposeValue) throws(FileLineDiagnostic) {
         var seen: Set<String> = [entry.key]
         try inheritVolumes(value, isReadOnly: false, &seen)
-        // Start after the source service, because that service populates new volumes from its image. A `pre_start` step is
-        // exempt, because it runs before its service.
+        // Start after each service that `volumes_from` names, because that service populates new volumes from its image. A
+        // `pre_start` step gets no such dependency, because the step runs before its service.
         for name in value.items.compactMap({ $0.text?.prefix { $0 != ":" } }).map(String.init)
         where !project.steps.contains(entry.key) && !project.hasZeroReplicas(name) && name != entry.key {
             if let other = names.workloads[name] { addDependency(other, .started) }

@@ -10,8 +10,8 @@ extension WorkloadSpec {
             MountRoleAssigner.absolutePath(path, in: directory), to: sourceDirectory)
     }
 
-    /// Returns whether `own`, the path of one of this spec's bind mounts, corresponds to `path` in the project directory
-    /// `project`. That directory may be another checkout of the project.
+    /// Returns whether this spec's bind mount at `own` is the same mount as `path`. `project` is the project directory that
+    /// `path` belongs to, and may be a different checkout from the one that this spec came from.
     package func bindMount(at own: String, correspondsTo path: String, inProjectDirectory project: String)
         -> Bool
     {

@@ -46,13 +46,13 @@ package struct ProjectIdentityResolver {
         self.typedDirectory = typedDirectory
     }
 
-    /// Returns whether the stored identity `recorded` is enough to identify the project, so that the other existing projects
-    /// needn't be considered.
+    /// Returns whether the stored identity `recorded` certainly belongs to the project that the command names. If so, the other
+    /// existing projects needn't be considered.
     package func canResolveProjectSolely(from recorded: ComposeProjectIdentity) -> Bool {
         resolved == nil && recorded.writtenName == writtenName
     }
 
-    /// The project identity to use when a host runs an earlier release that can't list its projects.
+    /// The identity to assume for the project if a host runs an earlier release, and so can't list its existing projects.
     package var earlierIdentity: ComposeProjectIdentity {
         ComposeProjectIdentity(writtenName: resolved?.name ?? writtenName, followsLinks: true)
     }
@@ -72,8 +72,8 @@ package struct ProjectIdentityResolver {
         {
             return found
         }
-        // Skip a project whose name is an alias for a different symbolic link. Many applications call their symbolic link
-        // `current`, and earlier releases treated those applications as separate projects.
+        // If the name comes from a symbolic link, skip a project that got the same name from a different symbolic link. Many
+        // applications call their link `current`, and earlier releases treated those applications as separate projects.
         let named: [KnownProject] = projects.filter {
             $0.identity.name == name
                 && !(linkTarget != nil && $0.identity.isAlias && $0.typedDirectory != nil)
@@ -85,8 +85,8 @@ package struct ProjectIdentityResolver {
         {
             return found
         }
-        // When the project is applied over ssh, the match is ambiguous. Nothing records whether this symbolic link refers to a
-        // project from an earlier release, or to a later project that was named after the link.
+        // Two projects may match if they were applied over ssh: one that an earlier release created, and a later one that was
+        // named after the symbolic link. Nothing records which of the two this link refers to, so fail.
         let aliases: [KnownProject] = named.filter { $0.identity.isAlias && $0.typedDirectory == nil }
         if mayBeOwn, try legacyProjectFromSymlinkTarget(matching: otherReleases, among: aliases) != nil {
             throw ambiguityError(named)
@@ -140,8 +140,8 @@ package struct ProjectIdentityResolver {
         }
     }
 
-    /// Picks one of several matching projects. Prefers the project whose namespace earlier releases would derive from `spelling`,
-    /// the project's name as written.
+    /// Picks one of several matching projects. `spelling` is the project's name as the user wrote it. Prefers a project that is
+    /// in use and has the namespace that earlier releases would derive from that name.
     private func pickAmongMatchingProjects(_ matches: [KnownProject], createdAs spelling: String)
         throws(PlanRefusal)
         -> KnownProject?
@@ -199,8 +199,8 @@ package struct ProjectIdentityResolver {
             exitCode: 2)
     }
 
-    /// Throws if the project's symbolic link may previously have pointed to the directory of an existing project, such as
-    /// `crm-1.0` before `crm-1.1`. The existing project may also be unrelated, so the user has to decide.
+    /// Throws if the project's symbolic link may have been redirected away from an existing project's directory, for example from
+    /// `crm-1.0` to `crm-1.1`. The two directories may also be unrelated projects, so the user has to decide.
     private func rejectPossiblyRetargetedSymlink(among projects: [KnownProject]) throws(PlanRefusal) {
         guard let linkTarget else { return }
         func sanitizedLettersOnly(_ name: String) -> String {

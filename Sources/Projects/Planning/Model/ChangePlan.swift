@@ -35,16 +35,18 @@ package indirect enum PlannedOperation {
     /// Stores a backup key for the volumes, and prints the notice.
     case storeKey(String, volumes: [String], notice: String?)
     case storeDirectory(String, digest: String)
-    /// Sends archives, by their digests, to the hosts that may run their workloads, or to the managers.
+    /// Sends file archives to the hosts that may run the workloads that use them. The keys are the archives' digests. With
+    /// `isForManagers`, sends the archives only to one host that may deploy those workloads.
     case offerFiles([String: [WorkloadName]], isForManagers: Bool)
-    /// Writes the user's edits in a bind mount's directory to the volume that backs the mount.
+    /// Copies the user's edits in a bind-mounted directory to the volume that now holds that directory's data.
     case deliverEdits(BindMountWithDataElsewhere)
-    /// Submits deployment orders to the runner, which accepts all of them or none.
+    /// Submits a batch of deployment changes to this host's runner process, which accepts all of them or none.
     case place([PlannedDeploymentOrder], DeploymentOrderScope)
     /// Sets a host's scheduling status (`duty`) and labels.
     case placeHost(String, duty: String, labels: [String: String], DeploymentOrderScope)
     case restartInstance(Slot)
-    /// Unblocks the volumes of a workload's group, accepting their current content.
+    /// Treats the current content of a workload's volumes as valid, so that programs may start on them again. Includes the
+    /// volumes that are copied and moved together with them.
     case acceptVolumes(of: WorkloadName, DeploymentOrderScope, notice: String)
     case awaitState(WorkloadStartWait)
     /// Waits until no live host runs the workloads, and their ports are closed.
@@ -57,20 +59,20 @@ package indirect enum PlannedOperation {
     case discardData(ServiceDataDiscardRequest, host: String?)
     /// Waits until no host's status lists these volumes.
     case awaitDiscard([String])
-    /// Removes the file archives of these replaced specs, except the archives that another spec refers to.
+    /// Removes the file archives that these replaced workload configs used, except the archives that another config still refers to.
     case sweepArchives([WorkloadSpec])
-    /// Removes the secrets, archives and logins of removed workloads.
+    /// Removes the secrets, file archives and registry logins of workloads that have been removed.
     case removeFiles([WorkloadSpec])
     case report(WorkloadName, OutcomeText)
     case fail(WorkloadName, String, fix: String)
     /// Prints a message to standard error.
     case remark(String)
-    /// Runs the operations unless one of the listed workloads has failed (any workload, if the list is nil). In that case
-    /// `subject` is reported as failed.
+    /// Runs the nested operations unless one of the listed workloads has failed. A nil list stands for all workloads. If one has
+    /// failed, `subject` is reported as failed instead.
     case unlessFailed([WorkloadName]?, subject: WorkloadName?, [PlannedOperation])
 }
 
-/// An operation that needs the command's files or its terminal.
+/// An operation that needs the project files that the `mesh` command has read, or the user's terminal.
 package indirect enum ProjectOperation {
     /// Moves the files received over ssh from the staging directory to their permanent location.
     case installFiles
@@ -79,7 +81,7 @@ package indirect enum ProjectOperation {
     case copyFromDocker(DockerMigrationPlan)
     /// Writes the secrets and configs of the workloads.
     case writeFiles([WorkloadName])
-    /// Stores the applied files for `mesh config export`, and the registry logins for `update:`.
+    /// Stores the applied files for `mesh config export`. Also stores the registry logins that the `update:` setting needs.
     case keepSources
     case awaitSites([WorkloadName])
     case setAlerts
@@ -89,9 +91,9 @@ package indirect enum ProjectOperation {
 }
 
 package struct PlannedDeploymentOrder {
-    /// Selects the deployment order that a later `mesh rollback` returns to.
+    /// Selects the earlier deployment that a later `mesh rollback` returns to.
     package enum RollbackTargetChoice {
-        /// If the spec changes, the deployment order being replaced becomes the rollback target.
+        /// If the workload's config changes, a rollback returns to the deployment that is being replaced.
         case replaced
         /// The hosts restore the given deployment order automatically if the new version fails.
         case fallback(PlacementOrder.DeploymentAction)
@@ -103,10 +105,11 @@ package struct PlannedDeploymentOrder {
     package let name: WorkloadName
     package internal(set) var subject: PlacementOrder.DeploymentAction
     package internal(set) var former: RollbackTargetChoice = .replaced
-    /// The deployment order that the planner saw. The runner rejects the batch if a different order is current.
+    /// The workload's deployment at the time when the plan was made. If the deployment has changed since, the runner rejects all
+    /// changes that are submitted together with this one.
     package internal(set) var expected: PlacementOrder.DeploymentAction?
     package let cause: String
-    /// A stop timeout that overrides the workload's own. See `PlacementOrder`.
+    /// How long the program is given to stop, overriding the timeout in the workload's config. See `PlacementOrder`.
     package internal(set) var stopTimeout: MonotonicTime.Duration?
     package internal(set) var isUnstarted: Bool = false
     package internal(set) var restartsInPlace: Bool = false
@@ -121,12 +124,12 @@ package struct PlannedDeploymentOrder {
 /// Describes a wait until a workload runs as its deployment order specifies, and how the result is reported.
 package struct WorkloadStartWait {
     package enum WaitCause {
-        /// The wait follows an apply of the workload. `isSame` is true if the deployment order is unchanged and the program
+        /// The command waits because the workload was applied. `isSame` is true if the deployment is unchanged and the program
         /// should already be running.
         case applied(SpecChange, isSame: Bool)
         case restarted
         case rolledBack
-        /// The workload belongs to another project and only gained network links, so nothing is reported.
+        /// The workload belongs to another project, and only gained network access to or from this project. The result isn't reported.
         case linked
     }
 
@@ -147,21 +150,21 @@ package struct WorkloadStartWait {
     package internal(set) var isChange: Bool = false
     package internal(set) var awaitsHealth: Bool = false
     package internal(set) var exitRule: ProgramExitHandling = .failsUnlessClean
-    /// Whether the deployment order names a version to fall back to. Once the new version works, a second deployment order
-    /// removes that fallback.
+    /// Whether the deployment names a version that the hosts restore if the new version fails. Once the new version works, the
+    /// command deploys again to remove that fallback.
     package internal(set) var endsFallback: Bool = false
-    /// Whether to accept a volume directory that was replaced, and unblock the volume, if no host has a copy to compare the
-    /// directory with.
+    /// Whether the workload may start on a volume directory that was replaced, even if no host has a copy of the volume to
+    /// compare it with. The directory's current content then counts as valid.
     package internal(set) var acceptsOnlyInstance: Bool = false
     /// Whether the workload starts for the first time since it was created.
     package internal(set) var isFirstStart: Bool = false
-    /// For a new workload, the bind mount directories that never existed or that the user has removed.
+    /// The bind-mounted directories of a new workload that are missing, because they never existed or the user has removed them.
     package internal(set) var newDirectories: [String] = []
     /// Whether a bind mount's data is about to receive the user's edits, or differs from the user's directory. Reporting "nothing
     /// changed" would then be misleading.
     package internal(set) var hasOtherFiles: Bool = false
-    /// The workloads that may be given another home host if their current home host rejects them. Empty if the awaited workload's
-    /// home host is fixed.
+    /// The workloads whose data may be placed on another host if the chosen host rejects them. Empty if the workload that is
+    /// being waited for can't change hosts.
     package internal(set) var movable: Set<WorkloadName> = []
 
     init(_ name: WorkloadName, _ scope: DeploymentOrderScope, _ reason: WaitCause) {
@@ -170,18 +173,18 @@ package struct WorkloadStartWait {
         self.reason = reason
     }
 
-    /// Configures the wait from the command's options.
+    /// Configures how to wait for the workload's start, from the command's options.
     ///
-    /// - Parameter others: the specs of possible dependents. If one of them waits for this workload to complete, a clean exit of
-    ///   this workload isn't a failure.
+    /// - Parameter others: the workloads that may depend on this one. If one of them waits for this workload to complete, a clean
+    ///   exit of this workload isn't a failure.
     mutating func configureWait(
         from options: LifecycleOptions, for spec: WorkloadSpec, possibleDependents others: [WorkloadSpec]
     ) {
         awaitsHealth = awaitsHealth || options.awaitsHealth
         guard options.followsCompose else { return }
         guard options.awaitsHealth else {
-            // If the deployment has a fallback version, still wait for the new version to work. Without that wait, the previous
-            // version would be restored.
+            // If the deployment rolls back automatically, still wait for the new version to work. Without that wait, the rollback
+            // would stay armed, and the previous version would be restored.
             if !endsFallback { (exitRule, awaitsHealth, isChange) = (.ignored, false, false) }
             return
         }
@@ -191,7 +194,7 @@ package struct WorkloadStartWait {
         if !isAwaited, !spec.schedule.isSet { exitRule = .fails }
     }
 
-    /// The line that `mesh apply --diff` prints, or nil if the wait isn't for an applied workload.
+    /// The line that `mesh apply --diff` prints for the workload. Nil if the wait has another cause than an apply, such as a restart.
     package var preview: String? {
         guard case .applied(let change, let isSame) = reason else { return nil }
         if scope == .domain, change.needsStart, change != .new {

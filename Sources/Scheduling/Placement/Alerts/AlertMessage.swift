@@ -46,7 +46,7 @@ package enum AlertDeliveryFailure: Int32, Error, Sendable {
     case refused, login, tls, noCurl
     case unanswered
 
-    /// The base of the exit codes that request a delay. This value plus N means that the receiver asked to wait up to 2^N seconds.
+    /// The exit code is this value plus N if the alert's receiver has asked for a delay of up to 2^N seconds before the next attempt.
     private static let waitingCode: Int32 = 100
     private static let doublingsMaximum: Int32 = 12
 

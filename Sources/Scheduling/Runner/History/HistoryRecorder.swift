@@ -1,4 +1,4 @@
-// Records starts, exits, moves, orders and state changes in this host's history.
+// Writes this host's event history: instances that start, exit or move, deployments, and changes of state.
 
 import Glibc
 import Identity
@@ -40,7 +40,7 @@ final class HistoryRecorder {
         files.add(HistoryEntry(.host, "", text, at: WallTime.current()))
     }
 
-    /// Sets the client socket whose peer is recorded as the author of the following changes.
+    /// Sets the socket of the current client. The history attributes the following changes to that client.
     func attributeChangesToClient(socket: Int32) { client = socket }
 
     func add(_ entry: HistoryEntry) { files.add(entry) }
@@ -130,7 +130,7 @@ final class HistoryRecorder {
         reasons[process] = reason
     }
 
-    /// Records a move to this host, if another host has an assignment for the instance.
+    /// Records in the history that the instance has moved here, if another host still lists the instance as its own.
     func recordIfMovedFromAnotherHost(
         _ slot: Slot, placement placing: PlacementContext, at now: MonotonicTime
     ) {
@@ -161,7 +161,8 @@ final class HistoryRecorder {
             details: ["from": former.host, "to": placing.host])
     }
 
-    /// Passes a deployment order from `mesh` to `placing`, and records the change or its rejection in the history.
+    /// Passes a deployment that the `mesh` command has submitted to the scheduler (`placing`). Records the change or its
+    /// rejection in the history.
     func acceptAndRecordDeployment(
         _ bytes: [UInt8], in placing: PlacementContext, localContext own: PlacementContext
     )
@@ -171,7 +172,7 @@ final class HistoryRecorder {
         let given = PlacementOrder(accepted: bytes)
         var key = given?.key ?? ""
         if placing.scope == .host, case .host? = given?.subject { key = PlacementOrder.storeKey(ofHost: "") }
-        // A domain-wide deployment order may replace one that is local to this host.
+        // A deployment to all joined hosts may replace a deployment to this host alone, so look for the previous version there too.
         let former = (placing.orders[key] ?? (placing.scope == .domain ? own.orders[key] : nil))?.order
         let author = DeploymentRequester(at: client)
         do {
@@ -234,8 +235,8 @@ final class HistoryRecorder {
             else { continue }
             for program in programs {
                 let ends = program.restarts + (program.startsAgain ? 1 : 0)
-                // If an earlier runner process started this launcher, assume that the program's exits so far are already in the
-                // history.
+                // If this launcher isn't our child, an earlier runner process started it. Assume that the earlier runner has
+                // already written the program's exits so far to the history.
                 let known = programEnds[process]?[program.name] ?? (isChildProcess(process) ? 0 : ends)
                 all[process, default: [:]][program.name] = max(known, ends)
                 guard ends > known, let status = program.lastEnd else { continue }
@@ -297,8 +298,8 @@ final class HistoryRecorder {
         setbacks = all
     }
 
-    /// Records why this host refuses workloads. A refusal for an unmet requirement is recorded only if no other host accepts the
-    /// workload.
+    /// Records in the history why this host won't run certain workloads. An unmet requirement is recorded only if no other host
+    /// accepts the workload either.
     func recordWorkloadRefusals(local own: PlacementContext, domain placing: PlacementContext?) {
         var all: [WorkloadName: HostStatus.WorkloadRefusal] = [:]
         for placing in [own, placing].compactMap({ $0 }) {
@@ -323,8 +324,8 @@ final class HistoryRecorder {
         refusals = all
     }
 
-    /// Records lost and recovered hosts. To avoid duplicates, a loss is recorded only by the first host by name among the live
-    /// hosts that keep a history.
+    /// Records hosts that have become unreachable, or reachable again. To avoid duplicates, a single host records each outage:
+    /// among the live hosts that keep a history, the host whose name sorts first.
     func recordLostAndRecoveredHosts(
         _ lost: Set<String>, _ view: AlertIncidentLog.DomainHealthSnapshot, _ placing: PlacementContext
     ) {

@@ -61,7 +61,7 @@ final class ImagePrefetcher {
                 placing.markIneligible(
                     name, because: "cannot pull the image; see \(launch.files.paths.runnerLog) there")
             }
-            // If the instance is moving, its new host pulls the image.
+            // Don't pull the image if the instance is moving to another host, because the new host pulls it.
             let isLeaving = placing.placer.hostStatus.assignments[Slot(name)]?.standing == .leaving
             guard fetch.process == nil, fetch.due <= now,
                 let spec = placing.currentDeploymentOrder(of: name)?.spec

@@ -15,7 +15,7 @@ final class VolumeCheckScheduler {
         var running: (process: pid_t, occasion: VolumeCheckRequest.Trigger, request: VolumeCheckRequest)?
         /// The volume checks that must finish before the workload's next start.
         var queued: [(occasion: VolumeCheckRequest.Trigger, request: VolumeCheckRequest)] = []
-        /// The last request that passed, and when that result expires.
+        /// The last volume check that succeeded, and the time until which its result stays valid.
         var passed: (request: VolumeCheckRequest, until: MonotonicTime)?
         /// When a failed pre-start volume check is retried; nil if no start is waiting.
         var retryAt: MonotonicTime?
@@ -37,13 +37,13 @@ final class VolumeCheckScheduler {
 
     /// Starts the volume checks that are due.
     ///
-    /// - Returns: the slots that may not start until their volumes have passed a check.
+    /// - Returns: the instances that may not start until their volumes have passed a check.
     func startChecksAndListBlockedSlots(_ supervisor: InstanceSupervisor, at now: MonotonicTime) -> [Slot] {
         var held: [Slot] = []
         var waiting: Set<WorkloadName> = []
         for entry in supervisor.kept.values where !entry.spec.volumes.isEmpty {
-            // Skip instances whose start isn't due yet. Blocking such a start now would remove the supervisor's timer, so its
-            // volumes would never be checked.
+            // Skip an instance that isn't due to start yet. Blocking the instance now would remove its start timer in the
+            // supervisor, and its volumes would then never be checked.
             guard case .idle(let due?) = entry.phase, due <= now, !supervisor.held.contains(entry.slot),
                 let request = volumeCheckRequest(for: entry)
             else {
@@ -63,8 +63,9 @@ final class VolumeCheckScheduler {
         return held
     }
 
-    /// Queues a volume check. After use, the check records the volumes' state. After a workload's removal, the check sets the
-    /// volumes aside (keeps them under another name).
+    /// Queues a volume check. If `occasion` is `.use`, a program has used the volumes, and the check records their state. If it
+    /// is `.removal`, the workload was removed, and the check renames the volumes that its image declares, so that their data is
+    /// kept.
     func enqueueVolumeCheck(
         of entry: InstanceSupervisor.SupervisedInstance?, _ occasion: VolumeCheckRequest.Trigger
     ) {
@@ -80,13 +81,14 @@ final class VolumeCheckScheduler {
         startNextVolumeCheck(for: name)
     }
 
-    /// Remembers one instance of a removed workload, so that `setAsideImageVolumesIfRemoved` can later set aside the workload's image volumes.
+    /// Remembers one instance of a removed workload. `setAsideImageVolumesIfRemoved` later uses the instance to find the volumes
+    /// that the workload's image declares.
     func rememberRemovedWorkload(_ name: WorkloadName, instance: InstanceSupervisor.SupervisedInstance?) {
         removed[name] = instance
     }
 
-    /// Sets aside (keeps under another name) the image volumes of a removed workload, once the workload's last local instance has
-    /// been removed.
+    /// Renames the volumes that a removed workload's image declares, so that their data is kept. Call this once the workload's
+    /// last instance on this host has been removed.
     func setAsideImageVolumesIfRemoved(
         of name: WorkloadName, _ own: PlacementContext, _ placing: PlacementContext?
     ) {
@@ -113,7 +115,7 @@ final class VolumeCheckScheduler {
 
     var isExamining: Bool { admissions.values.contains { $0.running != nil } }
 
-    /// The workloads whose volumes' state is being recorded after a program's exit, by a volume check that is running or queued.
+    /// The workloads with a running or queued check that records the state of their volumes after a program has exited.
     var workloadsBeingRecorded: Set<WorkloadName> {
         Set(
             admissions.filter { $1.running?.occasion == .use || $1.queued.contains { $0.occasion == .use } }
@@ -154,6 +156,7 @@ final class VolumeCheckScheduler {
 }
 
 extension Limits {
-    /// How often a blocked volume is checked again, so that a late mount unblocks it. A passed check stays valid for the same time.
+    /// How often a volume that failed its check is checked again, in case its file system is mounted late. A successful check
+    /// stays valid for the same duration.
     static let examinationInterval = MonotonicTime.Duration.seconds(2)
 }

@@ -9,14 +9,14 @@ import Workloads
 extension InstanceSupervisor {
     struct InstanceStateReport {
         var all: [Slot: HostPlacer.LocalInstance] = [:]
-        /// When the state of an instance next changes through the passage of time alone.
+        /// The next time at which an instance's state changes merely because time has passed.
         var next: MonotonicTime?
     }
 
-    /// Returns the state of the instances whose deployment orders are in `scope` (this host or the domain).
+    /// Returns the state of the local instances that were deployed to `scope`: either this host alone, or all joined hosts.
     ///
     /// - Parameters:
-    ///   - reloading: the instance slots whose sidecars haven't confirmed a new config yet.
+    ///   - reloading: the instances whose sidecars haven't confirmed a new config yet.
     ///   - recording: the workloads whose volumes are still being checked.
     func makeInstanceStateReport(
         in scope: DeploymentOrderScope, awaitingReload reloading: Set<Slot> = [],
@@ -24,8 +24,8 @@ extension InstanceSupervisor {
         at now: MonotonicTime
     ) -> InstanceStateReport {
         var launches = InstanceStateReport()
-        // Don't report an instance as `settled` while its sidecar hasn't confirmed a config reload, or while an instance of the
-        // workload's previous version is still present.
+        // Don't report that an instance runs the current version (`settled`) while its sidecar hasn't confirmed a config reload,
+        // or while an instance of the previous version is still present.
         let unsettled = reloading.union(kept.values.filter(\.isPredecessor).map { Slot($0.slot.workload) })
         for entry in kept.values where entry.placement.scope == scope && !entry.isExtraInstance {
             var launch = HostPlacer.LocalInstance(

@@ -1,4 +1,5 @@
-// Loads the trust bundle and the revocations against which orders are verified. This host's node has verified and stored both.
+// Loads the trusted root certificates and the revocations, against which signed deployments are verified. This host's node
+// process has already verified both and written them to disk.
 
 import CLinuxShims
 import Glibc
@@ -41,8 +42,8 @@ struct CachedTrustFiles {
 }
 
 extension MeshPaths {
-    /// These paths with the domain directory resolved again, because a system-wide node may be installed or removed while a
-    /// runner is running.
+    /// A copy of these paths in which the directory of the trust files (`domain`) is looked up again. The directory can change
+    /// while the runner is running, because a system-wide node may be installed or removed.
     var withCurrentDomain: MeshPaths {
         var paths = self
         if DirectoryOwnership.isNonRootOwnedDirectory(MeshPaths.systemNodeDirectory, sameAs: nodeDirectory) {

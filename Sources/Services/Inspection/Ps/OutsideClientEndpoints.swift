@@ -1,4 +1,4 @@
-// The ports and sites by which clients from outside reach a workload.
+// The published ports and HTTPS host names at which clients outside the mesh reach a workload.
 
 import Identity
 import Primitives

@@ -53,7 +53,7 @@ package final class SiteCredentialStore {
         String(records.values.reduce(UInt64(0)) { $1.kind == .attempt ? $0 : $0 &+ $1.rank }, radix: 16)
     }
 
-    /// A value that changes whenever this host creates a record. A change means that there is a record to send to the other hosts.
+    /// A value that changes whenever this host creates an entry, such as an HTTPS certificate, that must be sent to the other hosts.
     var localChangeStamp: [Int] { SiteCredentialStore.fileChangeStamp(at: directory + "/changed") }
 
     func reload() {
@@ -102,7 +102,8 @@ package final class SiteCredentialStore {
             record.host = ImageServerWorkload.localHostName(paths) ?? ""
             record.time = Int(now / 1_000)
             let rivals = [record.kind, .certificate, .attempt].compactMap { self[$0, record.name]?.rank }
-            // Randomize the last digits, so that two hosts are unlikely to generate the same rank.
+            // The entry with the higher `rank` wins a conflict. Randomize the last digits, so that two hosts are unlikely to pick
+            // the same rank.
             let rank = max(UInt64(clamping: now) * 1_000, rivals.max() ?? 0) + .random(in: 2..<1_000)
             if record.rank == 0 { record.rank = rank }
             return record

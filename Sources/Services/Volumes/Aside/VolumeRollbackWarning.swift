@@ -10,8 +10,8 @@ import Workloads
 package struct VolumeRollbackWarning {
     package let text: String
 
-    /// Returns nil unless `title` names a set-aside version of a service's volume, such as `shop/data@a-20261224-120300`. The
-    /// `@edits` directory doesn't count as a version.
+    /// Returns nil unless `title` names an old version of a service's volume that was kept under another name, such as
+    /// `shop/data@a-20261224-120300`. The `@edits` directory, which holds files that the user's edits replaced, doesn't count.
     package init?(_ title: String, _ paths: MeshPaths) throws {
         let volume: String = String(title.prefix { $0 != "@" })
         guard title != volume, !title.hasSuffix(ManagedVolume.editedFilesSuffix),
@@ -29,8 +29,8 @@ package struct VolumeRollbackWarning {
         if !others.isEmpty {
             text += "; \(others.joined(separator: ", ")) stays as it is, so records and files may not match"
         }
-        // Suggest the versions that were set aside on a former home host. That host has all the project's volumes from the same
-        // moment, when the host was lost.
+        // Suggest the old versions on a host that used to store the volumes. Those versions match each other, because they all
+        // date from the moment when that host became unreachable.
         for status in statuses where !others.isEmpty && status.host != group.home {
             let versions: [String] = group.dataVolumes.compactMap { name in
                 status.volumes.filter { $0.hasPrefix("\(name)@\(status.host)-") }.max()

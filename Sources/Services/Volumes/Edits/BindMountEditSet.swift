@@ -1,5 +1,5 @@
-// The user's edits to the files in a bind mount's directory, in the form in which they are sent to the volume's home host. Also
-// defines when an edit conflicts with a change that the service made.
+// The user's edits to the files in a bind-mounted directory, as they are sent to the host that now stores the data. Also defines
+// when an edit conflicts with a change that the service made.
 
 import Primitives
 
@@ -10,7 +10,7 @@ struct BindMountEditSet: Equatable {
         let before: FileFingerprint?
         /// The file's state after the edit, or nil if the file was removed.
         let after: FileFingerprint?
-        /// Whether `before` is known: the state that the file had when the data moved away from the user's directory.
+        /// Whether `before` is known. `before` is the file's state at the time when mesh moved the data out of the user's directory.
         var isKnown: Bool = true
         var content: [UInt8] = []
     }
@@ -21,13 +21,14 @@ struct BindMountEditSet: Equatable {
 
     /// The edits in order of application: removals first, and each directory before its new files.
     var edits: [Edit] = []
-    /// A lower bound for the time when a program last used the directory. See `BindMountListing.usedAt`.
+    /// A program last used the directory at this time or later, in nanoseconds since 1970. See `BindMountListing.usedAt`.
     var usedAt: Int = 0
-    /// Whether this is a dry run, in which the home host only checks for conflicts.
+    /// Whether this is a dry run, in which the host that stores the volume only checks for conflicts.
     var isTrial: Bool = true
-    /// Whether the sender reads all fields of an `FileEditsResponse`. Earlier releases read only the conflicts.
+    /// Whether the host that sends the edits understands all fields of a `FileEditsResponse`. Earlier releases read only the conflicts.
     var readsReview: Bool = true
-    /// The volume's open and mounted files. The home host fills this in before it passes the edits to its worker process.
+    /// The volume's open and mounted files. The host that stores the volume fills this in before it passes the edits to its
+    /// worker process.
     var filesInUse = FilesInUse()
     private(set) var isCleared: Bool = false
 
@@ -52,8 +53,8 @@ struct BindMountEditSet: Equatable {
         }
     }
 
-    /// Creates a dry run that compares `paths` with the home host's files. A path is reported as blocked if the home host's
-    /// version differs from the one in `current`.
+    /// Creates a dry run that compares `paths` with the files on the host that stores the volume. The response reports a path as
+    /// blocked if that host's file differs from the fingerprint in `current`.
     init(comparing paths: [String], in current: [String: FileFingerprint]) {
         edits = paths.sorted().map { Edit(path: $0, before: current[$0], after: current[$0]) }
     }
@@ -99,7 +100,8 @@ struct BindMountEditSet: Equatable {
     }
 }
 
-/// The home host's response to `BindMountEditSet`. If any edit is blocked, nothing was written.
+/// The response to a `BindMountEditSet` from the host that stores the volume. If any edit can't be applied, for example because
+/// of a conflict, no file was written.
 struct FileEditsResponse: Equatable {
     /// The files that both the user and the service have changed.
     var conflicts: [String] = []
@@ -107,9 +109,9 @@ struct FileEditsResponse: Equatable {
     var openFiles: [String] = []
     /// The files that already have the edited content.
     var unchanged: [String] = []
-    /// The modification times, on the home host, of the files in `conflicts` and `openFiles`.
+    /// The modification times of the files in `conflicts` and `openFiles`, on the host that stores the volume.
     var times: [String: Int] = [:]
-    /// False if the response came from an earlier release, which reports only the conflicts.
+    /// Whether all fields are filled in. False if the responding host runs an earlier release, which reports only the conflicts.
     private(set) var isComplete: Bool = true
 
     var isBlocked: Bool { !(conflicts.isEmpty && databases.isEmpty && openFiles.isEmpty) }

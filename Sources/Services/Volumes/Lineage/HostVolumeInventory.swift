@@ -1,4 +1,5 @@
-// Queries a host directly for its current volumes and copies, because the host's gossiped status may be older and isn't signed.
+// Asks a host directly which volumes it stores, and which copies of other hosts' volumes. The status that the host gossips has
+// the same information, but may be older and isn't signed.
 
 import AgentLogic
 import Glibc
@@ -15,7 +16,7 @@ package enum HostVolumeInventory {
     /// How long an inventory is cached, so that all services that start after a boot share one round of queries.
     private static let freshSeconds = 15
 
-    /// Returns this host's inventory: a `HostStatus` in which only the volumes and their records are filled in.
+    /// Returns a `HostStatus` that describes only this host's volumes and copies, with their metadata and version histories.
     static func localInventory(_ paths: MeshPaths) -> HostStatus {
         var status = HostStatus(host: ImageServerWorkload.localHostName(paths) ?? "", begun: 0)
         status.details.copiesVolumes = true
@@ -108,7 +109,8 @@ package enum HostVolumeInventory {
             children.removeAll { ChildProcess.reapIfEnded($0) != nil }
         }
         for child in children { ChildProcess.killAndReap(child) }
-        // Touch the cache files, so that a host's failure to respond stays cached for the full period, counted from now.
+        // Touch the cache files, so that they expire a full cache period from now. A host that didn't respond isn't asked again
+        // until then.
         for host in stale { utimes("\(directory)/\(host)", nil) }
         var answers: [String: HostStatus] = [:]
         for host in hosts {
@@ -119,11 +121,12 @@ package enum HostVolumeInventory {
         return answers
     }
 
-    /// Records that a service is the first to start on an adopted or restored volume. The volume's other services then don't wait
-    /// for other hosts' inventories either. If the volume's home host is lost, its inventory would never arrive.
+    /// Records that a service has just started on a volume that was created from a copy or restored. The volume's other services
+    /// then also skip waiting for other hosts' lists of volumes. If the host that stored the volume is dead, its list would never
+    /// arrive.
     static func markRestoredVolumeAsStarted(_ volume: String, _ paths: MeshPaths) {
         mkdir(paths.runtime + "/inventories", 0o700)
-        // Ignore errors, because without this file the other services only start later.
+        // Ignore errors. If the file is missing, the volume's other services merely start later.
         try? FileBytes.replace(restoredStartFlagPath(of: volume, paths), with: [], isDurable: false)
     }
 
@@ -131,8 +134,8 @@ package enum HostVolumeInventory {
         isCacheFileFresh(restoredStartFlagPath(of: volume, paths))
     }
 
-    /// Returns the path of the file that records a recent start on an adopted or restored volume. The file's name contains `@`,
-    /// so that it can't collide with a host's name.
+    /// Returns the path of the file that records that a service has just started on a volume that was created from a copy or
+    /// restored. The file's name contains `@`, so that it can't collide with the files beside it, which are named after hosts.
     private static func restoredStartFlagPath(of volume: String, _ paths: MeshPaths) -> String {
         paths.runtime + "/inventories/" + volume.split(separator: "/").joined(separator: "@")
     }

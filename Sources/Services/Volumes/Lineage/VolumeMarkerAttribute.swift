@@ -1,5 +1,5 @@
-// Reads and writes the marker, an extended attribute that identifies a volume's directory. A directory owned by an image's user
-// is accessed through a process in the user namespace.
+// Reads and writes the marker, an extended attribute that identifies a volume's directory. If a user inside a container image
+// owns the directory, a helper process in the user namespace accesses the directory.
 
 import AgentLogic
 import CLinuxShims
@@ -10,8 +10,8 @@ import Primitives
 import SystemIO
 
 package enum VolumeMarkerAttribute {
-    /// The name of a hidden subcommand. With `PATH`, it prints whether the directory is empty, and its marker. With `PATH
-    /// MARKER`, it writes the marker.
+    /// The name of a hidden subcommand. `volume-marker PATH` prints whether the directory is empty, and the extended attribute
+    /// that identifies the volume. `volume-marker PATH MARKER` writes that attribute.
     package static let subcommand = "volume-marker"
 
     package static func runReadOrWriteMarkerSubcommand(arguments words: [String]) -> Never {

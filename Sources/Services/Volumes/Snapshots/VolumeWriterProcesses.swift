@@ -38,7 +38,8 @@ package struct VolumeWriterProcesses: Equatable {
                 + redirected.filter { withReaders || !$0.isReadOnly }.map {
                     "\(configuration.workload.namespace)/\($0.volume)"
                 }
-            // Also match by host path, because other projects and unmanaged instances may write to a bind mount's directory.
+            // Also find instances that mount the directory by its host path. Other projects, and instances that were started
+            // directly with `mesh-launch`, may write to a bind-mounted directory too.
             let isAtOrigin: Bool =
                 !origins.isEmpty
                 && configuration.images.flatMap(\.volumes).contains { volume in

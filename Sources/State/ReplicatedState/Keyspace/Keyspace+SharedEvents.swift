@@ -32,7 +32,8 @@ extension Keyspace {
         recordMutation(.addMember(Keyspace.eventsKey, ByteString(out.bytes)))
     }
 
-    /// Applies a mutation that carries the leader's event classes or one of its events. Other mutations are ignored.
+    /// Applies a mutation in which the Raft leader sends a keyspace notification, or lists the classes of notifications that it
+    /// sends. Other mutations are ignored.
     mutating func applyReplicatedKeyspaceEvent(_ mutation: Mutation) {
         guard !settings.events.isEmpty else { return }
         switch mutation {

@@ -33,11 +33,12 @@ struct BackgroundJobState {
     /// Two log record numbers, used under `fsync: always`. `before` is the last record written before a background job. `last` is
     /// the job's own last record, once known.
     var records: (before: UInt64, last: UInt64?)?
-    /// The number of the last mutation batch for which replies may be sent to clients.
+    /// Clients may be sent the replies for all batches of changes up to this batch number.
     var answered: UInt64 = .max
     /// Whether the current job is a follow-up job, which commits the changes that clients made while the previous job ran.
     var isCatchingUp = false
-    /// Whether the backlog of disk writes is due to a background job's deltas. If so, only writing clients wait for the backlog.
+    /// Whether disk writes are backed up because of a background job's changes. If so, only clients that write have to wait for
+    /// the disk.
     var isDraining = false
     var closesNext = false
 }
@@ -53,8 +54,8 @@ final class StoreUpdateJob: BackgroundJob, @unchecked Sendable {
     private let partSize: Int
     var store: ReplicatedStore
     var gossip: StateGossip
-    /// The job's results: the gossip effects other than `apply`, a checksum for each delta in those effects, and the mutations
-    /// for the keyspace.
+    /// The job's results. `effects` holds the gossip layer's actions other than `apply`. `checksums` has a checksum for each
+    /// delta (set of replicated changes) in `effects`. `mutations` are the changes to apply to the keyspace.
     var effects: [StateGossip.Effect] = []
     var checksums: [UInt32] = []
     var mutations: [Mutation] = []
@@ -128,7 +129,7 @@ final class DeltaDecodingJob: BackgroundJob, @unchecked Sendable {
 extension StateReplica {
     package mutating func takeBackgroundJobs() -> [BackgroundJob] { server.keyspace.large.takePendingJobs() }
 
-    /// Whether background work is in progress, so that the keyspace and the store may differ.
+    /// Whether background work is in progress. Meanwhile, the keyspace that clients see may differ from the replicated store.
     package var hasBackgroundWork: Bool {
         background.job != nil || background.join != nil || background.records != nil
     }
@@ -169,7 +170,7 @@ extension StateReplica {
         server.finishCommandJob(now: now)
     }
 
-    /// Whether another replica's delta is being merged or applied, so that its keys are locked.
+    /// Whether changes from another replica are being merged or applied. The keys that they affect are locked meanwhile.
     private var isJoining: Bool {
         switch background.join {
         case .joining?, .applying?: true
@@ -188,7 +189,7 @@ extension StateReplica {
     }
 
     /// Updates which clients must wait and which may be answered. This method must not run requests, because it is also called
-    /// after the turn's changes have been committed.
+    /// after the changes of the current event loop iteration have been committed.
     mutating func updateClientBackpressure() {
         if !isDiskBacklogged { background.isDraining = false }
         if mustWritersWait { server.keyspace.large.holdsWriters = true }
@@ -199,7 +200,7 @@ extension StateReplica {
 
     }
 
-    /// Whether background work can make progress, so that the next turn should run immediately.
+    /// Whether background work can make progress now. If so, the next event loop iteration should run immediately.
     var hasReadyBackgroundWork: Bool {
         guard background.job == nil, background.records == nil else { return false }
         if server.keyspace.large.holdsWriters, !mustWritersWait { return true }
@@ -220,8 +221,8 @@ extension StateReplica {
     /// Commits the recorded mutations, in a background job if they are large. Returns true if a job now holds the store.
     mutating func commitOrStartCommitJob(at now: Now) -> Bool {
         guard background.job == nil else { return true }
-        // Under `fsync: always`, start a job only if no merge is using the store lock, and no earlier job is still using
-        // `background.records`.
+        // Under `fsync: always`, a job needs the key lock and `background.records` for itself. So start no job while a merge of
+        // another replica's changes is in progress, or while an earlier job still uses `background.records`.
         guard isCommitLarge, background.records == nil, background.join == nil || settings.fsync != .always
         else {
             commitPendingMutations(at: now)
@@ -305,10 +306,11 @@ extension StateReplica {
     private mutating func continueMergingDeltas(at now: Now) {
         switch background.join {
         case .decoding(let job)? where job.isDone && server.background.command == nil:
-            // Wait until all local mutations are committed. A correction from the store may have woken clients, and those clients
-            // may have made more mutations.
+            // Wait until all local changes are committed. The replicated store may have corrected the keyspace and so woken
+            // blocked clients, which may have made more changes.
             guard server.keyspace.mutations.isEmpty else { return }
-            // Lock all keys if out-of-order deltas are waiting, because they may be merged next and may touch any key.
+            // Lock all keys if changes that arrived out of order are waiting, because those changes may be merged next and may
+            // touch any key.
             server.keyspace.large.storeLock = store.early.count > 0 ? KeyLock(keys: nil) : job.lock
             job.lock = KeyLock()
             background.join = .joining

@@ -1,7 +1,8 @@
-// Departures of replicas. Each is recorded in the log, so that it survives a restart.
+// Handles replicas that leave. Each departure is written to the log, so that it survives a restart.
 //
-// A replica may be removed permanently with CRDT.FORGET, either here or on another replica, whose digests then report it. Or it
-// may announce its own clean shutdown, and return later (ReplicatedStore+Absence.swift).
+// A replica may be removed permanently with CRDT.FORGET. If that command ran on another replica, this replica learns of the
+// removal from that replica's gossip digests. A replica may also announce its own clean shutdown, and return later
+// (ReplicatedStore+Absence.swift).
 
 import Primitives
 
@@ -39,8 +40,8 @@ extension StateReplica {
         isLeaving = true
     }
 
-    /// Finishes the shutdown once the last client has disconnected. Tells the peers which change was this replica's last in its
-    /// current epoch, and stops accepting writes.
+    /// Finishes the shutdown once the last client has disconnected. Tells the peers the number of the last change made under this
+    /// replica's current ID, and stops accepting writes.
     mutating func finishShutdownIfIdle(at now: Now) {
         guard isLeaving, isServing, server.clients.isEmpty else { return }
         commitPendingMutations(at: now)
@@ -86,8 +87,8 @@ extension StateReplica {
         }
     }
 
-    /// Tells the store which replicas are connected. When the store stops waiting for a replica that has shut down cleanly,
-    /// writes a log record of that shutdown.
+    /// Tells the replicated store which replicas are connected. If the store stops waiting for a replica that has shut down
+    /// cleanly, this method writes that shutdown to the log.
     mutating func updateAbsentReplicas(at now: Now) {
         store.recomputeAbsentReplicas(reachable: gossip.peers.compactMap(\.replica), at: now.monotonic)
         for name in store.stopWaitingForShutDownReplicas(at: now.monotonic) {
@@ -106,7 +107,8 @@ extension StateReplica {
     }
 
     /// Relays other replicas' shutdown announcements to the peers that missed them. Sends only in gossip rounds 1, 2, 4, 8 and so
-    /// on. A peer of an earlier release doesn't understand the announcements, and would otherwise be sent them in every round.
+    /// on, because a peer on an earlier release doesn't understand the announcements, and would otherwise get them in every
+    /// round.
     mutating func relayMissedShutdownNotices() {
         let ended = store.shutDownReplicas
         let basis = ended.map(\.name) + gossip.peers.compactMap(\.replica)

@@ -1,4 +1,4 @@
-// The interface through which the I/O shell drives a replica, with either eventual or strong consistency.
+// The interface through which the I/O layer drives a replica of the Redis-compatible store, under eventual or strong consistency.
 
 import Primitives
 
@@ -17,15 +17,15 @@ package protocol StateStoreReplica: SendableMetatype {
     mutating func close(at now: Now, effects: inout [StateReplica.Effect])
     mutating func handle(_ outcome: DiskJobOutcome, at now: Now, effects: inout [StateReplica.Effect])
     mutating func runEndOfLoopIterationWork(at now: Now, effects: inout [StateReplica.Effect])
-    /// Removes and returns the jobs to run on other threads after a turn; see BackgroundWorkState.swift.
+    /// Removes and returns the jobs to run on other threads after an event loop iteration; see BackgroundWorkState.swift.
     mutating func takeBackgroundJobs() -> [BackgroundJob]
     mutating func nextDeadline(at now: Now) -> MonotonicTime?
 
     // MARK: Clients
 
     mutating func setScriptEngine(_ engine: any ScriptEngine)
-    /// Sets a callback that is given the current keepalive, or nil if none is needed. The keepalive is to be sent while a slow
-    /// call into this replica is running.
+    /// Sets a callback that receives the current keepalive message, or nil if none is needed. The replica's owner sends that
+    /// message to the other replicas while a slow call into this replica is running.
     mutating func setKeepaliveHandler(_ give: @escaping (RaftKeepalive?) -> Void)
     mutating func acceptClient(remoteAddress address: String, localAddress local: String, at now: Now)
         -> ClientID?
@@ -78,7 +78,8 @@ extension StrongReplica: StateStoreReplica {
     package mutating func setKeepaliveHandler(_ give: @escaping (RaftKeepalive?) -> Void) {
         pulseGiven = give
     }
-    /// A leader gets a shorter threshold, because it can make progress without its own disk once the followers have its entries.
+    /// Disk syncs that are faster than this run on the replica's own thread. The Raft leader has a shorter threshold, because it
+    /// can make progress without its own disk once the followers have its entries.
     package var inlineSyncThreshold: MonotonicTime.Duration {
         mutating get {
             guard isServing else { return .milliseconds(0) }

@@ -1,14 +1,14 @@
-// The encoding of a replica's request to the Raft leader, of its answer, and of the resulting changes.
+// The encodings of a replica's request to the Raft leader, of the leader's answer, and of the resulting changes to the data.
 
 import Primitives
 
-/// A request to the Raft leader with the calls of a replica's clients, in order. A request without calls makes the leader remove
-/// expired keys.
+/// A request that forwards the Redis commands of a replica's clients to the Raft leader, in order. A request without commands
+/// makes the leader remove expired keys.
 struct ForwardedCallsRequest: Hashable, Sendable {
     private static let version: UInt8 = 1
 
-    /// The index of the last Raft log entry that the sending replica had applied. The replica hasn't checked whether later
-    /// entries change the keys that its clients WATCH.
+    /// The index of the last Raft log entry that the sending replica had applied. The replica has checked its clients' WATCHed
+    /// keys for changes only up to this entry.
     var seen: UInt64
     var calls: [ForwardedCalls]
 
@@ -60,7 +60,7 @@ struct ForwardedCallsRequest: Hashable, Sendable {
     }
 }
 
-/// The mutations of a Raft log entry or of a whole state, with the Raft group's time at that point.
+/// The changes in one Raft log entry, or in a snapshot of all data, together with the Raft group's clock time at that point.
 struct TimedMutationBatch: Hashable, Sendable {
     private static let version: UInt8 = 1
 

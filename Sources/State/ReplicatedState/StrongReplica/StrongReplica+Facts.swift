@@ -100,7 +100,8 @@ extension StrongReplica {
         _ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void
     ) { server.takeOutput(visit) }
 
-    /// Always false. The caller needn't delay reads to batch requests during a disk sync, because Raft batches such requests anyway.
+    /// Always false, because Raft itself batches the requests that arrive during a disk sync. The I/O layer therefore needn't
+    /// delay reading from clients.
     package var repliesAwaitDiskSync: Bool { mutating get { false } }
     package var needsDiskOutcomesNow: Bool { mutating get { true } }
 

@@ -57,7 +57,8 @@ extension RaftCore {
             afterDurableRecord: record)
     }
 
-    /// Handles AppendEntries on a witness, which stores only the latest log position and never moves it backwards.
+    /// Handles AppendEntries on a replica that votes but holds no data (a witness). Such a replica stores only the latest log
+    /// position, and never moves that position backwards.
     private mutating func handleAppendEntriesAsWitness(_ append: RaftMessage.AppendEntries, from: RaftNodeID)
     {
         if append.previous > log.base, mutant != .forgetsMark {
@@ -200,8 +201,8 @@ extension RaftCore {
                 sendCommitIndex(to: peerIndex)
             }
         }
-        // Wait a moment before telling the remaining followers the new commit index, because the next entries carry the commit
-        // index too.
+        // If some followers haven't been told the new commit index, wait a moment before sending it separately. New log entries
+        // may follow soon, and would carry the commit index anyway.
         let isNoticeDue =
             leaderState?.peers.contains { $0.sentCommitIndex < min(commitIndex, $0.matchIndex) } ?? false
         let commitNoticeAt = leaderState?.commitNoticeAt ?? now + Limits.raftCommitNoticeDelay
@@ -240,8 +241,8 @@ extension RaftCore {
             previous = RaftLogPosition(index: peer.matchIndex, term: term)
         }
         peer.sentRound = leaderState.round
-        // Count the commit index as sent even if the log is compacted past `matchIndex`. In that case, the entries that are sent
-        // later carry the commit index.
+        // Treat the commit index as sent even if the follower's position (`matchIndex`) has been compacted out of the log. The
+        // follower then learns the commit index from the entries that are sent later.
         peer.sentCommitIndex = max(
             peer.sentCommitIndex, min(commitIndex, max(previous.index, peer.matchIndex)))
         send(

@@ -83,7 +83,8 @@ extension RaftCore {
     package func persistentState(applicationState state: [UInt8]) -> RaftPersistentState {
         var persistentState = RaftPersistentState()
         persistentState.hardState = hardState
-        // A witness replica commits nothing, so its snapshot position is the log's base rather than the commit index.
+        // A replica that votes but holds no data (a witness) commits nothing. For such a replica, use the position at which the
+        // log starts instead of the commit index.
         let index = max(commitIndex, log.base.index)
         persistentState.snapshot = RaftSnapshot(
             lastIncluded: RaftLogPosition(index: index, term: log.term(at: index) ?? 0),

@@ -31,7 +31,7 @@ package struct RaftRequestID: Hashable, Sendable {
     package var node: RaftNodeID
     package var incarnation: UInt64
     package var number: UInt64
-    /// The number up to which all requests of this incarnation have been answered or abandoned.
+    /// All requests up to this number, since the sending replica last started, have been answered or abandoned.
     package var settled: UInt64
 
     package init(node: RaftNodeID, incarnation: UInt64, number: UInt64, settled: UInt64) {
@@ -98,8 +98,8 @@ package struct RaftConfiguration: Hashable, Sendable {
     package var entriesKept: UInt64
     /// The maximum total size of the compacted entries that stay in memory.
     package var bytesKept = Limits.raftBytesKept
-    /// The lowest incarnation number for this start, derived from the clock. Otherwise a rolled-back disk would repeat an
-    /// incarnation, and the group would mistake new requests for already answered ones.
+    /// A lower bound for the number that identifies this start of the replica, derived from the clock. Without the bound, a
+    /// rolled-back disk would reuse a number, and the Raft group would mistake new requests for already answered ones.
     package var leastIncarnation: UInt64 = 0
     /// The size of a snapshot chunk, in bytes. Also limits the total size of the entries in one message, unless a single entry is
     /// larger.

@@ -107,8 +107,8 @@ final class RedisCommand: Sendable {
         static let noMulti = Flags(rawValue: 1 << 17)
         static let movableKeys = Flags(rawValue: 1 << 18)
         static let allowBusy = Flags(rawValue: 1 << 19)
-        // The next three flags are for strong consistency, and COMMAND doesn't show them. `needsLeader` marks a command that may
-        // write even though it doesn't have the write flag.
+        // The next three flags are used under strong consistency, and Redis's COMMAND doesn't show them. `needsLeader` marks a
+        // command that must run on the Raft leader, because it may write even though it lacks the `write` flag.
         static let needsLeader = Flags(rawValue: 1 << 28)
         static let writesCatalog = Flags(rawValue: 1 << 29)
         static let readsCatalog = Flags(rawValue: 1 << 30)

@@ -77,8 +77,7 @@ final class StreamObject {
     /// The number of entries deleted or trimmed, and the highest ID that XDEL has deleted. XADD changes neither.
     var removed: Int64 = 0
     var highestDeleted = EntryID.least
-    /// The consumer groups by name. Includes groups that don't exist for clients, because they have leftover records but no start
-    /// position.
+    /// The consumer groups by name. Includes groups that have leftover data but no start position; clients don't see those groups.
     private(set) var groups: [ByteString: StreamConsumerGroup] = [:]
 
     init() {}
@@ -154,7 +153,7 @@ final class StreamObject {
         return true
     }
 
-    /// Sets the last ID explicitly. If an entry has a higher ID, that ID applies instead.
+    /// Sets the stream's last ID explicitly. If an entry has a higher ID, that entry's ID counts as the last ID instead.
     func setLastID(_ id: EntryID) {
         said = id
         recomputeLastID()
@@ -188,7 +187,7 @@ final class StreamObject {
 
     // MARK: Encoding as mutations
 
-    /// The name of the record that stores `removed` and `highestDeleted`.
+    /// The placeholder entry ID under which a mutation stores the stream's deletion counters, `removed` and `highestDeleted`.
     static let removalsName: ByteString = "-"
 
     func removalCountersMutation(of key: ByteString) -> Mutation {
