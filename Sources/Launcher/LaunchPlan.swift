@@ -19,8 +19,8 @@ struct LaunchPlan {
     var instance: InstanceID
     /// The file that the command's first word resolves to.
     @Boxed var executable: PinnedExecutable
-    /// The digests of the executable. When root launches for another user, root computes the digests early. Otherwise they are
-    /// computed while the sidecar loads.
+    /// The hash of the executable and, for a script, its interpreter. When root launches for another user, root computes this
+    /// value early. Otherwise the value is computed while the sidecar loads.
     var digest: GrantedExecutable?
     var sidecar: String
     /// The workload's environment.
@@ -34,8 +34,8 @@ struct LaunchPlan {
     var isProcessOne = false
     /// Whether the runner restarts the program after every exit.
     var isService = false
-    /// Whether the launcher started as root and has switched to another user. Only the running node (the host's certificate
-    /// daemon) remembers that this user may use the workload's name.
+    /// Whether the launcher started as root and has switched to another user. That user's permission to use the workload's name
+    /// is kept only in the running node (the host's certificate daemon).
     var isForOtherUser = false
     /// The signal that the program gets in place of SIGTERM.
     var stopSignal = SIGTERM
@@ -68,7 +68,8 @@ struct LaunchPlan {
     ///
     /// - Parameters:
     ///   - current: the encoded configuration in effect, if it has changed since the launch.
-    ///   - other: the instance ID of a gateway that has started alongside its predecessor.
+    ///   - other: an instance ID to use instead of the plan's. Set for a gateway (the sidecar that opens the host's published
+    ///     ports) that starts while the previous gateway still runs.
     func sidecarStartMessage(
         incarnation: UInt64, digest: GrantedExecutable?, currentConfiguration current: [UInt8]? = nil,
         instanceOverride other: InstanceID? = nil
@@ -90,6 +91,7 @@ struct SystemdNotifySocketPaths {
     /// The path of the launcher's socket that relays notifications to the service manager.
     var relay: String
 
-    /// The relay's path as the workload sees it: the same path, or /run/systemd/notify if that path is too long for a socket address.
+    /// The path at which the workload sees the socket `relay`. This is `relay` itself, or /run/systemd/notify if `relay` is too
+    /// long for a socket address.
     var workloadPath: String { UnixAddress(relay) == nil ? "/run/systemd/notify" : relay }
 }

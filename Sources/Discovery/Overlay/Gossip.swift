@@ -30,7 +30,7 @@ package struct Gossip: Sendable {
     package enum Effect: Equatable, Sendable {
         case push(UpdateID, to: Link)
         case say(GossipControlMessage, to: Link)
-        /// Send the inventory's checksums to this neighbour.
+        /// Send this neighbour the checksums of this node's stored updates, so that the two nodes can compare them.
         case compare(with: Link)
         /// Replace this neighbour with another.
         case replace(Link, because: NeighbourMisbehaviour)
@@ -47,7 +47,8 @@ package struct Gossip: Sendable {
         /// Whether new updates are pushed to this neighbour immediately, rather than listed in digests.
         var isPushedTo: Bool
         var faults = 0
-        /// How often the neighbour has failed to supply an update that it had offered, since such failures last counted as a fault.
+        /// How many times the neighbour has offered an update and then failed to supply it. Restarts at zero when these failures
+        /// are counted as a fault of the neighbour.
         var lacks = 0
         /// The number of control messages from this neighbour in the current second.
         var words: UInt16 = 0
@@ -55,7 +56,7 @@ package struct Gossip: Sendable {
     }
 
     struct GossipUpdate: Sendable {
-        /// A bit mask, by neighbour index, of the neighbours that have the update or were notified of it.
+        /// The neighbours that have this update or were told about it, as a bit mask with one bit per neighbour index.
         var knownBy: UInt64
         var copies: UInt8
         let learned: MonotonicTime
@@ -85,8 +86,8 @@ package struct Gossip: Sendable {
     var nextGraft = MonotonicTime(nanoseconds: 0)
     var nextReplacement = MonotonicTime(nanoseconds: 0)
     let capacity: Int
-    /// Whether updates are pushed to all neighbours immediately, instead of along the broadcast tree. Renewals of known data are
-    /// exempt. Intended for domains of a few hundred nodes, which have few updates.
+    /// Whether new updates are sent to all neighbours immediately, instead of along the broadcast tree. This doesn't apply to
+    /// updates that merely renew known data. Intended for domains of a few hundred nodes, which have few updates.
     private let hurries: Bool
     /// Whether gossip saves traffic by sending only digests to some neighbours.
     package private(set) var isSparing: Bool
@@ -102,11 +103,13 @@ package struct Gossip: Sendable {
         self.hurries = hurries
     }
 
-    /// Enables digests when the domain has become large, or disables them when it has become small.
+    /// Sets whether some neighbours get just lists of update IDs (digests) instead of the updates. Digests are enabled when the
+    /// domain has become large, and disabled when it has become small.
     package mutating func setDigestsEnabled(_ isSparing: Bool, at now: MonotonicTime) {
         guard isSparing != self.isSparing else { return }
         self.isSparing = isSparing
-        // With digests, push to only the first few neighbours. Other neighbours request pushes if digests are too slow for them.
+        // If digests (lists of update IDs) are enabled, send whole updates to only the first few neighbours. The other neighbours
+        // ask for whole updates if digests are too slow for them.
         for index in peers.indices {
             peers[index]?.isPushedTo = !isSparing || index < Limits.gossipPushesMaximum
         }
@@ -159,7 +162,8 @@ package struct Gossip: Sendable {
 
     var pushedNeighbourCount: Int { peers.reduce(0) { $0 + ($1?.isPushedTo == true ? 1 : 0) } }
 
-    /// Returns the delay before a link's first inventory comparison. It varies by link, to stagger links that came up together.
+    /// Returns the delay before this node first compares its stored updates with the neighbour at `link`. The delay varies by
+    /// connection, so that connections that were opened together don't compare at the same time.
     func firstInventoryComparisonDelay(for link: Link) -> MonotonicTime.Duration {
         let half = Limits.gossipComparisonDuration.nanoseconds / 2
         return MonotonicTime.Duration(nanoseconds: half + (link &* 0x9E37_79B9_7F4A_7C15) % half * 2)
@@ -185,14 +189,15 @@ package struct Gossip: Sendable {
         let origin = sender.flatMap { neighbourIndex(of: $0) }
         if let gap = gaps.firstIndex(where: { $0.id == id }) {
             knownBy = gaps[gap].holders
-            // Decrement the sender's fault count, but only if this node requested the update from that sender.
+            // If this node had asked the sender for the update, the sender has answered well. Cancel one of the faults counted
+            // against it.
             if let asked = gaps[gap].asked, asked == origin { peers[asked]?.decrementFaultCount() }
             gaps.remove(at: gap)
         }
         if let origin {
             knownBy |= 1 << UInt64(origin)
-            // Also push future updates to the sender, so that the broadcast tree's connections carry updates in both directions
-            // and the tree has no dead ends.
+            // Send future updates to this sender directly too. The broadcast tree's connections then carry updates in both
+            // directions, so that the tree has no dead ends.
             if isSparing, pushedNeighbourCount < Limits.gossipPushesMaximum + Limits.gossipPushesReturned {
                 peers[origin]?.isPushedTo = true
             }
@@ -217,7 +222,7 @@ package struct Gossip: Sendable {
         digestDue = .earlier(digestDue, due)
     }
 
-    /// Offers an update again, for neighbours that weren't interested before.
+    /// Spreads a known update as if it were new, so that it reaches neighbours that weren't interested in it before.
     package mutating func gossipUpdateAgain(_ id: UpdateID, at now: MonotonicTime, effects: inout [Effect]) {
         if let index = ids.firstIndex(of: id) {
             // Clear the update's ring buffer entry, so that the update counts as new. The entry stays blank until a later update

@@ -17,10 +17,11 @@ struct ImagePreparation {
     let keepsChanges: Bool
     /// Whether this is a dry run, which creates no files and pulls no image.
     let isDry: Bool
-    /// A key for the workload's version, or nil if the workload has no scratch directories. A launch reuses the previous launch's
-    /// scratch directories if this key is unchanged.
+    /// Identifies the workload's version, to decide whether scratch directories are reused. A launch reuses the previous launch's
+    /// scratch directories if this value is unchanged. Nil if the workload has no scratch directories.
     var scratchBase: String?
-    /// This program's name, and the writable layer of the workload's first program. Set in a workload that has several programs.
+    /// In a workload that has several programs: the name of the program being prepared, and the writable image layer of the
+    /// workload's first program.
     var part: (name: String, first: ImageWritableLayer)?
 
     private var transfer: FileTransfer? { keepsChanges ? FileTransfer.fromEnvironment : nil }
@@ -242,7 +243,8 @@ struct ImagePreparation {
 
     /// Returns the mounts for the volumes in the configuration.
     ///
-    /// - Parameter changes: the first program's changes, which hold the directories that all programs share.
+    /// - Parameter changes: the writable image layer of the workload's first program. The directories that all programs share are
+    ///   stored with that layer.
     private func configuredVolumeMounts(sharing changes: ImageWritableLayer) throws(LaunchFailure)
         -> [MountedVolume]
     {
@@ -297,7 +299,8 @@ struct ImagePreparation {
             ? .host(try resolveOrCreateHostPath(directory)) : .kept(directory)
     }
 
-    /// Returns the mount that the runner substitutes for the bind mount or image-declared volume at `target`, if any.
+    /// Returns the mount that the runner passed in the environment for the path `target`, if any. That mount replaces a bind
+    /// mount, or a volume that the image declares.
     private func replacementMountFromRunner(at target: String) -> Mount? {
         MeshDirectorySetup.environmentVariable([Mount].variableName).flatMap([Mount].init(variable:))?.first {
             $0.program == part?.name ?? "" && $0.target == target
@@ -311,8 +314,8 @@ struct ImagePreparation {
         guard let mount = replacementMountFromRunner(at: target), mount.source == .image else {
             return .kept(changes.volumeDirectory(forMountTarget: target))
         }
-        // Put a symlink to the named volume at the image volume's default location. A later version of the workload then finds
-        // the data even if that version uses the default location.
+        // The data is in a named volume. Link to that volume from the directory where an image's volume is stored by default, so
+        // that a later version of the workload finds the data even if it uses the default directory.
         if changes.isKept {
             symlink(
                 paths.volumeDirectory(mount.volume, of: configuration.workload.namespace),
@@ -390,9 +393,9 @@ struct ImagePreparation {
 }
 
 extension WorkloadConfiguration {
-    /// Returns the key that decides whether scratch directories are reused, or nil if the workload has none. The key is the
-    /// instance ID if any directory is per-launch. Otherwise the key is a hash of the programs and their settings, which
-    /// identifies one version of a Kubernetes Pod.
+    /// Returns a version key: a launch reuses the previous scratch directories if this key is unchanged. Returns nil if the
+    /// workload has no scratch directories. If any of them lasts for just one launch, the key is the instance ID. Otherwise the
+    /// key is a hash of the programs and their settings, which identifies one version of a Kubernetes Pod.
     func scratchDirectoryVersionKey(for instance: InstanceID) -> String? {
         let kinds = images.flatMap(\.volumes).compactMap(\.scratch)
         guard !kinds.isEmpty else { return nil }

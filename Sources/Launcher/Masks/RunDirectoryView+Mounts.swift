@@ -1,4 +1,4 @@
-// Attaches the mounts of a view of /run, in the workload's mount namespace.
+// Mounts the workload's private /run, which mirrors the host's /run without the hidden entries. Runs in the workload's mount namespace.
 
 import CLinuxShims
 import Glibc

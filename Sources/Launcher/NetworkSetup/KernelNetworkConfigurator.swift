@@ -10,9 +10,10 @@ final class KernelNetworkConfigurator: NetworkConfigurator {
     private(set) var workload: Int32 = -1
     private(set) var mesh: Int32 = -1
     private(set) var tap: Int32 = -1
-    /// A netlink socket in the mesh-side network namespace (M), used to delay the workload's connection attempts; -1 if unsupported.
+    /// A netlink socket that is used to delay the workload's connection attempts; -1 if unsupported. The socket is opened in
+    /// mesh's own network namespace (M), not in the workload's.
     private(set) var dials: Int32 = -1
-    /// A netlink socket of the same kind as `dials`, but opened in the workload's network namespace (W) instead of the mesh-side one.
+    /// A netlink socket in the workload's network namespace (W), used to have the kernel queue packets there.
     private(set) var packets: Int32 = -1
 
     init() {}

@@ -25,7 +25,7 @@ package struct WorkloadVirtualIPs: Equatable, Sendable {
         v6 = VirtualAddressTable.ipv6Address(for: v4, domain: domain)
     }
 
-    /// Returns the workload's equivalent addresses in `ranges`.
+    /// Returns a copy that uses the address ranges `ranges`, with the IPv4 address translated into the range `ranges.own`.
     package func mappedIntoAddressRanges(_ ranges: InstanceAddressRanges) -> WorkloadVirtualIPs {
         var moved = WorkloadVirtualIPs(v4: v4 == 0 ? 0 : ranges.own.translateIntoThisRange(v4), v6: v6)
         moved.ranges = ranges
@@ -81,8 +81,8 @@ package struct WorkloadVirtualIPs: Equatable, Sendable {
             fix: HostLoad.adviceWithOverloadNote("read \(paths.state)/node.log"))
     }
 
-    /// Returns whether the issuer is serving connections. If so, it has already tried to create the domain, and waiting longer
-    /// won't help.
+    /// Returns whether the issuer (this host's certificate authority) is serving connections. If so, the issuer has already tried
+    /// to create the trust domain, and waiting longer for the domain won't help.
     private static func isIssuerServingConnections(_ paths: MeshPaths) -> Bool {
         guard let socket = Socket.makeConnected(to: paths.issuerSocket, isBlocking: false) else {
             return false

@@ -30,7 +30,8 @@ final class LaunchSupervisor {
     var builder: pid_t
     var initProcess: pid_t = 0
     var sidecar: SidecarSupervisor
-    /// The launcher's ends of the channels to the builder and init, and of the start pipe. Each is -1 once closed.
+    /// The launcher's ends of three connections: to the process that creates the namespaces (the builder), to the workload's init
+    /// process, and the pipe that starts the workload. Each is -1 once closed.
     private var builderChannel: Int32
     private(set) var initChannel: Int32
     private(set) var startPipe: Int32
@@ -62,7 +63,8 @@ final class LaunchSupervisor {
     private var lateStart = SlowStartDiagnosis()
     /// When `runPostStartupCleanup` is due, in nanoseconds; nil before the program starts and after the cleanup has run.
     private var cleanupAt: UInt64?
-    /// Watches the runner. Set only for a managed workload, once it is running.
+    /// Restarts the host's mesh-runner if the runner is killed. Set only if the runner manages this workload, once the workload
+    /// is running.
     private var runner: RunnerWatchdog?
     var lease = LeaseExpiryKillTimer()
     private(set) var guest: GuestCertificateRenewer?
@@ -323,7 +325,8 @@ final class LaunchSupervisor {
         return exceeded
     }
 
-    /// Closes the socket for `mesh exec` and, except for a gateway, the launcher's copies of the published ports.
+    /// Closes the socket for `mesh exec` and the launcher's copies of the published ports' sockets. Those copies stay open if
+    /// this launch is the gateway (the sidecar that serves the host's published ports).
     func closeListeners() {
         recovery.stopWatching()
         close(directory.orders.listener)
@@ -341,7 +344,7 @@ final class LaunchSupervisor {
             try NodeStarter.startOnSidecarRequest(
                 plan.paths, throwsLastError: !isRunning && nodeRequests > Limits.nodeStartsMaximum)
         } catch {
-            // Once the program is running, the error is ignored, because the sidecar asks again.
+            // Failing to start the node is fatal only during startup. Later, the sidecar simply asks for the node again.
             if !isRunning { failLaunch(error.description, fix: "") }
         }
     }
@@ -384,7 +387,8 @@ final class LaunchSupervisor {
         if initChannel >= 0 { UnixSocketPacket.send(order.encoded(), to: initChannel) }
     }
 
-    /// Accepts clients that request additional programs, and passes their connections to init.
+    /// Accepts clients, such as `mesh exec`, that want to run another program in the workload. Passes their connections to the
+    /// workload's init process.
     private func acceptAndPassExecClientsToInit() {
         while let connection = directory.orders.accept() {
             if initChannel >= 0 {

@@ -80,8 +80,8 @@ struct WorkloadProcess {
         return count == 1
     }
 
-    /// Re-enters the working directory by path. An inherited working directory under a mask, or under the host's /proc, would
-    /// otherwise still give access to the hidden files.
+    /// Changes to the working directory again, by its path. The inherited working directory may lie in a path that is hidden from
+    /// the workload, or in the host's /proc, and would otherwise still give access to those files.
     private func enterWorkingDirectory() throws(LaunchFailure) {
         guard let directory = plan.workingDirectory else { return }
         guard plan.image == nil else {

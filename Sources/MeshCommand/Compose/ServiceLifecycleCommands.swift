@@ -1,5 +1,5 @@
-// Implements `stop`, `start`, `restart`, `kill`, `rm` and `down` with docker compose's defaults, by selecting the services and
-// building an `PlannerRequest` for the planner.
+// Implements `stop`, `start`, `restart`, `kill`, `rm` and `down` with docker compose's defaults. Each command selects its
+// services, and then builds a `PlannerRequest`.
 
 import Deployments
 import Glibc
@@ -148,13 +148,14 @@ struct ServiceLifecycleCommands {
         return answer
     }
 
-    /// Throws if a service that is deployed but missing from the compose file has volumes, because mesh can't tell whether those
-    /// volumes are external. For a project selected by name, docker compose's `down -v` would remove them too.
+    /// Throws if a deployed service is missing from the compose file and has volumes, because mesh can't tell whether those
+    /// volumes are declared `external`. If the project is selected by name, docker compose's `down -v` would remove those volumes
+    /// too.
     private func requireKnownVolumes(of services: [ComposeProjectSummary.Service]) throws(CommandError) {
         let known = Set(services.flatMap { $0.volumes + $0.anonymousVolumes })
         for service in services where service.isOrphan {
             guard let spec = project.specs[service.workload] else { continue }
-            // Ignore generated volumes, which mesh uses in a domain to deliver read-only files and which hold no data.
+            // Ignore the volumes that mesh generates to deliver read-only files to other hosts, because they hold no user data.
             let generated = Set(spec.generatedVolumes.map(spec.qualifiedName(ofVolume:)))
             let volumes: [String] = spec.configurationWithoutPeers?.namedVolumes() ?? []
             guard let title = volumes.first(where: { !known.contains($0) && !generated.contains($0) }) else {

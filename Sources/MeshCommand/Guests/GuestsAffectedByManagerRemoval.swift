@@ -1,4 +1,5 @@
-// Handles the effect of removing a manager on guests (containers that have joined with a guest token).
+// Handles guests when a manager is removed. A guest is a container that has joined the domain with a guest token, and a manager
+// is a host that may invite and remove hosts.
 //
 // Theory of operation
 //
@@ -25,18 +26,20 @@ struct GuestsAffectedByManagerRemoval {
     private let isStranding: Bool
     private let paths: MeshPaths
     private let tokens: [SharedGuestToken]
-    /// The tokens created by the removed manager that may still have guests.
+    /// The guest tokens that the removed host created, and that joined containers may still be using.
     private let own: [SharedGuestToken]
-    /// The guest tokens of other lost managers. The guests of these tokens can't verify that a new manager has taken over.
+    /// The guest tokens that other lost manager hosts created. Containers that joined with these tokens can't verify that a new
+    /// manager has taken over.
     private let stranded: [SharedGuestToken]
     private let guests: [KnownGuest]
     private let roots: [[UInt8]]
-    /// The guests whose token stays valid, but whose certificate is still signed by the root being retired.
+    /// The joined containers that haven't renewed their certificate in time. Their token stays valid, but their certificate is
+    /// still signed by the root key that is being retired.
     private var late: [KnownGuest] = []
 
     private static let renewalTimeout: Int = 10_000
-    /// The maximum number of guest keys that stay valid after the removal. These keys share limited space in the trust bundle
-    /// with the IDs that earlier removals kept valid.
+    /// The maximum number of joined containers whose keys stay valid after the host's removal. The keys' IDs are stored in the
+    /// trust bundle, where they share limited space with the IDs that earlier removals kept valid.
     private static let keptGuestsMaximum: Int = 64
 
     init(_ removal: HostRemovalProcedure, keeps: Bool, _ paths: MeshPaths) throws(CommandError) {
@@ -66,10 +69,10 @@ struct GuestsAffectedByManagerRemoval {
         }
     }
 
-    /// The IDs of the tokens that the policy has to revoke.
+    /// The IDs of the guest tokens that the domain's policy must revoke when the host is removed.
     var revokedIDs: [[UInt8]] { keeps ? [] : (own + stranded).map(\.terms.id) }
 
-    /// The guests whose certificate the removed manager signed, and whose guest token that manager never shared with other hosts.
+    /// The joined containers whose certificate the removed host signed, and whose token that host never shared with the other hosts.
     private var guestsOfUnsharedTokens: [KnownGuest] {
         guests.filter { guest in
             roots.contains(guest.rootKeyID) && !tokens.contains { $0.terms.id == guest.tokenID }
@@ -98,14 +101,14 @@ struct GuestsAffectedByManagerRemoval {
             isConfirmed: isConfirmed)
     }
 
-    /// Waits up to 10 seconds for the remaining guests to get certificates from other managers. Call this after the policy has
-    /// revoked the manager.
+    /// Waits up to 10 seconds for the containers that stay in the domain to get new certificates from other manager hosts. Call
+    /// this after the policy has revoked the host that is being removed.
     mutating func waitForGuestCertificateRenewals() {
         let staying: Set<[UInt8]> = Set(tokens.map(\.terms.id)).subtracting(revokedIDs)
         let ownIDs: Set<[UInt8]> = Set(own.map(\.terms.id))
         func needsRenewal(_ guest: KnownGuest) -> Bool {
-            // A host on an earlier release doesn't report which root key signed a guest's certificate. In that case, assume the
-            // root key of the manager that created the guest's token, which is the usual signer.
+            // A host on an earlier release doesn't report which root key signed a container's certificate. In that case, assume
+            // that the host that created the container's token also signed the certificate, as is usual.
             staying.contains(guest.tokenID)
                 && (guest.rootKeyID.isEmpty
                     ? ownIDs.contains(guest.tokenID) : roots.contains(guest.rootKeyID))
@@ -115,8 +118,8 @@ struct GuestsAffectedByManagerRemoval {
         var hasWarned: Bool = false
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + Self.renewalTimeout
         while true {
-            // Stop waiting for a guest only once it has a new certificate, because a guest is briefly unlisted while it moves to
-            // another host.
+            // Keep waiting for a container that is missing from `seen`, because a container is briefly unlisted while it moves to
+            // another host. Only a new certificate ends the wait for it.
             for guest in seen { pending[guest.issuerKeyID] = needsRenewal(guest) ? guest : nil }
             guard pending.values.contains(where: \.renewsAnywhere),
                 MonotonicTime.millisecondsExcludingSuspend() < deadline
@@ -131,14 +134,15 @@ struct GuestsAffectedByManagerRemoval {
                     "waiting up to 10 s for guests to renew their certificates at another manager\n")
             }
             seen = GuestInstance.knownGuests(paths, includingStranded: true)
-            // Besides pacing this loop, the sleep gives a renewed guest's sidecars time to present the new certificate to their peers.
+            // The sleep paces this loop. It also gives the sidecars of a container that has just renewed its certificate time to
+            // present the new one to their peers.
             usleep(500_000)
         }
         late = pending.values.sorted { $0.name < $1.name }
     }
 
-    /// Returns the IDs of the guest tokens and guest keys that stay valid. The signed statement that retires the manager's root
-    /// key lists these IDs.
+    /// Returns the IDs of the guest tokens and containers' keys that stay valid after the host is removed. The IDs are listed in
+    /// the signed statement that retires the host's root key.
     func tokenAndKeyIDsToKeepValid(limit room: Int) -> [[UInt8]] {
         guard keeps else { return [] }
         let keys: [[UInt8]] = (late + guestsOfUnsharedTokens).prefix(Self.keptGuestsMaximum).map(
@@ -146,7 +150,8 @@ struct GuestsAffectedByManagerRemoval {
         return Array((own.map(\.termsID) + keys).prefix(room))
     }
 
-    /// The guest tokens that the removed manager created, for the command's JSON output.
+    /// The removed host's guest tokens as JSON for the command's output, each with the containers that joined with it. Nil if
+    /// there are none.
     var json: JSON? {
         guard !own.isEmpty else { return nil }
         return .list(
@@ -158,7 +163,8 @@ struct GuestsAffectedByManagerRemoval {
             })
     }
 
-    /// Returns notes that describe the outcome. Call this after the manager's root has been retired.
+    /// Returns notes that tell the user what happened to the joined containers and their tokens. Call this after the removed
+    /// host's root key has been retired.
     func outcomeNotes() throws(CommandError) -> [String] {
         guard !tokens.isEmpty || !guests.isEmpty, let roster = try StoredTrustState(paths)?.bundle.roster
         else {

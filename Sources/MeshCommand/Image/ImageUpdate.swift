@@ -147,8 +147,8 @@ private struct WorkloadImageUpdater {
                 }
             newest[image] = result
             _ = try result.get()
-            // Store the registry login for later scheduled updates. If `--once` wasn't given, a user ran this command instead of
-            // the schedule, and that user's login has just worked.
+            // Scheduled updates pass `--once`. Without that option a user ran this command, and that user's registry login has
+            // just worked. Store the login for later scheduled updates.
             let access = RegistryCredentialStore(paths)
             if !isOnce, access.isRepositoryTrackedForUpdates(image) {
                 try access.storeLoginAndProxy(for: image)
@@ -173,7 +173,8 @@ private struct WorkloadImageUpdater {
         return spec
     }
 
-    /// Returns the digests of the last attempted update, whether it succeeded, failed or was rolled back.
+    /// Returns the image digests that the workload's last update tried to deploy, whether that update succeeded, failed or was
+    /// rolled back.
     private func lastTriedDigests(_ name: WorkloadName) -> [UInt8]? {
         try? FileContent.read(lastTriedDigestsPath(for: name), atMost: Limits.imageDocumentBytesMaximum)
     }

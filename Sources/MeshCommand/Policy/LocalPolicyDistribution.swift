@@ -70,8 +70,8 @@ struct LocalPolicyDistribution {
             problem: isDone ? "" : problem)
     }
 
-    /// Counts the flows that the policy closed. A flow that is reported with its id counts once, even if both ends are local.
-    /// Flows that a sidecar reports as a count, without ids, are added to the total.
+    /// Counts the connections that the policy closed. Sidecars list closed connections by id, so a listed connection counts once
+    /// even if both ends are on this host. Connections that a sidecar has counted but not listed are added to the total.
     private static func countClosedFlows(of instances: [Instance], byPolicy head: PolicyEpochAndHash) -> Int {
         var ids: Set<String> = []
         var others = 0

@@ -42,7 +42,8 @@ struct PreparedOneOffRun {
         self.directories = directories
     }
 
-    /// Loads the run that this host's agent has received from another host. Returns nil if no agent passed a spec to this process.
+    /// Loads a `mesh run` request that another host has sent to this host's agent. Returns nil if the agent didn't pass a
+    /// workload spec to this process.
     init?(sentWith command: [String], directories: MeshDirectories) throws {
         guard let file = getenv(ExecSession.specVariable).flatMap({ Int32(String(cString: $0)) }) else {
             return nil
@@ -182,8 +183,8 @@ struct PreparedOneOffRun {
         }
     }
 
-    /// Returns whether the run mounts the volume that backs this bind mount, rather than `path` itself. As with `up`, a local
-    /// `path` is used instead if it has files and isn't the directory that the volume links to.
+    /// Returns whether `mesh run` mounts the volume that stores this bind mount's data, rather than `path` itself. As with `up`,
+    /// a local `path` is used instead if it has files and the volume links to a different directory.
     private func mountsVolume(of mount: Mount, insteadOf path: String) -> Bool {
         let volume = ManagedVolume("\(run.name.namespace)/\(mount.volume)", in: paths)
         guard FileStatus(volume.directory) != nil else { return false }
@@ -192,7 +193,8 @@ struct PreparedOneOffRun {
             || FileBytes.entryNames(inDirectory: path).isEmpty
     }
 
-    /// Returns the service's bind mounts whose data or files are stored on this host, possibly somewhere other than their source paths.
+    /// Returns the service's bind mounts whose content is stored on this host. The content may be somewhere other than the
+    /// mount's source path, for example in a volume.
     private func localBindMounts(of configuration: WorkloadConfiguration, in mounts: [Mount]) -> [Mount] {
         configuration.image.volumes.compactMap { volume in
             guard case .path(let path) = volume.source else { return nil }

@@ -85,7 +85,7 @@ struct TrustRotateSign: Command {
         {
             return answer
         }
-        // The key files may already have been swapped by an earlier attempt that was interrupted afterwards.
+        // An earlier, interrupted attempt may already have moved the new key into `rootKeyFile`.
         let isSwapped = try root.readSigningKey(root.rootKeyFile).publicKey == newest.signingKey
         let key = try root.readSigningKey(isSwapped ? root.rootKeyFile : root.nextKeyFile)
         guard key.publicKey == newest.signingKey else {
@@ -148,15 +148,15 @@ struct TrustRotateRemove: Command {
                 "cannot remove the old root certificate: the hosts' issuers are still signed by the old root",
                 fix: "run mesh trust rotate sign first")
         }
-        // Keep this rotation's new root certificate, and the roots of other managers.
+        // Keep the root certificate that this key rotation has created, and the root certificates of other manager hosts.
         let staying = bundle.roots.filter { $0 == newest || !bundle.roster.founding.contains($0) }
         if let answer = try options.preflightRotationStage(
             "remove", .roots(staying.map { $0.signingKey.keyID.hex }))
         {
             return answer
         }
-        // Sign the policy and the deployment orders again, because other operators may have signed some under the old root since
-        // the rotation's previous stage.
+        // Sign the policy and the deployments again. Since the previous stage of the key rotation, other hosts may have signed
+        // some of them with keys that the old root certifies.
         if options.isLocal { try options.reSignPolicyAndOrders(underRoots: staying) }
         let following: TrustBundle
         do { following = try bundle.nextBundle(replacingFoundingRootsWith: [newest]) } catch {

@@ -28,10 +28,10 @@ extension HostPlacer {
             total: UInt64(slots.count))
     }
 
-    /// Returns whether the disruption budget lets this host stop its instance now, for an update or a move.
+    /// Returns whether this host may stop its instance now for an update or a move, given how many instances must stay available.
     ///
-    /// - Parameter isChange: whether the instance restarts on the same host for an update. The budget then allows at least one
-    ///   unavailable instance, because a budget of zero would block updates if no other host can start a replacement.
+    /// - Parameter isChange: whether the instance restarts on the same host for an update. At least one instance may then be
+    ///   unavailable, because a limit of zero would block updates if no other host can start a replacement.
     mutating func budgetAllowsStopping(
         _ slot: Slot, _ spec: SchedulingSpec, isUpdate isChange: Bool, at now: MonotonicTime
     ) -> Bool {
@@ -53,7 +53,7 @@ extension HostPlacer {
         return budget.missing + UInt64(before) < spared
     }
 
-    /// Returns all instance slots that share the workload's disruption budget.
+    /// Returns all instances that count towards the same limit on unavailable instances (disruption budget) as `spec`.
     private func slotsSharingDisruptionBudget(with spec: SchedulingSpec) -> [Slot] {
         guard let budget = spec.placement.budget else { return [] }
         let members =
@@ -71,7 +71,7 @@ extension HostPlacer {
         return [.ready, .leaving, .completed].contains(assignment(of: slot, onHost: host)?.standing)
     }
 
-    /// Whether the slot has a ready instance that will be stopped for an update or a move, as soon as the disruption budget allows.
+    /// Whether this instance is ready, and will be stopped for an update or a move as soon as enough other instances are available.
     private func isInstanceAwaitingUpdateOrMove(_ slot: Slot) -> Bool {
         guard let spec = specs[slot.workload] else { return false }
         return assignedHosts(of: slot).contains { host in
@@ -95,17 +95,17 @@ extension HostPlacer {
     }
 }
 
-/// A disruption that waits until enough other instances are ready.
+/// An update or a move of an instance that is waiting until enough other instances are ready.
 package struct BudgetBlockedDisruption: Hashable, Sendable {
     package let slot: Slot
     package let rule: AvailabilityBudget
     package let total: UInt64
     package let ready: UInt64
-    /// Whether the budget allows no disruption even if all instances are ready.
+    /// Whether the workload's `available` setting forbids stopping an instance even if all instances are ready.
     package let isPermanent: Bool
 }
 
 extension Limits {
-    /// The minimum delay before a disruption, so that all hosts learn of it.
+    /// The minimum wait before an instance is stopped for an update or a move, so that all hosts learn of the planned stop.
     static let disruptionDelay = MonotonicTime.Duration.seconds(1)
 }

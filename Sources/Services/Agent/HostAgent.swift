@@ -48,7 +48,8 @@ final class HostAgent {
         exit(1)
     }
 
-    /// The descriptors of the agent's listening socket, and of the channel to the workload that provides that socket.
+    /// The descriptors of the agent's listening socket, and of the channel to the launcher of the helper workload that provides
+    /// the socket.
     private var descriptors: [Int32] { [socket?.descriptor ?? -1, socket?.launch.channel ?? -1] }
 
     private static func logError(_ subject: String, _ error: any Error) {
@@ -166,13 +167,14 @@ final class HostAgent {
     private func reconcileJobs() throws {
         let paths: MeshPaths = paths
         let ownName = ImageServerWorkload.localHostName(paths)
-        // Connect to the domain only once, and reuse the result. If a first lookup found no domain and a second did, the
-        // snapshots of the domain's volume groups would seem unused.
+        // Look up the domain's state only once, and reuse the result. If a first lookup found no domain and a second found one,
+        // the snapshots of the domain's volumes would wrongly seem unused.
         let domain: DomainHosts? = ownName == nil ? nil : DomainHosts.connectIfDomainStateReceived(paths)
         let groups: [VolumeGroup] = try VolumeGroup.localGroups(paths) + (domain?.volumeGroups() ?? [])
         let hasSites = SiteAgent.hasSitesOrLeftoverServer(paths)
         if hasSites { startJobIfDue("sites", retry: .seconds(0)) { try SiteAgent(paths).run() } }
-        // Exit if there is no work, because the agent's queries would keep an idle runner alive.
+        // Exit if there are no HTTPS sites, no domain and no backups. Otherwise the agent's queries would keep an idle runner
+        // from exiting.
         if !hasSites, DomainHosts.connectIfRunning(paths) == nil, groups.allSatisfy(\.backups.isEmpty) {
             exit(0)
         }
@@ -180,8 +182,8 @@ final class HostAgent {
         for job in volumes.desiredJobs(for: groups, domain, view) { startJobIfDue(job) }
         host = ownName ?? ""
         guard let domain, let ownName, let hosts = view?.hosts else { return }
-        // The job's key includes a hash of the deployment orders and instance assignments. When either changes, the job therefore
-        // runs without the usual delay between runs.
+        // Include a hash in the job's name: the deployed versions, and which instances each host runs. When either changes, the
+        // job counts as new, and so runs without the usual delay between runs.
         var hasher = Hasher()
         hasher.combine(try domain.placedWorkloads().works.map(\.version))
         hasher.combine(hosts.map { Set($0.hostStatus.assignments.keys) })
@@ -194,8 +196,8 @@ final class HostAgent {
         if socket == nil, hosts.count > 1 {
             socket = try HostAgentSocketProvider(listeningAs: ownName, paths)
         }
-        // Add this host's workload refusals to the hash. The refusals change when this host becomes able to decrypt an encrypted
-        // (sealed) deployment order, which must also trigger a fetch.
+        // Also hash this host's reasons for refusing workloads. Those reasons change when this host becomes able to decrypt an
+        // encrypted deployment, and the project files must then be fetched too.
         hasher.combine(view?.status(of: ownName)?.refusals)
         startJobIfDue("project files (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
             ProjectFileArchiveStore(paths).removeUnreferencedArchives()

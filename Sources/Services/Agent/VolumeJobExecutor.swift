@@ -1,4 +1,4 @@
-// Collects this host's state for the `VolumeController`, and executes the jobs that it chooses.
+// Collects the state of this host's volumes for the `VolumeController`, and executes the jobs that the controller chooses.
 
 import AgentLogic
 import HostClient
@@ -16,10 +16,10 @@ package struct VolumeJobExecutor {
 
     package init(_ paths: MeshPaths) { self.paths = paths }
 
-    /// Returns the jobs that the current state requires.
+    /// Returns the volume jobs that should run now.
     ///
     /// - Parameters:
-    ///   - groups: the volume groups of this host's local orders and of the domain's orders.
+    ///   - groups: the groups of services that share volumes, whether deployed on this host alone or in the domain.
     ///   - domain: nil if this host is not in a domain.
     package mutating func desiredJobs(
         for groups: [VolumeGroup], _ domain: DomainHosts?, _ view: VolumePlacementView?
@@ -45,7 +45,8 @@ package struct VolumeJobExecutor {
         return jobs + cleanupJobs(keeping: groups.filter { !$0.home.isEmpty })
     }
 
-    /// Returns the jobs that finish or remove interrupted transfers, and that remove the snapshots that no group needs.
+    /// Returns cleanup jobs. The jobs finish or remove interrupted volume transfers, and remove the snapshots that none of
+    /// `groups` needs.
     private mutating func cleanupJobs(keeping groups: [VolumeGroup]) -> [AgentSubprocessJob] {
         let copies: [VolumeRecord] = VolumeRecordStore(paths: paths).all.filter(\.isCopy)
         var jobs: [AgentSubprocessJob] = copies.filter {

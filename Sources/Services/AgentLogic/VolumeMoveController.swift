@@ -1,11 +1,11 @@
-// Decides the steps of moving a volume group to another host.
+// Decides the steps of moving a group of services, with the volumes that they share, to another host.
 //
 // Theory of operation
 //
 //   A move copies the data while the service runs, stops the service, and sends the remaining changes. The target host then turns
-//   its copy into the volumes. Only then does a deployment order name the new home host. If an earlier step fails, the service
-//   resumes on its old host. If the target is already the home host, the move only puts the data of the group's bind mounts back
-//   at the original paths.
+//   its copy into the real volumes. Only then is the deployment changed to name the target as the host that stores the volumes.
+//   If an earlier step fails, the service resumes on its old host. If the target already stores the volumes, the move only puts
+//   the data of the bind mounts back at the original paths.
 
 import Identity
 import Placement
@@ -14,25 +14,26 @@ import Workloads
 
 package struct VolumeMoveController {
     package enum MoveStep {
-        /// The target checks that it can run the group, and fetches the images.
+        /// The target host checks that it can run the services being moved, and fetches their images.
         case prepare
         case send(isLast: Bool)
-        /// Give the home host the deployment orders that would restart the group, and then stop the group (see `TemporaryServiceStop`).
+        /// Stop the services being moved. First, give the host that stores their volumes the deployments that would restart them
+        /// (see `TemporaryServiceStop`).
         case stop(VolumeGroup)
-        /// Wait, because the group's programs haven't exited yet.
+        /// Wait, because the programs of the services being moved haven't exited yet.
         case wait
-        /// The target host turns the copy that it received in the final pass into volumes.
+        /// The target host has received the last changes, and turns its copy of the data into the real volumes.
         case adopt
         case returnToOrigin
-        /// The group is restarted on its current home host.
+        /// Restart the services on the host that currently stores their volumes.
         case resume
         case rehome(VolumeGroup)
     }
 
     package enum Failure: Error {
-        /// Another command has changed the group's home host or volumes.
+        /// Another command has changed which volumes the services use, or which host stores those volumes.
         case changed
-        /// Another command has started the group on its old home host.
+        /// Another command has started the services again on the host that they are being moved from.
         case started
         case silentHome
         case doesNotEnd
@@ -44,7 +45,7 @@ package struct VolumeMoveController {
     /// How long to wait for the programs to exit, in addition to their own stop timeout.
     private static let endingDuration = MonotonicTime.Duration.seconds(30)
 
-    /// The group being moved, with the deployment orders that it had before the move stopped it.
+    /// The services and volumes being moved. The services' deployments are those from before the move stopped them.
     private var group: VolumeGroup
     private let target: String
     private let returns: Bool
@@ -52,11 +53,11 @@ package struct VolumeMoveController {
     private var passes = 0
     private var endsBy: MonotonicTime?
 
-    /// Whether the group must be restarted on its old host if the move fails now.
+    /// Whether the services must be restarted on their old host if the move fails now.
     package private(set) var resumesAfterFailure = false
 
-    /// - Parameter returns: whether the data of bind mounts that originated on the target host is moved back to its original
-    ///   paths, replacing the directories there.
+    /// - Parameter returns: whether to move data back to its original paths, for the bind mounts whose data first came from the
+    ///   target host. The directories at those paths are replaced.
     package init(_ group: VolumeGroup, to target: String, returns: Bool) {
         self.group = group
         self.target = target
@@ -83,8 +84,8 @@ package struct VolumeMoveController {
                 isShort || passes == VolumeMoveController.passesMaximum
                 ? try makeStopServicesStep(currentGroups: groups) : .send(isLast: false)
         case .wait? where (try? requireUnchangedGroup(in: groups))?.members.allSatisfy(\.isStopped) == false:
-            // Abort, because another command has restarted the group. If the group stopped again later, the other command would
-            // have stopped it, and could restart it while this move sets the new home host.
+            // Abort, because another command has restarted the services. Waiting longer isn't safe: if they stopped again, the
+            // other command would have stopped them, and could restart them while this move assigns them to the new host.
             throw .started
         case .stop?, .wait?:
             step =
@@ -129,8 +130,9 @@ package struct VolumeMoveController {
         return false
     }
 
-    /// Returns the step that sets the new home host. From here on, a failure doesn't resume the group on the old host. The new
-    /// order may take effect even if its response is lost, and the group would then run twice.
+    /// Returns the step that assigns the services and their volumes to the target host. From here on, a failure doesn't restart
+    /// the services on the old host. The assignment may take effect even if its response is lost, and the services would then run
+    /// twice.
     private mutating func makeSetHomeStep(currentGroups groups: [VolumeGroup]) throws(Failure) -> MoveStep {
         resumesAfterFailure = false
         guard try requireUnchangedGroup(in: groups).members.allSatisfy(\.isStopped) else { throw .started }
@@ -141,8 +143,8 @@ package struct VolumeMoveController {
 // MARK: - Choosing the target of a move
 
 extension VolumeGroup {
-    /// Returns the hosts to which a drain may move this group, best first. Returns nil if a member's disruption budget allows no
-    /// instance to be unavailable.
+    /// Returns the hosts to which these services may move when their host is drained, best first. Returns nil if one of the
+    /// services isn't stopped and allows no instance to be unavailable.
     package func candidateHostsForDrain(in view: VolumePlacementView) -> [String]? {
         guard
             !members.contains(where: {
@@ -152,7 +154,8 @@ extension VolumeGroup {
         return copyCandidateHosts(in: view.hosts).filter { view.status(of: $0)?.duty == .open }
     }
 
-    /// Returns whether a bind mount's data originated on `host` and isn't currently at its original path there.
+    /// Returns whether a move to `host` would put a bind mount's data back at its original path. That applies to data that first
+    /// came from `host` and isn't at that path now.
     package func wouldReturnBindMountToOrigin(on host: HostStatus) -> Bool {
         mounts.contains { mount in
             mount.role == .data && mount.origin?.host == host.host && mount.origin?.isOptional == false
@@ -161,8 +164,8 @@ extension VolumeGroup {
         }
     }
 
-    /// Returns a workload of another project that accesses the group's data on its home host, and would be left with a stale
-    /// directory after a move.
+    /// Returns a workload of another project that uses this group's data by its path on the host `home`. After a move, that
+    /// workload would be left with a stale directory.
     package func otherProjectWorkloadUsingData(on home: HostStatus, in specs: [WorkloadSpec]) -> (
         workload: WorkloadName, path: String
     )? {

@@ -200,7 +200,7 @@ package struct ImageStore {
                 intoOCILayout: layout,
                 options: ["--dest-compress-format", "gzip", "--dest-compress-level", "1"])
         }
-        // The final move also runs inside the user namespace, because the image's root directory may not be writable by its owner.
+        // The final `mv` also runs inside the user namespace, because the image's root directory may not be writable by its owner.
         let script = """
             umoci raw unpack $4 --image "$1:image" "$2" >&2 || exit
             draft=$2 place=$3 mesh=$5; shift 5
@@ -333,7 +333,8 @@ package struct ImageStore {
         return rename(location, aside) == 0 ? aside : location
     }
 
-    /// Deletes the pins that are no longer needed, and returns the images that stay pinned.
+    /// An image is kept by its digest (pinned) while it is still needed, for example by a deployment. Deletes the other pins, and
+    /// returns the images that stay pinned.
     private func pruneAndListPinnedImages() -> [StoredImage] {
         let files: [String] = FileBytes.entryNames(inDirectory: paths.pinnedImagesDirectory).filter {
             !$0.contains(".")
@@ -366,7 +367,8 @@ package struct ImageStore {
         return -1
     }
 
-    /// Records that the name's image came from its registry. Without this record, the image is fetched again only by `--pull`.
+    /// Records that `image` was pulled from the registry of `name`. An image that isn't recorded here is fetched again only by
+    /// `--pull`.
     func recordRegistryOrigin(_ image: StoredImage, as name: ContainerImageName) {
         unlink(originSymlinkPath(name))
         symlink(image.digest, originSymlinkPath(name))

@@ -126,10 +126,10 @@ package struct SiteStatusReport {
         }
     }
 
-    /// Requests a new attempt for these rows' certificates that have failed, skipping mesh's backoff but not a retry time set by
-    /// the authority.
+    /// Retries the failed certificate requests of the sites in `rows`. The retry skips mesh's own backoff, but respects a retry
+    /// time that the certificate authority has set.
     ///
-    /// - Parameter isForced: whether to renew all of the rows' ACME certificates, even valid ones.
+    /// - Parameter isForced: whether to renew all ACME certificates of those sites, even valid ones.
     package func requestCertificates(_ rows: [Row], isForced: Bool) throws {
         let orders = Set(rows.map { plan.certificateName(covering: $0.name) }).compactMap {
             ACMECertificateOrder($0, in: plan)
@@ -145,9 +145,10 @@ package struct SiteStatusReport {
             })
     }
 
-    /// Waits until no row that `isChosen` selects is `waiting`, and the other hosts have the certificates. Gives up after `timeout`.
+    /// Waits until the sites that `isChosen` selects have left the state `waiting`, and the other hosts have their certificates.
+    /// Gives up after `timeout`.
     ///
-    /// - Parameter grace: the milliseconds for which a problem is treated as transient.
+    /// - Parameter grace: the milliseconds for which a site's problem is treated as transient.
     package mutating func waitUntilSettled(
         graceMilliseconds grace: Int, timeoutMilliseconds timeout: Int, for isChosen: (Row) -> Bool
     ) throws -> [Row] {

@@ -1,6 +1,6 @@
 // A writable mount that mesh doesn't copy, move or back up, although the config doesn't exclude it. This happens if each instance
-// has its own mount. It also happens if the workload's deployment order, or a host's release, predates mount roles (see
-// `MountRoleAssigner`).
+// has its own mount. It also happens if the workload was deployed by, or a host runs, a release that doesn't yet classify mounts
+// (see `MountRoleAssigner`).
 
 import Applications
 import HostClient
@@ -11,7 +11,8 @@ package enum UnreplicatedWritableMount: Hashable {
     case bind(path: String)
     case declaredByImage(target: String)
 
-    /// Returns the workload's unprotected writable mounts. Omits those declared by images that this host doesn't have.
+    /// Returns the workload's writable mounts that mesh doesn't copy, move or back up. A volume that an image declares is omitted
+    /// if this host doesn't have the image.
     package static func findAll(in configuration: WorkloadConfiguration, spec: WorkloadSpec, paths: MeshPaths)
         -> [UnreplicatedWritableMount]
     {

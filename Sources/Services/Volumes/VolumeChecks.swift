@@ -23,7 +23,8 @@ package enum VolumeChecks {
             + copyTakeoverAndBackupFindings(paths)
     }
 
-    /// Returns the findings about copies, takeovers and backups, with their ages. Unlike `findings`, this has no side effects.
+    /// Returns the `mesh check` results for volumes' copies, automatic failover and backups, with their ages. Unlike `findings`,
+    /// this function has no side effects.
     package static func copyTakeoverAndBackupFindings(_ paths: MeshPaths) -> [CheckFinding] {
         let hosts: [HostStatusAndLiveness] =
             (try? DomainHosts.connectIfDomainStateReceived(paths)?.allHosts()) ?? []
@@ -46,8 +47,8 @@ package enum VolumeChecks {
         }
     }
 
-    /// Reports volumes that have several home hosts, and protected volumes (with copies, backups or takeover) that have no home
-    /// host. A rollback in release 0.3.0 could cause this.
+    /// Reports volumes that are assigned to several hosts. Also reports volumes that are assigned to no host although they need
+    /// one, for example for copies, backups or failover. A rollback in release 0.3.0 could cause this.
     private static func missingOrConflictingHomeFindings(_ paths: MeshPaths) -> [CheckFinding] {
         let works: [DeployedWorkloadList.PlacedWorkload] =
             (try? DomainHosts.connectIfDomainStateReceived(paths)?.placedWorkloads().works) ?? []
@@ -78,8 +79,8 @@ package enum VolumeChecks {
             }
     }
 
-    /// Reports services that an interrupted restore or eject may have left stopped. Within the first minute this is only a note,
-    /// because a move also pauses services for a few seconds.
+    /// Reports services that were stopped for a restore, a move or an eject, and may have stayed stopped because that command was
+    /// interrupted. In the first minute this is only a note, because a normal move also stops services for a few seconds.
     private static func pausedServiceFindings(_ paths: MeshPaths) -> [CheckFinding] {
         guard let runner = try? RunnerClient(paths) else { return [] }
         return [DomainHosts(own: runner), DomainHosts.connectIfDomainStateReceived(paths)].compactMap { $0 }
@@ -180,8 +181,8 @@ package enum VolumeChecks {
         if !trouble.isEmpty { return .error("copies", text, fix: trouble) }
         let usable: [VolumeRecord] = held.filter { $0.host.isAlive && $0.record.trouble.isEmpty }.map(
             \.record)
-        // A copy is stale after five copy intervals. The interval grows with the `pause:` setting, because between snapshots a
-        // service runs ten times as long as it pauses.
+        // A copy is stale once it is five times as old as the interval between copies. That interval is at least a minute. It
+        // grows with the `pause:` setting, because a service runs ten times as long between snapshots as it pauses for one.
         let pause: UInt64 = group.members.map(\.spec.placement.data.pauseSeconds).max() ?? 1
         let oldest: Int = WallTime.currentSeconds() - 5 * Int(max(60, pause * 11))
         if usable.count(where: { Int($0.time / 1_000) >= oldest }) + 1 >= group.copies {

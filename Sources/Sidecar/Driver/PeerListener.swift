@@ -19,7 +19,7 @@ final class PeerListener {
         let far = own.filter { !$0.address.isLoopback }
         return Array((near + node + relays + far).prefix(PeerListener.endpointsMaximum))
     }
-    /// The endpoints to which a peer can open a reverse connection when this sidecar requests one.
+    /// The endpoints that this sidecar gives to a peer when it asks that peer to connect back.
     var callbackEndpoints: [Endpoint] { isChosen ? own.filter { !$0.address.isLoopback } : node }
     private let own: [Endpoint]
     /// The endpoints of the host's node, through which peers can reach this sidecar.
@@ -111,8 +111,8 @@ final class PeerListener {
         return (node, self.relays) != (endpoints, relays)
     }
 
-    /// Records that the host's node has disconnected. The next `setEndpointsReachableViaNode` with endpoints then reconnects to the node's
-    /// Unix socket.
+    /// Records that the host's node process has disconnected. This listener reconnects to the node's Unix socket the next time
+    /// that `setEndpointsReachableViaNode` is called with endpoints.
     func handleNodeDisconnect() { isGiven = false }
 
     private func handleAccepted(_ socket: Int32) {

@@ -1,4 +1,5 @@
-// Closes outside clients' connections: with a FIN, with a reset after the remaining data, or after the program has exited.
+// Closes the connections of clients from outside the mesh. Covers a normal close (FIN), a reset that follows the remaining data,
+// and the exit of the workload's program.
 
 import CLinuxShims
 import Glibc

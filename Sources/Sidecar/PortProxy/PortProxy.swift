@@ -36,8 +36,8 @@ final class PortProxy: @unchecked Sendable {
         var isOpen = false
         /// The index of the entry in `rules` that this listener serves, or nil if there is none.
         var entry: Int?
-        /// The source and destination addresses that last worked for connecting to the workload. `route` is for clients that the
-        /// workload sees at their real address, and `standInRoute` for clients that it sees at a substitute address.
+        /// The choice of source and destination address that last worked for connecting to the workload. `route` is used if the
+        /// workload sees the client's real address, and `standInRoute` if the workload sees a substitute address.
         var route = PortProxyAddressingMode.client
         var standInRoute = PortProxyAddressingMode.standIn
         var hasBeenReached = false
@@ -63,7 +63,7 @@ final class PortProxy: @unchecked Sendable {
     let servesSites: Bool
     /// The interface to the HTTP process, or nil if the workload has no HTTP port.
     let http: PortProxyHTTPInterface?
-    /// The numbers of the connections that `resetRevokedConnections` will reset.
+    /// The serial numbers of the connections that are no longer allowed. `resetRevokedConnections` resets those connections.
     var revoked: Set<UInt64> = []
     var rules = PortProxyAdmissionRules()
     private var seenEpoch: UInt64 = 0
@@ -73,7 +73,7 @@ final class PortProxy: @unchecked Sendable {
     let substitutes: SharedSubstituteAddressTable
     var reports: [OutsideClientEventReport] = []
     var arrivals: [CrossWorkloadClientConnection] = []
-    /// The time until which refused connections are retried, because the program may still be starting.
+    /// Until this time, the proxy retries a connection that the workload's program refuses, because the program may still be starting.
     var timeout = MonotonicTime(nanoseconds: .max)
     var byDescriptor: UnsafeMutablePointer<UnsafeMutablePointer<PortProxyConnection>?>
     let descriptorsMaximum: Int
@@ -322,7 +322,8 @@ final class PortProxy: @unchecked Sendable {
 
     func accessDecision(for connection: UnsafeMutablePointer<PortProxyConnection>) -> Decision {
         guard let entry = listeners[connection.pointee.listener].entry else { return .unpublished }
-        // The real client is unknown until its PROXY protocol header arrives, so use only the access decision for the port as a whole.
+        // The client's real address is unknown until the PROXY protocol header arrives. Until then, check only whether the port
+        // as a whole allows access.
         if connection.pointee.stage == .awaitingHeader { return rules.entries[entry].decision }
         return rules.clientAdmissionDecision(entryIndex: entry, client: connection.pointee.source.address)
     }

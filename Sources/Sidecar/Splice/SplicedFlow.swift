@@ -21,7 +21,7 @@ final class SplicedFlow: TCPFlowHandler, SocketRelayDelegate {
     private let relay: SocketRelay
     private var link: (any StreamTransport)?
     private var stream = StreamID(number: 0)
-    /// The socket that is still delivering the remaining data of a program that has reset its connection.
+    /// Set after one of the two programs has reset its connection: the socket that is still delivering that program's remaining data.
     private var closing: (socket: LingeringSocket, isCallee: Bool)?
     /// Whether the flow has ended or been cut, so that nothing more is reported about it.
     private var isOver = false
@@ -55,8 +55,8 @@ final class SplicedFlow: TCPFlowHandler, SocketRelayDelegate {
     // MARK: SocketRelayDelegate conformance
 
     func relayShouldForward(byteCount count: Int, from side: SocketRelay.Side) -> Bool {
-        // Don't check the flow's permit (its right to move bytes) once the flow is over, because `SidecarCore` has already
-        // revoked the permit. `owner` authorizes the remaining data separately.
+        // Once the flow is over, skip the permission check, because `SidecarCore` has already revoked the flow's permission to
+        // move bytes. `owner` authorizes the remaining data separately.
         guard !isOver else { return true }
         if side === relay.caller
             ? permit.authorizeAndCountReceived(count) : permit.authorizeAndCountSent(count)
@@ -72,8 +72,8 @@ final class SplicedFlow: TCPFlowHandler, SocketRelayDelegate {
     func relayFailed(at side: SocketRelay.Side, error: Int32) {
         let isCaller: Bool = side === relay.caller
         if isCaller, Socket.wasResetLocally(side.descriptor) {
-            // The client's socket was reset on this host, and the close reason has yet to arrive. That reason may still allow
-            // delivery, so keep the relay open if the client has sent all its data.
+            // The client's socket was reset on this host, but the client's sidecar hasn't yet said why. The reason may still
+            // allow delivering the remaining data, so keep the relay open if the client has finished sending.
             if !side.hasEnded { relay.close(isReset: true) }
             return
         }
@@ -121,7 +121,8 @@ final class SplicedFlow: TCPFlowHandler, SocketRelayDelegate {
         link = nil
         owner.flowEnded(self, reason)
         closing.take()?.socket.abort()
-        // The client's socket is reset once the client's sidecar also closes it, or by the kernel if that sidecar has exited.
+        // The client's sidecar holds the client's socket too. So a reset is sent only when that sidecar also closes the socket,
+        // or by the kernel if that sidecar has exited.
         relay.close(isReset: reason != .finished)
     }
 

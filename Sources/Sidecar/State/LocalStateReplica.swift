@@ -11,11 +11,12 @@ import SystemIO
 import Transport
 import Workloads
 
-/// This instance's replica of `state.mesh`: its directory, its process, and its messages to other replicas.
+/// This instance's replica of the Redis-compatible store at `state.mesh`. Manages the replica's directory, its process, and its
+/// messages to other replicas.
 final class LocalStateReplica {
     private let driver: SidecarDriver
     private var stateSlot: LockedReplicaDirectory?
-    /// How this replica creates or joins the consensus group of a strongly consistent state; nil for an eventual state.
+    /// How this replica creates or joins the Raft group if the store is strongly consistent; nil if the store is eventually consistent.
     private var bootstrap: RaftGroupFile.StartupRole?
     private(set) var isLeader = false
     private(set) var stateTrouble: RaftGroupProblem?
@@ -25,15 +26,15 @@ final class LocalStateReplica {
 
     init(_ driver: SidecarDriver) { self.driver = driver }
 
-    /// Whether the state is strongly consistent, or this replica is a witness in such a group.
+    /// Whether this replica belongs to a strongly consistent store. Also true for a witness, which votes but holds no data.
     var isStrong: Bool { bootstrap != nil }
 
     var hasSlot: Bool { stateSlot != nil }
 
     var slotNumber: UInt32? { stateSlot?.number }
 
-    /// Locks a data directory for this replica and starts the state process. Call this before requesting the certificate, because
-    /// the request includes the slot number.
+    /// Locks a data directory for this replica, and starts the store's process. Call this before requesting the sidecar's
+    /// certificate, because the request includes the number of the locked directory.
     func acquireDataDirectory() throws(SystemError) {
         guard driver.core.configuration.hasState else { return }
         let directory = driver.paths.stateDataDirectory(driver.workload)
@@ -50,8 +51,8 @@ final class LocalStateReplica {
         }
         guard driver.core.configuration.consistency == .strong else { return }
         do {
-            // If there are several hosts, only the host with the root key may create the Raft group. This prevents two hosts from
-            // creating separate groups.
+            // If there are several hosts, only a host that has the domain's root key may create the Raft group. This prevents two
+            // hosts from creating separate groups.
             let mayFound =
                 access(driver.paths.rootKeyFile, F_OK) == 0
                 || access(driver.paths.nodeConfigurationFile, F_OK) != 0
@@ -69,7 +70,8 @@ final class LocalStateReplica {
         }
     }
 
-    /// Starts the replica. This happens when the core requests the `state.mesh` listener, possibly before the network namespaces exist.
+    /// Starts the replica. Called when `SidecarCore` requests the listener for `state.mesh`, which may be before the network
+    /// namespaces exist.
     func start() {
         guard let state, state.settings == nil, let stateSlot,
             let domain = driver.identity.credentials?.current.bundle.id,
@@ -88,7 +90,8 @@ final class LocalStateReplica {
                 founds: founds, isGuest: driver.launch.joins && !driver.identity.isManaged,
                 isWitness: driver.core.configuration.consistency == .witness))
         isLoading = true
-        // After the timeout the workload starts while the log is still loading, and its first command blocks.
+        // If the store is still loading its log after this timeout, start the workload anyway. The workload's first command to
+        // the store then blocks.
         driver.socketEvents.schedule(.nanoseconds(Int64(Limits.stateStartTimeout.nanoseconds))) {
             [unowned self] in
             markStateLoaded()
@@ -116,7 +119,7 @@ final class LocalStateReplica {
             markStateLoaded()
         case .leads(let leads):
             isLeader = leads
-            // Mark the group as created, because a replica that has become leader has stored the group on disk.
+            // If this replica was to create the Raft group and is now the leader, the group is on disk. So mark the group as created.
             if leads, case .founds = bootstrap { markRaftGroupCreated() }
         case .told(let text):
             driver.logger.notice("\(text)")

@@ -10,14 +10,14 @@ package enum AuthorizationPreview {
     /// only compared with itself.
     private static let nowhere = TrustDomainID([UInt8](repeating: 0, count: 32))!
 
-    /// The inputs of a sidecar's decisions, as it reports them.
+    /// The values that a sidecar uses to authorize connections, as reported by that sidecar.
     package struct SidecarInputs {
         @Boxed package var configuration: WorkloadConfiguration
-        /// The sidecar's certificate expiry and policy head, or nil if it has no certificate yet.
+        /// When the sidecar's certificate expires, and which version of the policy the sidecar has. Nil if it has no certificate yet.
         package var standing: (notAfter: WallTime, head: PolicyEpochAndHash)?
         /// The workload as its certificate describes it; nil if only its name is known.
         package var subject: PolicySubject?
-        /// The compiled policy that `standing.head` identifies, if there is one.
+        /// The compiled rules of the policy version `standing.head`, if they are available.
         @Boxed package var policy: CompiledPolicy?
 
         package init(
@@ -35,7 +35,8 @@ package enum AuthorizationPreview {
         fileprivate func authorizer(at now: Now) -> Authorizer {
             var authorizer = Authorizer(configuration: configuration, gate: DecisionEpochCounter())
             if let standing {
-                // Without the policy itself, only the configurations are evaluated, because a policy head contains no rules.
+                // If `policy` is nil, only the workloads' configurations are evaluated, because `standing.head` names a policy
+                // version but contains no rules.
                 let head = policy?.head ?? .initial(of: AuthorizationPreview.nowhere)
                 authorizer.setOwnCertificateState(
                     Authorizer.OwnCertificateInfo(
@@ -44,14 +45,15 @@ package enum AuthorizationPreview {
             }
             if let policy {
                 var inForce = ActivePolicySet(policy, at: now)
-                // Assume that the policy is fresh. The running sidecars check that freshness beacons arrive; this preview doesn't.
+                // A policy can require regular signed heartbeats (beacons). Running sidecars check that these arrive; this
+                // preview assumes that they do.
                 inForce.freshUntil = now.monotonic + .seconds(1)
                 authorizer.setPolicy(inForce)
             }
             return authorizer
         }
 
-        /// Returns this sidecar as `other` would see it, assuming that this sidecar has just reported its policy head (epoch and hash).
+        /// Returns this sidecar as the sidecar `other` would see it, assuming that this sidecar has just reported its policy version.
         fileprivate func asAuthorizerPeer(seenBy other: SidecarInputs, at now: Now) -> Authorizer.Peer {
             Authorizer.Peer(
                 subject: effectiveSubject,

@@ -26,22 +26,24 @@ package struct Decision: Hashable, Sendable {
     }
 }
 
-/// Authorizes a sidecar's flows from its configuration, certificate and policy. Every change to these increments the decision
-/// epoch, which invalidates existing permits.
+/// Authorizes a sidecar's connections, using its configuration, its certificate and the policy. Each change to these inputs
+/// increments the counter `gate`, which invalidates the permissions granted so far.
 package struct Authorizer {
     package let gate: DecisionEpochCounter
     @Boxed package private(set) var configuration: WorkloadConfiguration
     private var rules: NamedAccessRules
     /// The discovered ports on which the program listens. Used if the configuration doesn't list its ports.
     package private(set) var found: [ServicePort] = []
-    /// This sidecar's identity, certificate expiry and required policy. Nil until its first certificate arrives.
+    /// This sidecar's identity, when its certificate expires, and which policy version the certificate requires. Nil until the
+    /// first certificate arrives.
     package private(set) var standing: OwnCertificateInfo?
     /// The signed policy being enforced, or nil until the first one arrives.
     package private(set) var policy: ActivePolicySet?
 
     package struct OwnCertificateInfo: Hashable {
         package var notAfter: WallTime
-        /// The newest policy version that this sidecar's certificate refers to. The sidecar uses no older version for its decisions.
+        /// The policy version that this sidecar's certificate requires. The sidecar doesn't authorize connections with an older
+        /// version.
         package var head: PolicyEpochAndHash
         @Boxed package var subject: PolicySubject
         /// The trust domain's ID, from which the initial policy head is derived before any policy exists.
@@ -117,12 +119,12 @@ package struct Authorizer {
         gate.advanceEpoch()
     }
 
-    /// Extends the policy's freshness after a beacon arrives. The decision epoch isn't incremented, because an extension
-    /// invalidates no existing permit.
+    /// Extends the time until which the policy counts as fresh, after a signed policy heartbeat arrives. The counter `gate` isn't
+    /// incremented, because an extension invalidates no permission that was already granted.
     package mutating func extendPolicyFreshness(until end: MonotonicTime?) { policy?.freshUntil = end }
 
-    /// Invalidates the permits of all flows by incrementing the decision epoch. Call this when an input that the authorizer
-    /// doesn't store has changed, such as a peer's verdict on a port or a certificate's expiry.
+    /// Invalidates the permissions of all connections by incrementing the counter `gate`. Call this after a change that the
+    /// authorizer doesn't track, such as a peer's decision about a port, or the expiry of a certificate.
     package func invalidateAllFlowPermits() { gate.advanceEpoch() }
 
     /// The policy versions (heads) that this sidecar reports to its peers. A peer's version must match one of them. The list has
@@ -132,7 +134,7 @@ package struct Authorizer {
         return standing.map { [.initial(of: $0.domain)] } ?? []
     }
 
-    /// Whether this sidecar's certificate requires a policy that hasn't arrived yet.
+    /// Whether this sidecar is still waiting for the policy version that its certificate requires.
     package var lacksRequiredPolicy: Bool {
         guard let standing else { return false }
         guard policy != nil else { return standing.head.epoch > 0 }
@@ -231,8 +233,9 @@ extension Authorizer {
         return decision
     }
 
-    /// Returns a denial if the policy forbids state replication with `peer`, and otherwise nil. Policy rules apply only to flows.
-    /// Replication is stopped by revocations, locks on an identity, and missing freshness beacons.
+    /// Returns a denial if this sidecar may not replicate its state store with `peer`, and otherwise nil. The policy's rules
+    /// apply only to programs' connections. Replication is denied, for example, if an identity is revoked or temporarily blocked,
+    /// or if the signed policy heartbeats have stopped.
     package func policyDenialOfReplication(with peer: Peer, at now: Now) -> Decision? {
         guard let standing else { return .withoutCertificate }
         if lacksRequiredPolicy { return .deny("policy \(standing.head.epoch) hasn't come yet") }

@@ -164,7 +164,7 @@ package struct JoinSession {
             rs: nil, presharedKeys: [secret.presharedKey])
     }
 
-    /// The topic ID in the preamble of every join handshake.
+    /// The fixed, all-zero value of the topic ID field at the start of every join handshake.
     private static let topic = TopicID([UInt8](repeating: 0, count: 16))!
 }
 

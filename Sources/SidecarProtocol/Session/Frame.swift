@@ -37,16 +37,16 @@ package enum FrameType: UInt8, Hashable, Sendable {
     case policy = 0x80
     /// The sequence number of the sender's trust bundle.
     case bundle = 0x81
-    /// Sets the callee port that the stream's subsequent datagrams come from or go to. A peer that doesn't know this frame type
-    /// assumes the stream's original port.
+    /// Changes the port, on the called workload, that the stream's subsequent datagrams come from or go to. A peer that doesn't
+    /// know this frame type keeps using the stream's original port.
     case port = 0x82
-    /// Accompanies the descriptor of the stream's connection. Used only between sidecars on the same host.
+    /// Sent when a sidecar passes the socket of a stream's connection to its peer. Used only between sidecars on the same host.
     case socket = 0x83
-    /// Carries the callee sidecar's `PassedSocketReport` for a stream whose socket was passed to that sidecar. The sidecar sends
-    /// this frame before it closes the stream.
+    /// Carries a `PassedSocketReport`. If the called workload's sidecar was passed a stream's socket, that sidecar sends this
+    /// frame before it closes the stream.
     case account = 0x84
-    /// The sender's `InstanceAddressAndDNSInfo`. A peer of an earlier release skips this frame, and sees the sender at its workload's
-    /// address.
+    /// Carries the sending instance's `InstanceAddressAndDNSInfo`. A peer of an earlier release skips this frame, and sees the
+    /// sender at the address that all instances of the sender's workload share.
     case instance = 0x85
     /// Announces a capability: once a stream's END frame has arrived, the sender of this frame keeps delivering the stream's
     /// data, even if a RESET follows or the session ends.

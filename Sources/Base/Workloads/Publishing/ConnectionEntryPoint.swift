@@ -8,12 +8,14 @@ package enum ConnectionEntryPoint: CaseIterable, Sendable {
     /// A port that the workload publishes itself.
     case ownPort
     case gateway
-    /// A port relay: the workload that published the callee's ports before gateways existed.
+    /// A separate workload that opens the called workload's published ports (a port relay). Used by releases that had no gateway
+    /// sidecar to open those ports.
     case portRelay
     case site
-    /// An entry in another workload's `publish` that forwards to the callee.
+    /// A port that another workload publishes, and whose `publish` entry forwards clients to this workload.
     case forwarder
-    /// A loopback port through which a program makes calls in `--beside` mode.
+    /// A loopback port through which a program calls other workloads. Used with `mesh-launch --beside`, where the program shares
+    /// the sidecar's network and isn't started by mesh.
     case besidePort
     /// A loopback port of `mesh forward`, whose clients count as the local user.
     case forwardedPort
@@ -31,8 +33,9 @@ package enum ConnectionEntryPoint: CaseIterable, Sendable {
         }
     }
 
-    /// Classifies an inbound connection of a sidecar. A call from one of mesh's own ingress workloads counts as an outside client
-    /// regardless of `isMarkedOutside`, because sidecars of earlier releases don't mark every outside client.
+    /// Classifies a connection that arrives at a sidecar. If the caller is one of mesh's own workloads that accept outside
+    /// traffic, the connection counts as an outside client even if `isMarkedOutside` is false. Sidecars of earlier releases don't
+    /// mark every outside client.
     package init(from caller: WorkloadName, to callee: WorkloadName, isMarkedOutside: Bool) {
         switch caller {
         case .outsideClients: self = .ownPort

@@ -1,15 +1,16 @@
-// A workload's mount and its role. The role determines where the workload may run, and what is copied, moved and backed up.
+// A workload's mount, and the kind of content that it holds (its `StorageRole`). That kind determines where the workload may run,
+// and what is copied, moved and backed up.
 
 import Identity
 import Primitives
 
 package struct Mount: Hashable, Sendable {
     package enum StorageRole: String, Sendable {
-        /// The content is stored on one home host, and is copied, moved and backed up.
+        /// The content is stored on one host at a time. mesh copies it, moves it and backs it up.
         case data
-        /// The content is stored on one home host, which it never leaves.
+        /// The content is stored on one host, and never leaves that host.
         case local
-        /// The content is data, but can't leave its home host until all hosts run a release that can move such mounts.
+        /// Like `data`, but the content stays on its current host until all hosts run a release that can move such mounts.
         case pinned
         /// All hosts see the same files at this path, so the workload can run wherever the path exists.
         case shared
@@ -17,11 +18,11 @@ package struct Mount: Hashable, Sendable {
         case scratch
         /// Each instance has its own content.
         case instance
-        /// Each host has its own content.
+        /// The mount's content is separate on each host.
         case host
-        /// A read-only file, which is embedded in the deployment order.
+        /// A read-only file. The file's content is embedded in the stored deployment of the workload.
         case carried
-        /// A read-only directory of the project, which is distributed as an archive alongside the deployment order.
+        /// A read-only directory of the compose project. Hosts receive the directory as an archive that accompanies the deployment.
         case project
     }
 
@@ -35,10 +36,10 @@ package struct Mount: Hashable, Sendable {
 
     /// The host and directory from which a bind mount's data originally came.
     package struct OriginalDataLocation: Hashable, Sendable {
-        /// The host's name; empty until the workload has a home host.
+        /// The name of the host that the data came from. Empty until a host has been chosen to store the workload's data.
         package var host: String
         package var path: String
-        /// Whether the data starts out in mesh's own directory if the origin host lacks the path.
+        /// Whether `path` may be missing on `host`. If the path is missing, the data starts out in mesh's own directory.
         package var isOptional = false
 
         package init(host: String, path: String) {
@@ -55,12 +56,12 @@ package struct Mount: Hashable, Sendable {
     package var role = StorageRole.data
     /// The name of the volume that holds the mount's data; empty for roles other than data.
     package var volume = ""
-    /// For the role `data`: the mount's directory inside `volume`, with a leading slash, or empty for the whole volume. For other
-    /// roles: the trailing part of the host path that lies inside a writable bind mount.
+    /// If `role` is `data`, this is the mounted directory inside `volume`, with a leading slash, or empty for the whole volume.
+    /// For other roles, the host path may lie inside a writable bind mount; this is then the part of the path below that mount.
     package var subpath = ""
-    /// The host directory from which the data is initially taken; nil if there is none.
+    /// The host and directory that the mount's data was first taken from; nil if there is no such directory.
     package var origin: OriginalDataLocation?
-    /// The archive of the mounted directory, if the role is `project` and the mount is part of a domain-wide deployment order.
+    /// An archive of the mounted directory. Set if `role` is `project` and the workload is deployed to the whole domain.
     package var files: ArchivedProjectDirectory?
 
     package init(_ source: Source, at target: String, isReadOnly: Bool = false, program: String = "") {
@@ -72,10 +73,10 @@ package struct Mount: Hashable, Sendable {
 
     package var path: String? { if case .path(let path) = source { path } else { nil } }
     package var isNamed: Bool { if case .named = source { true } else { false } }
-    /// Whether this is a data mount for which the config names no volume. The launcher must then be told which volume to use.
+    /// Whether the mount's data is stored in a volume that the config doesn't name. The launcher must then be told which volume to use.
     package var isBackedByImplicitVolume: Bool { role == .data && !isNamed }
-    /// The host directory of the writable bind mount that contains this mount's path, if there is one. Symbolic links in the path
-    /// must not lead out of that directory. Nil for data mounts, which are confined to their volume.
+    /// If this mount's path lies inside a writable bind mount, this is that bind mount's directory on the host. Symbolic links in
+    /// the path must not lead out of that directory. Nil if `role` is `data`, because such a mount is confined to its volume.
     package var confiningDirectory: String? {
         guard role != .data, !subpath.isEmpty, let path, path.hasSuffix(subpath) else { return nil }
         return String(path.dropLast(subpath.count))
@@ -83,8 +84,8 @@ package struct Mount: Hashable, Sendable {
     /// Whether the mount pins its workload to one host.
     package var pinsWorkloadToHost: Bool { role == .local || role == .pinned }
 
-    /// Whether a deployment order must store this mount's role explicitly. Without a stored role, a named volume counts as
-    /// `data`, and a host path is required to exist.
+    /// Whether `role` must be stored with the deployment, because the default would be wrong. By default, a named volume counts
+    /// as `data`, and a host path is required to exist.
     package var needsExplicitRole: Bool {
         switch role {
         case .data: !isNamed
@@ -179,8 +180,8 @@ extension WorkloadConfiguration {
 }
 
 extension WorkloadSpec {
-    /// The volumes that hold users' data; mesh tracks the history of these volumes. A volume that mesh generates from secrets and
-    /// configs is included only if the workload mounts it as writable.
+    /// The volumes that hold users' data, and whose history mesh tracks. mesh also generates volumes from secrets and configs;
+    /// such a volume is included only if the workload mounts it as writable.
     package var dataVolumes: [String] {
         let generated: [String] = volumes.filter {
             GeneratedVolumeNaming.isGeneratedName(String($0.dropFirst(workload.namespace.count + 1)))
@@ -189,7 +190,7 @@ extension WorkloadSpec {
         return Set(volumes.filter { !generated.contains($0) || written.contains($0) }).sorted()
     }
 
-    /// Returns the spec's mount that has the same program and target as `other`.
+    /// Returns the mount of this spec that belongs to the same program as `other`, and is mounted at the same path.
     package func mount(withSameTargetAs other: Mount) -> Mount? {
         mounts.first { $0.program == other.program && $0.target == other.target }
     }
@@ -200,8 +201,8 @@ extension WorkloadSpec {
         !mounts.contains { $0.path == path && ($0.role == .data || $0.role == .scratch || $0.files != nil) }
     }
 
-    /// Copies the mount roles from `later` into this spec, if this spec predates mount roles. This spec can then find data that
-    /// has since been moved.
+    /// Specs from earlier releases have no `mounts`. If this spec has none, copies the matching entries from `later`, so that
+    /// this spec can find data that has since been moved.
     package mutating func copyMissingMountRoles(fromNewerSpec later: WorkloadSpec) {
         guard mounts.isEmpty, let images = decodedConfiguration?.programImages else { return }
         mounts = later.mounts.filter { mount in

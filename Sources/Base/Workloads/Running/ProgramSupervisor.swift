@@ -154,7 +154,7 @@ package struct ProgramSupervisor: Sendable {
             guard entries.allSatisfy({ $0.hasFinished || $0.program.isHelper }) else { return nil }
             return over.compactMap(\.lastEnd).first { $0 != 0 } ?? 0
         default:
-            // Exit when the named program has finished, or when all programs have, in case no program has that name.
+            // Exit when the program that `ends` names has finished. If no program has that name, exit when all programs have finished.
             let named = entries.first { $0.program.name == ends }
             guard named?.hasFinished == true || over.count == entries.count else { return nil }
             return named?.lastEnd ?? 0

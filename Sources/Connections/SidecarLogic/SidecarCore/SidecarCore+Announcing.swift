@@ -1,4 +1,4 @@
-// This sidecar's own certificates and announcements.
+// Handles this sidecar's own certificates, and the announcements that tell other sidecars where to reach it.
 
 import Identity
 import Primitives
@@ -61,8 +61,8 @@ extension SidecarCore {
         if isElsewhere { handleOwnAddressChange() }
     }
 
-    /// Registers this instance's certificates and announcements with the node, along with a signed withdrawal (tombstone) for the
-    /// node to publish if this sidecar dies.
+    /// Gives this instance's certificates and announcements to the host's node process. Also gives the node a signed message that
+    /// withdraws the announcements (a tombstone), to publish if this sidecar dies.
     mutating func registerWithNode() {
         guard let credential, isNodeConnected, !isStopping else { return }
         announcedSequence += 1
@@ -111,7 +111,8 @@ extension SidecarCore {
             announcement.setInstanceAddressTag(statement?.tag)
         }
         announcement.set(zone: endpoints.zone)
-        // If the announcement is too large, drop the zone first. Then, if it has an instance tag, drop endpoints from the end.
+        // Shrink the announcement until it fits. Drop the host's zone first. Then, if the instance has an address of its own
+        // (`tag`), drop endpoints from the end.
         while true {
             do { return try announcement.signed(by: credential.signingKey) } catch {
                 if announcement.zone != nil {

@@ -47,7 +47,7 @@ enum PolicyFiles {
         for path in paths.policyFiles.dropFirst(policies.count) { try FileBytes.remove(path) }
     }
 
-    /// Saves the replaced policies without syncing them to disk, because other hosts have them too.
+    /// Saves the policies that newer ones have replaced. The files aren't synced to disk, because other hosts have these policies too.
     static func saveReplacedPolicies(_ policies: [[UInt8]], _ paths: MeshPaths) throws(FileError) {
         let files = replacedPolicyPaths(paths)
         for (path, bytes) in zip(files, policies) where try readPolicyFiles([path]) != [bytes] {

@@ -1,12 +1,12 @@
-// Lets this host admit guests (containers that join the domain with a token), whichever manager created the token.
+// Lets this host admit guests (containers that join the domain with a token), even if another host created the token.
 //
 // Theory of operation
 //
 //   guest ──signed request──▶ any host ──▶ its own issuer, if the host is a manager
 //                                      └─▶ otherwise all neighbours that are managers; the first certificate is used
 //
-//   The host replies with the certificate, the token's trust bundle, and the signed statements made since that bundle. The guest
-//   uses the bundle and the statements to verify the certificate's signer.
+//   The host replies with the guest's certificate, the list of trusted roots that belongs to the token (its trust bundle), and
+//   the signed statements made since that list. The guest uses the list and the statements to verify the certificate's signer.
 
 import Identity
 import Logging
@@ -23,8 +23,8 @@ final class GuestTokenService {
         let reply: (HostAdminReply?) -> Void
     }
 
-    /// The secrets for guests' join sessions. Each key is the opaque ID by which a guest's first handshake message identifies the
-    /// secret.
+    /// The secrets for handshakes with containers that join as guests. Each secret is stored under the opaque ID that the
+    /// container sends in its first handshake message.
     private(set) var sessionSecrets: [TrustDomainID: InvitationSecret] = [:]
     private unowned let node: NeighbourConnections
     private let file: String
@@ -33,8 +33,8 @@ final class GuestTokenService {
     private var saveRetry: Scheduled<Void>?
     private var questions: [UInt64: PendingGuestCertificateRequest] = [:]
     private var lastQuestion: UInt64 = 0
-    /// The time at which the node stops waiting for the domain's current policy. From then on, the node's policy is assumed to be
-    /// current.
+    /// Until this time after startup, the node waits for other hosts to send the current policy. Afterwards the node assumes that
+    /// its own policy is current.
     private var caughtUpAt: MonotonicTime = .current() + .seconds(10)
 
     private static let questionsMaximum: Int = 1_024
@@ -46,8 +46,8 @@ final class GuestTokenService {
 
     // MARK: Tokens
 
-    /// Loads the saved guest tokens. Also shares with the other hosts any tokens that this manager created with an old build
-    /// (commit `fbf1f80b`).
+    /// Loads the saved guest tokens, with which containers join the domain. If this host created tokens with an old build (commit
+    /// `fbf1f80b`), also shares those tokens with the other hosts.
     func loadAndShareTokens(secrets: some Sequence<InvitationSecret>, endpoints: [Endpoint]) {
         guard let domain = node.delegate.bundle?.id, store?.domain != domain else { return }
         do {
@@ -59,7 +59,8 @@ final class GuestTokenService {
         if store?.domain != domain { store = GuestTokenStore(domain: domain) }
         rebuildSessionSecrets()
         let shared: Set<[UInt8]> = Set(store?.records.map(\.terms.id) ?? [])
-        // Builds of commit `fbf1f80b` didn't store a token's addresses, so use the default: the manager's own endpoints.
+        // Builds of commit `fbf1f80b` didn't store the addresses that a token points to. Use the default, which is this host's
+        // endpoints.
         for secret in secrets where !shared.contains(secret.tokenID) {
             signAndShareToken(secret, addresses: endpoints.map { .endpoint($0) })
         }
@@ -125,7 +126,7 @@ final class GuestTokenService {
 
     func offerActiveTokens(to neighbour: TopicTable.NeighbourConnectionID) {
         guard let store, !store.records.isEmpty, let roster = node.delegate.bundle?.roster else { return }
-        // Offer cancelled tokens too, so that every host that signs a policy keeps those tokens' revocations in the policy.
+        // Offer cancelled tokens too. A host that signs a policy has to know those tokens in order to keep them revoked in that policy.
         let now: WallTime = .current()
         let current: [SharedGuestToken] = store.records.filter {
             $0.state(in: roster, isRevoked: { _ in false }, at: now) == .active
@@ -166,8 +167,8 @@ final class GuestTokenService {
 
     // MARK: Guests
 
-    /// Runs `body` once the node has had time to fetch the current policy after startup. The policy on disk may predate a token's
-    /// cancellation.
+    /// Runs `body` once the node has had time to fetch the current policy after startup. The wait is needed because the policy on
+    /// disk may not yet revoke a token that has been cancelled.
     func runAfterPolicySync(_ body: @escaping () -> Void) {
         guard MonotonicTime.current() < caughtUpAt, node.delegate.hosts.contains(where: { !$0.isOwn }) else {
             return body()
@@ -197,8 +198,8 @@ final class GuestTokenService {
         }
     }
 
-    /// Returns the guest token for a join session. Prefers a token that `bundle` verifies, because a removed manager may have
-    /// signed a second token with the same public key.
+    /// Returns the token that a joining container has used for its handshake. Prefers a token whose signature `bundle` trusts,
+    /// because a host that was removed as a manager may have signed a second token with the same public key.
     private func token(forSession session: InvitationSecret, _ bundle: TrustBundle) -> SharedGuestToken? {
         let found = store?.records.filter { InvitationSecret(sessionOf: $0.verifier) == session } ?? []
         return found.first { $0.hasTrustedSignature(in: bundle) } ?? found.first

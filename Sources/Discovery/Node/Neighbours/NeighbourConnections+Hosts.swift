@@ -1,5 +1,5 @@
-// The services that nodes provide each other besides relaying announcements: rediscovering hosts, probing each other's ports, and
-// forwarding issuer renewals to the managers.
+// The services that nodes provide each other besides relaying announcements. Nodes rediscover hosts, probe each other's ports,
+// and forward requests to renew a host's CA certificate to the managers (the hosts that sign those certificates).
 
 import Glibc
 import Identity
@@ -15,7 +15,7 @@ import Transport
 extension NeighbourConnections {
     // MARK: Rediscovering hosts
 
-    /// Updates the dial targets and relays from the complete list of known hosts.
+    /// Takes the complete list of known hosts. Updates which hosts this node connects to, and which hosts relay traffic for it.
     func updateKnownHosts(_ hosts: [KnownHost]) {
         perform(neighbourhood.updateKnownHosts(hosts, at: MonotonicTime.current()))
         guard !established.isEmpty else { return }
@@ -39,7 +39,8 @@ extension NeighbourConnections {
 
     private static let removal = "the current policy has removed this host"
 
-    /// Disconnects the neighbours that the policy has removed, after 2 seconds so that they can learn of their removal.
+    /// Disconnects the neighbouring nodes whose keys the policy has revoked. Waits 2 seconds first, so that those nodes can learn
+    /// of their removal.
     func disconnectRevokedNeighbours(keyIDs revoked: Set<[UInt8]>) {
         for link in links.values where link.isCertifiedByAny(revoked) {
             eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) {
@@ -48,8 +49,8 @@ extension NeighbourConnections {
         }
     }
 
-    /// Tells a host that was removed while offline about its removal, by letting it fetch the managers' signed statements and the
-    /// policy. The host doesn't become a neighbour.
+    /// Informs a host that it was removed from the domain while it was offline. The host may fetch the policy and the statements
+    /// signed by the domain's managers, but isn't accepted as a neighbour.
     func notifyRemovedHost(over link: NeighbourLink) {
         guard let bundle = delegate.bundle,
             !bundle.roster.wouldRemoveActiveManager(statements: link.session.offeredStatements)
@@ -84,7 +85,7 @@ extension NeighbourConnections {
             }
     }
 
-    /// Asks a node that this one has dialled to test whether it can connect back.
+    /// If this node opened `link`, asks the node at the other end to try connecting back to this node's port.
     func askNeighbourToConnectBack(over link: NeighbourLink) {
         guard link.seed != nil, let port = presence.endpoints.first?.port else { return }
         link.send(.probe(port: port))
@@ -103,18 +104,19 @@ extension NeighbourConnections {
 
     // MARK: Renewing issuers
 
-    /// Requests the certificates that are due for this host's issuer, operator key and policy key. Also offers this host's root
-    /// key to the managers, in order to become a manager.
+    /// Requests any certificates that are due for three of this host's keys: the issuer key (its CA key), the operator key and
+    /// the policy key. If this host is to become a manager, also offers its root key to the existing managers.
     ///
     /// - Parameter neighbour: the neighbour to ask, or nil to ask all neighbours.
     func renewCertificates(via neighbour: TopicTable.NeighbourConnectionID? = nil) {
-        // A guest requests nothing here, because its launcher renews the issuer certificate with the guest token.
+        // A container that joined without being a host requests nothing here. The container's launcher renews its CA certificate,
+        // using the token with which it joined.
         guard !isGuest else { return }
         for order in [HostAdminRequest.renewal, .operating, .offer] {
             sendToLocalIssuer(order) { reply in
                 if order == .operating { self.presence.announceIfKeysChangedOrRenewalDue() }
-                // If the issuer returns no request to forward, reload the trust files: on a manager, the issuer may have signed
-                // the certificate itself.
+                // The local CA (the issuer) may return no request to forward. Reload the trust files in that case, because on a
+                // manager host the issuer may have signed the certificate itself.
                 guard case .request(let request)? = reply else { return self.delegate.reloadTrustBundle() }
                 for neighbour in neighbour.map({ [$0] }) ?? Array(self.established) {
                     self.send(.renewal(request: request), to: neighbour)
@@ -131,7 +133,7 @@ extension NeighbourConnections {
             case .certificate(let certificate)?: self.send(.renewed(certificate: certificate), to: neighbour)
             case .refused(let reason)?:
                 self.logger.info("cannot renew another host's issuer certificate: \(reason)")
-            // Reload the trust bundle, because the issuer may have added the offered root to it.
+            // The request may have offered a new root key, and the local CA may have accepted it. So reload the list of trusted roots.
             default: self.delegate.reloadTrustBundle()
             }
         }
@@ -143,7 +145,8 @@ extension NeighbourConnections {
                 self.logger.warning("cannot renew this host's issuer certificate: \(reason)")
             } else {
                 done()
-                // The operator and policy key certificates are requested one at a time, so request the next.
+                // The certificates for the operator key and the policy key are requested one at a time. After receiving either,
+                // request the next.
                 let kind = (try? Certificate(canonical: certificate))?.kind
                 if kind == .placement || kind == .policy { self.renewCertificates() }
             }

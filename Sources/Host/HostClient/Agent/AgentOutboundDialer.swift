@@ -19,13 +19,13 @@ import SystemIO
 import Workloads
 
 package final class AgentOutboundDialer {
-    /// How long the shared workload keeps running while no job uses it. This is longer than the interval at which a volume is
-    /// copied to another host.
+    /// How long the `mesh/host-call` workload keeps running while none of the agent's jobs connects through it. This is longer
+    /// than the interval at which a volume is copied to another host.
     private static let idleMilliseconds: Int = 180_000
 
     private let paths: MeshPaths
-    /// The socket that becomes readable when `serveRequest` should be called. A request is a host name with a reply socket; a
-    /// name without a socket reports a failure.
+    /// The socket on which the agent's jobs send requests. Call `serveRequest` when it is readable. A request consists of a
+    /// host's name and a socket for the reply. A name without a socket reports that a call to that host has failed.
     package let requests: Int32
     private let jobsEnd: Int32
     private var launch: ChildLauncherProcess?
@@ -77,7 +77,8 @@ package final class AgentOutboundDialer {
         }
     }
 
-    /// Closes the agent's references to the workload. The agent reaps the launcher with its other children.
+    /// Closes the agent's descriptors for the `mesh/host-call` workload. The agent reaps that workload's launcher later, along
+    /// with its other child processes.
     private func closeSharedWorkloadDescriptors() {
         if let launch {
             close(launch.channel)
@@ -87,14 +88,16 @@ package final class AgentOutboundDialer {
         hosts = []
     }
 
-    /// Makes this process's connections to other hosts use the shared workload. Called in a newly forked job of the agent.
+    /// Makes this process connect to other hosts through the agent's `mesh/host-call` workload. Called in a job process that the
+    /// agent has just forked.
     package func useSharedWorkloadAfterFork() {
         closeSharedWorkloadDescriptors()
         close(requests)
         SharedWorkloadHandle.agent = jobsEnd
     }
 
-    /// A job's reference to the shared workload, which keeps it running for the lifetime of one link.
+    /// A job's reference to the agent's `mesh/host-call` workload. The reference keeps that workload running for as long as one
+    /// connection to another host lasts.
     final class SharedWorkloadHandle {
         /// The job's socket for requests to the agent; -1 outside the agent's jobs. Unsynchronized access is safe because each
         /// job has one thread.
@@ -131,7 +134,7 @@ package final class AgentOutboundDialer {
             }
         }
 
-        /// Reports a failed call to the agent, so that the next call to this host uses a new workload.
+        /// Tells the agent that a call to `host` has failed, so that the next call to that host uses a new `mesh/host-call` workload.
         func reportFailure() { mesh_send(SharedWorkloadHandle.agent, host, host.utf8.count, nil, 0) }
     }
 }

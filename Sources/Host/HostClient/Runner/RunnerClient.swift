@@ -9,7 +9,8 @@ import SystemIO
 import Workloads
 
 package final class RunnerClient {
-    /// The paths as resolved once the runner is serving, because its first start may have moved the runtime directory (`MeshPaths`).
+    /// The paths of mesh's directories. They are resolved after the runner is serving, because the runner's first start may have
+    /// moved the runtime directory (see `MeshPaths`).
     package let paths: MeshPaths
     /// The connection to the runner; nil after `disconnect`.
     private var line: RunnerConnectionBox?
@@ -53,8 +54,8 @@ package final class RunnerClient {
         }
         let hadNode = try NodeQueryConnection(directories.paths) != nil
         let client = try startAndConnect(directories)
-        // Restart the node if it has stopped, because other hosts may be waiting for it. The node that belongs to the login
-        // session is stopped when a runner first starts.
+        // When a runner first starts, the node process that belongs to the login session is stopped. Restart the node in that
+        // case, because other hosts may be waiting for it.
         if hadNode, try NodeQueryConnection(directories.paths) == nil {
             _ = try RunningNodeClient(directories)
         }
@@ -108,8 +109,8 @@ package final class RunnerClient {
         return client
     }
 
-    /// Connects to the runner. If none is running, starts one if workloads or local orders are stored on disk, and otherwise
-    /// returns nil.
+    /// Connects to the runner, and starts it if necessary. Returns nil instead of starting one if this host has no workloads or
+    /// local deployments stored on disk.
     package static func connectOrStartIfWorkloadsExist(_ directories: MeshDirectories) throws(CommandError)
         -> RunnerClient?
     {

@@ -1,4 +1,4 @@
-// The table of a compose file's keys, except those of a service.
+// The table of the keys that a compose file may contain. The keys inside a service's definition are listed elsewhere.
 
 extension ComposeKey {
     /// The top-level keys of a file.

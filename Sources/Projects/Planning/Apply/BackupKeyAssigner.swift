@@ -8,8 +8,8 @@ import Workloads
 
 struct BackupKeyAssigner {
     private let draft: ChangePlanBuilder
-    /// The workload specs that have backups: specs being applied, specs already deployed, and specs that have got a backup key
-    /// during this `mesh apply`.
+    /// The workloads whose backup key another workload may share. These are the workloads with backups that are being applied,
+    /// are already deployed, or have got a backup key during this `mesh apply`.
     private var others: [WorkloadSpec]
     /// The backup keys that this `mesh apply` plans to store, by key id.
     private var planned: [String: String] = [:]
@@ -20,8 +20,9 @@ struct BackupKeyAssigner {
         others = hasBackups ? (applied + draft.facts.specs).filter { $0.placement.data.backup != nil } : []
     }
 
-    /// Sets the key id of a spec whose backups have no password. If possible, the key of the destination's other backups or the
-    /// spec's previous key is reused. Otherwise a new key is generated and shown to the user.
+    /// Chooses the backup key of a workload whose backups have no password, and stores the key's id in `spec`. If possible,
+    /// reuses the key of other backups to the same destination, or the workload's previous key. Otherwise generates a key and
+    /// shows it to the user.
     mutating func assignBackupKeyID(to spec: inout WorkloadSpec, previousSpec former: WorkloadSpec?) {
         guard let settings = spec.placement.data.backup, settings.password.isEmpty, !spec.volumes.isEmpty
         else {
@@ -60,7 +61,8 @@ struct BackupKeyAssigner {
             .joined(separator: "-")
     }
 
-    /// Returns the key with which another workload backs up to the same destination, or nil if there is none or this host lacks it.
+    /// Returns the key of another workload that backs up to the same destination as `spec`. Returns nil if there is no such
+    /// workload, or if this host doesn't have the key.
     private func existingKeyForSameDestination(as spec: WorkloadSpec) -> (key: String, owner: WorkloadName)? {
         for other in others where other.workload != spec.workload {
             guard let settings = other.placement.data.backup,

@@ -17,7 +17,7 @@ struct FileEmbedder {
         var result: WorkloadToApply =
             scope == .host
             ? embeddingFilesForStandaloneHost(workload) : embeddingFilesForAnyDomainHost(workload)
-        // Pin the image digests in each deployment order, so that a crash or a restart can't change the image.
+        // Refer to each image by its digest in the deployment, so that a crash or a restart can't change the image.
         result.spec.pinImagesToRecordedDigests()
         result.spec.fileOrigins = originalLocationsOfEmbeddedFiles(
             original: workload, embedded: result,
@@ -68,8 +68,8 @@ struct FileEmbedder {
         return workload
     }
 
-    /// Embeds the files for a domain. Paths that aren't embedded must exist on the workload's host. A named volume with data is
-    /// never embedded, even if it is mounted read-only.
+    /// Embeds the workload's files in its spec, so that the workload can run on any host of the domain. Paths that aren't
+    /// embedded must exist on the host that runs it. A named volume with data is never embedded, even if it is mounted read-only.
     private func embeddingFilesForAnyDomainHost(_ applied: WorkloadToApply) -> WorkloadToApply {
         var workload: WorkloadToApply = applied
         workload.spec.paths += workload.configuration.devices.map(\.hostDeviceName)

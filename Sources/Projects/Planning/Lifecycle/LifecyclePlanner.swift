@@ -55,8 +55,8 @@ struct LifecyclePlanner {
                         of: spec, includesJobs: named.contains(name)) == true
             }
             if scope == .domain { try requireOperatorKey(due) }
-            // A new run number restarts all instances, and isn't always needed. For a workload in host scope, submitting the same
-            // deployment order again starts only the instances that have exited.
+            // The closure says whether to restart all instances, which isn't always needed. If a workload is deployed on this
+            // host alone, submitting the same deployment again starts only the instances that have exited.
             try planRestart(due, in: scope, keepingDependencies: Set(existing)) { spec, isStopped in
                 isStopped || scope == .domain || options.followsCompose && spec.placement.count == .number(1)
             }
@@ -168,12 +168,12 @@ struct LifecyclePlanner {
         var seen: Set<WorkloadName> = []
         for group in groups {
             let names: [WorkloadName] = group.filter { seen.insert($0).inserted }
-            // A workload may be deployed both locally on this host and in the domain. Stop and remove then act only on the local
-            // deployment. All other changes act only on the domain's deployment.
+            // A workload may be deployed twice: on this host alone, and in the domain. In that case, stop and remove act only on
+            // this host's deployment, and all other changes act only on the domain's.
             let here = Set(names.filter { facts.own.orders[$0] != nil && (isEnd || !isDomainWorkload($0)) })
             let others: [WorkloadName] = names.filter { !here.contains($0) && isDomainWorkload($0) }
-            // If a file or pattern matches both local and domain workloads, change the domain workloads only if this host may
-            // deploy all of them.
+            // A file or pattern may match both workloads of this host alone and workloads of the domain. In that case, change the
+            // domain's workloads only if this host may deploy all of them.
             let changesOthers: Bool = here.isEmpty || others.allSatisfy(facts.mayDeployDomainWide)
             scopes[.host, default: []] += names.filter(here.contains)
             if changesOthers { scopes[.domain, default: []] += others }
@@ -225,8 +225,8 @@ struct LifecyclePlanner {
         return StartDependency.shutdownLevels(of: names, among: specs)
     }
 
-    /// If the command follows docker compose's rules, returns the spec with all dependencies restored from its config. The spec
-    /// lacks them if the workload was started without its dependencies.
+    /// Returns `given` with all the dependencies that its config lists, if the command follows docker compose's rules. A workload
+    /// that was started without its dependencies doesn't have them in its spec.
     private func restoringConfiguredDependencies(_ given: WorkloadSpec) -> WorkloadSpec {
         guard options.followsCompose, let needs = given.configurationWithoutPeers?.needs else { return given }
         var spec: WorkloadSpec = given
@@ -234,7 +234,8 @@ struct LifecyclePlanner {
         return spec
     }
 
-    /// Returns the names together with their port relays, because a port relay stops and starts with its workload.
+    /// Returns `names`, each with its port relay: the helper workload that opens its published ports on hosts of earlier
+    /// releases. A port relay stops and starts with its workload.
     private func withPortRelays(_ names: [WorkloadName]) -> [WorkloadName] {
         names.flatMap { [$0.portRelay, $0] }
     }
@@ -243,9 +244,9 @@ struct LifecyclePlanner {
         _ names: [WorkloadName], in scope: DeploymentOrderScope, because cause: String
     ) {
         let orders: [PlannedDeploymentOrder] = withPortRelays(names).compactMap { name in
-            // A workload that is already stopped gets another stop order in two cases. One is to turn a pause (a stop until a
-            // command has finished) into a permanent stop. The other is to apply a timeout to a shutdown that an earlier command
-            // started.
+            // A workload that is already stopped is told to stop again in two cases. The first turns a temporary stop, which
+            // lasts until a command has finished, into a permanent one. The second applies a timeout to a shutdown that an
+            // earlier command started.
             guard
                 case .run(let spec, let isStopped, let turn)? = draft.plannedOrderSubject(of: name, in: scope),
                 !spec.isOutline || !isStopped,
@@ -274,7 +275,8 @@ struct LifecyclePlanner {
     private func planRemoval(_ names: [WorkloadName], in scope: DeploymentOrderScope) {
         let specs: [WorkloadSpec] = names.compactMap { draft.spec(of: $0, in: scope) }
         for level in shutdownBatches(of: names).dropLast(options.stopTimeout == nil ? 1 : 0) {
-            // Skip encrypted deployment orders that this host can't read, because it can remove them but not change them.
+            // Don't stop workloads whose deployment this host can't decrypt. This host can remove such a deployment, but can't
+            // change it.
             let readable: [WorkloadName] = level.filter { draft.spec(of: $0, in: scope)?.isOutline == false }
             planStopDeploymentOrders(readable, in: scope, because: "stop before its dependencies")
         }
@@ -379,24 +381,24 @@ struct LifecyclePlanner {
 }
 
 extension ChangePlanBuilder {
-    /// Lets a stopped or removed workload start even if its directories have been replaced, because the workload's owner may have
-    /// replaced the files on purpose.
+    /// Lets a workload that was stopped or removed start even if its data directories have been replaced, because the user may
+    /// have replaced the files on purpose.
     func allowStartWithReplacedDirectories(of spec: WorkloadSpec, in awaited: inout WorkloadStartWait) {
         let order: PlacementOrder? = facts[awaited.scope]?.orders[spec.workload]
         awaited.acceptsOnlyInstance = order?.subject.isStopped ?? true
         awaited.isFirstStart = order?.isUnstarted ?? true
         guard awaited.isFirstStart else { return }
-        // Treat a mounted directory inside the project as new if it is missing. Such a directory isn't a mount point, so its
-        // absence can't mean a missing disk. An empty directory also counts if the workload was created without being started,
-        // because the directory then already exists.
+        // Treat a mounted directory inside the project as new if it is missing. No disk is mounted at such a path, so its absence
+        // can't mean a missing disk. If the workload was created but not started, the directory already exists, so an empty one
+        // is new too.
         awaited.newDirectories = spec.mounts.compactMap(\.origin?.path).filter {
             $0.isWithin(path: spec.sourceDirectory)
                 && (willCreateDirectory($0) || order != nil && plannedPathState(of: $0) == .emptyDirectory)
         }
     }
 
-    /// Adds a plan step that waits for the workload. If no gateway opens the workload's published ports, also adds one for the
-    /// port relay (the workload that opens them instead).
+    /// Adds a plan step that waits for the workload. If a separate helper workload (a port relay) opens the workload's published
+    /// ports, also adds a step that waits for the helper.
     func addWorkloadAndPortRelayWaits(
         for spec: WorkloadSpec, in scope: DeploymentOrderScope, _ reason: WorkloadStartWait.WaitCause,
         _ options: LifecycleOptions = LifecycleOptions(), among others: [WorkloadSpec] = []

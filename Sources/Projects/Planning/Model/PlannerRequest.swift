@@ -1,4 +1,5 @@
-// The result that a command requests from the planner, after its files have been read and its names resolved.
+// A command's request to the planner. The request describes the desired result, and is built after the command has read its files
+// and resolved the workload names.
 
 import Applications
 import Identity
@@ -11,11 +12,12 @@ package indirect enum PlannerRequest {
     case apply(ResolvedProject, ApplyOptions)
     /// Redeploys these workloads with newer images, by updating their current deployment orders.
     case update([WorkloadSpec], DeploymentOrderScope)
-    /// Transfers this host's standalone workloads to the domain.
+    /// Moves the workloads that are deployed on this host alone into the domain.
     case share
-    /// Chooses another home host for a group of new workloads, because the hosts in `refused` have rejected the group.
+    /// Chooses another host to store the volumes of a group of new workloads, because the hosts in `refused` have rejected the group.
     case rehome(WorkloadName, movable: Set<WorkloadName>, refused: Set<String>)
-    /// Retries a workload that failed to start, if mesh blocked its volumes because the user has emptied or replaced their directories.
+    /// Retries a failed start. Applies if mesh blocked the workload's volumes because the user had emptied or replaced their
+    /// directories.
     case reset(WorkloadStartWait)
     /// Starts the services that were stopped or have crashed. A job that has exited runs again only if it is in `named`.
     case start([WorkloadName], named: Set<WorkloadName>, LifecycleOptions = LifecycleOptions())
@@ -34,14 +36,15 @@ package enum LifecycleAction: String, Sendable, CaseIterable {
 package struct LifecycleOptions {
     /// Overrides the services' stop timeouts for this command. Zero kills all of them at the same time.
     package var stopTimeout: MonotonicTime.Duration?
-    /// Whether to wait until each program is healthy. In a domain, mesh's own commands always do.
+    /// Whether to wait until each program is healthy. For workloads in a domain, mesh's own commands always wait.
     package var awaitsHealth: Bool = false
     /// Whether to follow docker compose's rules: finished jobs run again, and a start succeeds as soon as the program has been
     /// executed.
     package var followsCompose: Bool = false
     /// If set, `down` also stops the one-off runs (`mesh run`) in this namespace.
     package var endsRunsIn: String?
-    /// The directory of the compose file that the command has read, for `DeployedFileRefresher`.
+    /// The directory of the compose file that the command has read. `DeployedFileRefresher` uses it to update a restarted
+    /// workload's embedded files.
     package var checkout: String?
 
     package init() {}
@@ -63,22 +66,22 @@ package struct WorkloadSelection {
     }
 }
 
-/// The workloads of one command's files, with their images and the roles of their mounts.
+/// The workloads defined in the files that a command has read, with their images resolved and their mounts classified.
 package struct ResolvedProject {
     package var workloads: [WorkloadToApply]
-    /// The existing bind mounts that now lie inside another bind mount. Maps each inner mount's volume to the path of the
-    /// enclosing mount.
+    /// The bind mounts that were already deployed, and whose paths now lie inside another bind mount. Maps the name of the volume
+    /// that stores each inner mount to the path of the outer mount.
     package var absorbed: [String: String] = [:]
     /// The project's deployed services that are no longer in its files.
     package var departed: [WorkloadName] = []
-    /// The project's services that may still be defined in a file that this command didn't read.
+    /// The deployed services of this project that may come from another compose file, which this command didn't read.
     package var ofOtherFiles: Set<WorkloadName> = []
     /// Workloads of other projects that share a network with this one.
     package var neighbours: [WorkloadName] = []
     /// The directories inside the project that docker would create for each workload's bind mounts.
     package var bindDirectories: [WorkloadName: [String]] = [:]
     package var hasAlerts: Bool = false
-    /// Whether the files were received over ssh, and are still in the staging directory.
+    /// Whether the project's files were received over ssh, and are still in the temporary directory where they arrived.
     package var isStaged: Bool = false
     /// Whether this host received the project's files from a client over ssh.
     package var isReceived: Bool = false
@@ -99,7 +102,7 @@ package struct ApplyOptions {
     package var starts: Bool = true
     /// Whether a workload may start without dependencies that are neither selected nor running.
     package var ignoresMissingNeeds: Bool = false
-    /// Maps each workload to some of its dependencies. The workload is restarted when one of these is replaced.
+    /// For each workload, the dependencies whose replacement also restarts that workload.
     package var follows: [WorkloadName: [WorkloadName]] = [:]
     /// Additional dependency conditions that must be met before the command returns.
     package var awaitedNeeds: [StartDependency] = []
@@ -112,7 +115,7 @@ package struct ApplyOptions {
 }
 
 package struct OneOffRunRequest {
-    /// The service as defined by its file or by its deployment order.
+    /// The service to run. The definition comes from the service's file, or from its current deployment.
     package var workload: WorkloadToApply
     /// The project that the service belongs to, or nil if no file defines the service.
     package var project: ResolvedProject?
@@ -123,7 +126,8 @@ package struct OneOffRunRequest {
     /// Whether the `--local` option was given.
     package var isLocal: Bool = false
 
-    /// Whether the run must take place on the host that has, or may get, its volumes. Finding that host requires the domain's state.
+    /// Whether `mesh run` must run on the host that stores the service's volumes, or may come to store them. Finding that host
+    /// requires the domain's state.
     package var mustRunOnDataHost: Bool { project != nil && !isLocal && !workload.dataVolumes.isEmpty }
 
     package init(_ workload: WorkloadToApply, of project: ResolvedProject?) {

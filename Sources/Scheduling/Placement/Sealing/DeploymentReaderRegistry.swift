@@ -1,6 +1,7 @@
-// The public keys to which deployment orders are encrypted. Each host publishes such a key in the domain's store, in a reader
-// record signed by the host's issuer key. A host whose operator key covers more workload names publishes a second record, signed
-// by that key. The record's certificate says which workloads' orders the key may read. A record has this format:
+// Tracks the public keys to which deployments are encrypted. Each host publishes such a key in the store that all hosts share.
+// The store entry is called a reader record, and is signed by the host's CA (issuer) key. If the host's operator key covers more
+// workload names, the host publishes a second record, signed by that key. The certificate in a record says which workloads'
+// deployments the key may read. A record has this format:
 //
 //     [ [X25519 key, signature], certificate ]
 //
@@ -16,8 +17,8 @@ package struct DeploymentDecryptionKey: Sendable {
     package let certificate: Certificate
     let seal: SealedDataDecryptionKey
     let record: [UInt8]
-    /// The key that signs outlines (redacted deployment orders). Nil if this value was created from an issuer's key, because that
-    /// key isn't retained.
+    /// The key that signs the redacted versions of encrypted deployments. Nil if this value was created from the host's CA
+    /// (issuer) key, because that key isn't retained.
     let signer: SigningKeyPair?
 
     package init?(_ key: SigningKeyPair, _ certificate: Certificate) {
@@ -38,10 +39,10 @@ package struct DeploymentReaderRegistry: Sendable {
 
     package static let keyPrefix = "reader:"
 
-    /// The verified readers of deployment orders, indexed by the store key under which each record was published.
+    /// The verified public keys to which deployments may be encrypted. Each is indexed by the name of its entry in the shared store.
     private(set) var readers: [String: VerifiedReader] = [:]
-    /// The reader records as received, verified or not. Unverified records are retained because a record can arrive before the
-    /// trust bundle that contains its certificate's root.
+    /// The signed entries in which hosts publish their encryption keys, as received. Entries that fail verification are kept too,
+    /// because an entry can arrive before this host trusts the root of the entry's certificate.
     private var heard: [String: [UInt8]] = [:]
     private var heardBytes = 0
 
@@ -49,7 +50,8 @@ package struct DeploymentReaderRegistry: Sendable {
         keyPrefix + certificate.signingKey.keyID.hex
     }
 
-    /// Processes a reader record from the store. A verified record is replaced only by a verified one whose certificate is no older.
+    /// Processes a store entry in which a host publishes its encryption key. A verified entry is replaced only by another
+    /// verified entry whose certificate is no older.
     mutating func receiveReaderRecord(
         _ bytes: [UInt8], storeKey key: String, verifier trust: DeploymentOrderVerifier, at now: WallTime
     ) {
@@ -65,8 +67,8 @@ package struct DeploymentReaderRegistry: Sendable {
         readers[key] = reader
     }
 
-    /// Verifies all reader records again if a reader's certificate has expired, or if `isNew` is true. `isNew` means that the
-    /// revocations or the trusted roots have changed.
+    /// Verifies all published encryption keys again if one of their certificates has expired, or if `isNew` is true. `isNew`
+    /// means that the revocations or the trusted roots have changed.
     mutating func reverifyReaderRecordsIfNeeded(
         using trust: DeploymentOrderVerifier, hasTrustChanged isNew: Bool, at now: WallTime
     ) {
@@ -77,7 +79,8 @@ package struct DeploymentReaderRegistry: Sendable {
         }
     }
 
-    /// Returns the readers that may read the orders of workload `name`. If `name` is nil, returns only those that may read everything.
+    /// Returns the public keys that may read the encrypted deployments of workload `name`. If `name` is nil, returns only the
+    /// keys that may read the deployments of every workload.
     func authorizedReaders(for name: WorkloadName?) -> [VerifiedReader] {
         readers.values.filter { reader in
             name.map(reader.certificate.coversWorkload)
@@ -101,7 +104,7 @@ package struct DeploymentReaderRegistry: Sendable {
 extension Certificate {
     func coversWorkload(_ name: WorkloadName) -> Bool { contents.names.contains { $0.matches(name) } }
 
-    /// Returns a record for the domain's store: `body` signed by `key`, with this certificate attached.
+    /// Signs `body` with `key` and attaches this certificate. Returns the encoded result, for the store that all hosts share.
     func makeSignedStoreRecord(
         _ body: [UInt8], context: SignedBytes.SignatureContext, signedBy key: SigningKeyPair
     )
@@ -119,7 +122,8 @@ extension DeploymentOrderVerifier {
             && bundle.signingRoot(of: certificate) != nil
     }
 
-    /// Returns a signed record's body and certificate, or nil unless it is signed by a key that the domain trusts.
+    /// Verifies a signed entry of the shared store, and returns its body and certificate. Returns nil if the entry is malformed,
+    /// or isn't signed by a key that the domain trusts.
     func verifySignedStoreRecord(_ bytes: [UInt8], context: SignedBytes.SignatureContext, at now: WallTime)
         -> (body: [UInt8], certificate: Certificate)?
     {
@@ -134,6 +138,7 @@ extension DeploymentOrderVerifier {
 }
 
 extension Limits {
-    /// Once the stored reader records reach this total size, records that fail verification are dropped instead of retained for later.
+    /// The size limit for the received entries in which hosts publish their encryption keys. Once the entries reach this total
+    /// size, a new entry that fails verification is dropped instead of kept for a later check.
     static let readerRecordsBytesMaximum = 1 << 20
 }

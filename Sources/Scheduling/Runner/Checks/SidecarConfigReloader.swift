@@ -23,7 +23,7 @@ final class SidecarConfigReloader {
         self.log = log
     }
 
-    /// The slots whose sidecars haven't responded yet.
+    /// The instances whose sidecars haven't yet responded to a config change.
     var slots: Set<Slot> { Set(reloads.keys) }
 
     /// If `spec` changes config keys that can be reloaded at runtime, sends those keys to the instance's sidecar.
@@ -34,8 +34,8 @@ final class SidecarConfigReloader {
             entry.spec.decodedConfiguration?.changedReloadableKeys(in: wanted).isEmpty != true
         else { return true }
         guard let running = instances.runningConfiguration(of: process) else { return false }
-        // A launcher that publishes a UDP port directly holds the port until the launcher exits. Restart the instance, so that
-        // the gateway can take the port over.
+        // If the launcher itself has opened a published UDP port, it holds the port until it exits. Restart the instance, so that
+        // the host's gateway (the sidecar that serves published ports) can take the port over.
         if !spec.published.isEmpty,
             running.publish.contains(where: { $0.port.protocol == .udp && $0.callee == nil })
         {

@@ -1,8 +1,8 @@
-// Handles a predecessor: the old version of a single-instance workload, which keeps serving while its successor starts.
+// Keeps the old version of a single-instance workload (the predecessor) serving while the new version starts.
 //
-// The successor takes over the slot (the instance number). The predecessor moves to a higher number than any that a placer
-// assigns, so the placer sees only the successor. The predecessor is stopped once the successor has passed its trial period, and
-// gets the slot back on a rollback.
+// The new version takes over the instance number. The old version moves to a higher number than any that the scheduler assigns,
+// so the scheduler sees only the new version. The old version is stopped once the new one has run long enough to prove that it
+// works. On a rollback, the old version gets its number back.
 
 import Identity
 import Placement
@@ -14,14 +14,15 @@ extension InstanceSupervisor {
         instances(of: name).first { $0.isPredecessor && $0.isWanted }
     }
 
-    /// Moves an instance to another slot, without starting or stopping anything.
+    /// Gives an instance another instance number, without starting or stopping anything.
     mutating func reassignInstanceSlot(from slot: Slot, to other: Slot) {
         guard var entry = kept.removeValue(forKey: slot) else { return }
         entry.slot = other
         kept[other] = entry
     }
 
-    /// Stops each old instance whose replacement has passed its trial period, has run to completion, or no longer exists.
+    /// Stops each old instance that was kept running during an update, once its replacement has proved stable, has run to
+    /// completion, or no longer exists.
     mutating func stopSupersededPredecessors(at now: MonotonicTime) -> [Action] {
         kept.values.filter { $0.isPredecessor && !$0.isForgotten }.flatMap { entry -> [Action] in
             let successor = makeInstanceStateReport(in: entry.placement.scope, at: now).all[

@@ -49,7 +49,7 @@ package struct InstanceSupervisor: Sendable {
         }
     }
 
-    /// The decision by which the placer (scheduler) assigned an instance to this host.
+    /// Identifies the scheduler's decision to run an instance on this host.
     package struct PlacementDecision: Hashable, Sendable {
         package var scope: DeploymentOrderScope
         package var epoch: UInt64
@@ -70,15 +70,15 @@ package struct InstanceSupervisor: Sendable {
         package fileprivate(set) var isWanted: Bool
         package internal(set) var phase: Phase
         package internal(set) var lastEnd: LauncherExitResult?
-        /// The checks of the running process.
+        /// The state of the health and readiness checks of the running process.
         package fileprivate(set) var watches: [CheckKind: HealthTracker] = [:]
         package fileprivate(set) var isForgotten = false
         /// Whether a scheduled instance should run once more without waiting for its schedule.
         var runsAgain = false
         /// The failed check's message if the runner is stopping the instance as unhealthy; otherwise nil.
         var endsUnhealthy: String?
-        /// A stop timeout from the current deployment order. This value replaces the spec's timeout, but only for the stop that
-        /// the order requests.
+        /// The stop timeout that came with the latest deployment change, if that change stops or replaces this instance. For that
+        /// one stop, this value overrides the workload's configured timeout.
         var orderedStopTimeout: MonotonicTime.Duration?
         /// The number of consecutive unrequested exits.
         package internal(set) var failures = 0
@@ -92,7 +92,7 @@ package struct InstanceSupervisor: Sendable {
     package var begun: [Int32: MonotonicTime] = [:]
     /// The process IDs of the launchers whose programs have run for at least `Limits.startedDuration`.
     var lasting: Set<Int32> = []
-    /// The slots that may not start now, because their prerequisites aren't met.
+    /// The instances that may not start now, because their prerequisites aren't met.
     package var held: Set<Slot> = []
     /// Whether the host is shutting down, so that no more instances are started.
     private var isClosing = false
@@ -193,7 +193,8 @@ package struct InstanceSupervisor: Sendable {
         return applyDesiredState(entry, at: now)
     }
 
-    /// Applies a new deployment order's stop timeout to the instances that the order stops, including stops already in progress.
+    /// Applies the stop timeout of `order`, a new deployment change, to the instances that the change stops or replaces. Stops
+    /// that are already in progress are included.
     package mutating func applyDeploymentStopTimeout(
         of order: PlacementOrder, in scope: DeploymentOrderScope, at now: MonotonicTime
     ) {
@@ -238,9 +239,9 @@ package struct InstanceSupervisor: Sendable {
         }
     }
 
-    /// Stops all instances without changing their desired state, so that the next runner starts them again.
+    /// Stops all instances, but leaves them marked to run, so that the next runner process starts them again.
     ///
-    /// - Parameter spared: a workload that keeps running until a later call.
+    /// - Parameter spared: a workload that keeps running until this method is called again.
     package mutating func stopAll(sparing spared: WorkloadName? = nil, at now: MonotonicTime) -> [Action] {
         isClosing = true
         return kept.values.filter { $0.slot.workload != spared }.sorted { $0.slot < $1.slot }

@@ -14,11 +14,12 @@ import SystemIO
 import Workloads
 
 final class FrozenVolumeFilesTracker {
-    /// For each instance on this host that reads frozen files, the name of the volume that the files stand in for.
+    /// Maps an instance on this host to the name of a volume, if the instance reads an embedded snapshot (frozen files) instead
+    /// of that volume.
     private var volumes: [Slot: String] = [:]
 
-    /// Marks the directories that hold frozen files instead of a real volume. The host status doesn't list a marked directory,
-    /// and the host agent sets the directory aside (keeps it under another name).
+    /// Marks the directories that hold a volume's embedded snapshot (frozen files) instead of the real volume. This host doesn't
+    /// report a marked directory to other hosts, and the host's agent keeps the directory under another name.
     func markFrozenFileDirectories(supervisor: InstanceSupervisor, context placing: PlacementContext) {
         volumes = volumes.filter { supervisor.kept[$0.key] != nil }
         for entry in supervisor.kept.values where entry.isWanted && entry.placement.scope == .domain {
@@ -32,7 +33,8 @@ final class FrozenVolumeFilesTracker {
         }
     }
 
-    /// Stops tracking the instances whose real volume has moved to this host, and calls `body` for each.
+    /// Finds the instances that read a volume's embedded snapshot although the real volume has moved to this host. Stops tracking
+    /// those instances, and calls `body` for each.
     func untrackInstancesWithLocalVolume(
         in placing: PlacementContext, _ body: (Slot, _ volume: String) -> Void
     ) {

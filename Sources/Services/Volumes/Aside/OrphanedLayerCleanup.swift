@@ -1,6 +1,6 @@
-// Cleans up the writable layers of instances that have left this host. Image-declared volumes are set aside (kept under another
-// name). Data outside volumes (`WritableLayerData`) is also set aside if the workload continues on another host with the same
-// image. Everything else is removed.
+// Cleans up the writable image layers of instances that no longer run on this host. Volumes that the image declares are kept
+// under another name. Data outside volumes (`WritableLayerData`) is kept in the same way if the workload continues on another
+// host with the same image. Everything else is removed.
 //
 // The runner renames an instance's directory to `left.NAMESPACE.NAME.NUMBER`, and starts `mesh` to clean it up. If a cleanup is
 // interrupted or finds the disk full, the next cleanup continues the work.
@@ -24,7 +24,7 @@ package enum OrphanedLayerCleanup {
         exit(failures.isEmpty ? 0 : 1)
     }
 
-    /// Cleans up the directories of all departed instances, and returns an error for each cleanup that failed.
+    /// Cleans up the directories of all instances that no longer run on this host. Returns an error for each cleanup that failed.
     package static func cleanUpOrphanedLayers(_ paths: MeshPaths) -> [CommandError] {
         func orphanedDirectoryNames() -> [String] {
             FileBytes.entryNames(inDirectory: paths.imageChangesDirectory).filter {
@@ -72,7 +72,7 @@ package enum OrphanedLayerCleanup {
         let directories = FileBytes.entryNames(inDirectory: changes + "/volumes").map {
             "\(changes)/volumes/\($0)"
         }
-        // Skip symbolic links, which point to volumes that have since been given a name (`VolumesFromImageSharing`).
+        // Skip symbolic links. A link means that the image's volume has since become a named volume (see `VolumesFromImageSharing`).
         for directory in directories where FileStatus(directory, followsLink: false)?.isLink == false {
             let target = ImageStore(paths: paths).declaredVolumePaths.first {
                 MeshPaths.imageDeclaredVolumeDirectory(forMountPoint: $0, inChangesDirectory: changes)
@@ -86,8 +86,8 @@ package enum OrphanedLayerCleanup {
         }
     }
 
-    /// Returns whether the workload is still deployed with the image of the writable layer `changes`, or with an image that can't
-    /// be compared. If not, the layer's files are discarded, as in Docker.
+    /// Returns whether the workload is still deployed with the image that the writable layer `changes` was based on. Also returns
+    /// true if the images can't be compared. If the result is false, the layer's files are discarded, as in Docker.
     private static func isStillDeployedWithImage(
         ofLayer changes: String, workload: WorkloadName, _ paths: MeshPaths
     )

@@ -99,8 +99,7 @@ package struct VolumeRemover {
         }
     }
 
-    /// Removes the volume's copies that originated on this host. If another host has since become the volume's home host, its
-    /// copies are left alone.
+    /// Removes the copies of `volume` that this host sent to other hosts. Does nothing if the volume has since moved to another host.
     ///
     /// - Returns: a warning line for each copy that couldn't be removed.
     private mutating func removeCopies(of volume: String) throws -> String {

@@ -1,5 +1,5 @@
-// Manages the volumes that an image declares. Such a volume is stored with the instance's writable layer, unless the deployment
-// order gives the volume a name.
+// Manages the volumes that an image declares with `VOLUME`. Such a volume is stored with the instance's writable image layer,
+// unless the workload's deployment makes it a named volume.
 
 import Glibc
 import HostClient
@@ -53,7 +53,7 @@ package enum ImageDeclaredVolumes {
         for mount in request.mounts where mount.source == .image {
             let volume = ManagedVolume("\(request.workload.namespace)/\(mount.volume)", in: paths)
             guard !others.contains(volume.qualifiedName) else { continue }
-            // Delete the directory if it is empty, so that nothing is set aside.
+            // Delete the directory if it is empty, so that the next line doesn't keep an empty volume under another name.
             rmdir(volume.directory)
             try volume.setAsideAndRemoveRecords(paths)
         }

@@ -37,8 +37,8 @@ package struct Keyspace {
     var selected = 0
     /// The current time, in milliseconds since 1970.
     var now: Int64 = 0
-    /// A key counts as expired if its expiry time is before this cutoff. The cutoff normally equals `now`. Under strong
-    /// consistency it is `Int64.min`, so that no key expires, except while the leader is running requests or expiring keys.
+    /// A key counts as expired if its expiry time is before this cutoff, which normally equals `now`. Under strong consistency,
+    /// keys expire only while the Raft leader is running requests or expiring keys. At other times the cutoff is `Int64.min`.
     var ends: Int64 = 0
     var dice: CommandRandomGenerator
     /// Whether the command may block. This is false inside a transaction or a script.
@@ -49,13 +49,13 @@ package struct Keyspace {
 
     /// The commands' changes, in order, if they are recorded.
     package var mutations: [Mutation] = []
-    /// The item index of each mutation's key, for as long as `mutations` starts with mutations that set a string. The eventually
-    /// consistent store uses the indices as lookup hints: that store receives the same keys in the same order, so it usually has
-    /// them at the same indices.
+    /// For each string write at the start of `mutations`, the index of the written key's item. The eventually consistent store
+    /// uses these indices as lookup hints. That store receives the same keys in the same order, so it usually has them at the
+    /// same indices.
     var mutationPositions: ContiguousArray<Int> = []
     /// The approximate size of the values in `mutations`, in bytes.
     var mutationBytes = 0
-    /// When `mutationBytes` exceeds this value, recorded string values that a later mutation overwrites are dropped from `mutations`.
+    /// Once `mutationBytes` exceeds this limit, `mutations` drops the string values that a later mutation overwrites.
     var mutationBytesMaximum = Limits.replicatedTurnBytesMaximum
     package var isRecording = true
     /// The total number of changes, whether or not they were recorded as mutations.
@@ -120,7 +120,7 @@ package struct Keyspace {
         var items: HashTable<Item>
         /// The keys that have an expiry, ordered by expiry time.
         var expiries = ScoreTree()
-        /// This database's share of the keyspace's footprint.
+        /// The estimated memory use of this database's keys, in bytes.
         var footprint = 0
         /// The clients that watch each key.
         var watched: HashTable<[WatchingClient]>
@@ -134,15 +134,17 @@ package struct Keyspace {
         }
     }
 
-    /// The requirements that the other replicas place on this replica under strong consistency.
+    /// The settings that depend on the other replicas of a strongly consistent store: whether any runs an old release, and which
+    /// keyspace notifications are replicated for them.
     struct ReplicaCompatibilityAndEvents {
         /// Whether another replica runs release 0.1.0. Such a replica would lose the consumer groups of streams.
         var hasOlder = false
-        /// `wantedEvents` are the classes of keyspace events that the replicas publish. `sharedEvents` are the classes being
-        /// recorded in the current log entry.
+        /// `wantedEvents` are the classes of keyspace notifications that the other replicas publish to their clients.
+        /// `sharedEvents` are the classes that are being recorded for those replicas in the current Raft log entry.
         var wantedEvents: KeyspaceNotificationFlags = []
         var sharedEvents: KeyspaceNotificationFlags = []
-        /// The classes of keyspace events that are listed explicitly in the log entry being applied.
+        /// The classes of keyspace notifications that the leader has recorded in the Raft log entry being applied. This replica
+        /// doesn't generate those notifications itself.
         var toldEvents: KeyspaceNotificationFlags = []
     }
 
@@ -177,8 +179,8 @@ struct BlockedCommandCondition {
         /// A blocked XREAD, which returns up to `count` entries after the given ID of a stream.
         case read(after: [ByteString: EntryID], count: Int)
         case readGroup(ConsumerGroupReadOptions)
-        /// A blocking command that was forwarded to the Raft leader, and is sent there again when one of its keys may be served;
-        /// see StateServer+Group.swift. `group` is the consumer group if the command is XREADGROUP.
+        /// A blocking command that was forwarded to the Raft leader. The command is forwarded again when one of its keys may have
+        /// data; see StateServer+Group.swift. `group` is the consumer group if the command is XREADGROUP.
         case ask(Value.Kind, group: ByteString?)
 
         var kind: Value.Kind {

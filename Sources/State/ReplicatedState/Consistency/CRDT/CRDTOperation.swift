@@ -15,22 +15,23 @@ package enum RedisDataType: UInt8, CaseIterable, Sendable {
     case hash, list, set, sorted, stream
 }
 
-/// The part of one replica's sum of increments that a removal had observed: up to the change `last`, at which the sum was `total`.
+/// How much of one replica's running sum of increments had been seen when a counter was removed or overwritten. `last` is the
+/// last change that had been seen, and `total` is the sum at that change.
 struct ObservedCounterTotal: Hashable, Sendable {
-    /// The dot (id) of the sum's first change, which identifies the sum.
+    /// Identifies the running sum by its first increment: the replica that made the increment, and that replica's change number.
     var start: Dot
     var last: UInt64
-    /// The sum's observed total, as the bit pattern of an Int64 or a Double.
+    /// The value of the running sum at the change `last`, as the bit pattern of an Int64 or a Double.
     var total: UInt64
 }
 
 struct SumIncrement: Hashable, Sendable {
-    /// Identifies the running sum that this increment belongs to: the number of the change with which the originating replica
-    /// began the sum.
+    /// Identifies the running sum that this increment belongs to. The value is the change number of the sum's first increment, on
+    /// the replica that made the increments.
     var start: UInt64
-    /// The dot (id) of the written value that the increment adds to; nil if there is no such value.
+    /// The ID of the write whose value this increment adds to; nil if there is no such write.
     var base: Dot?
-    /// The bit patterns of the increment's amount, and of the sum before it.
+    /// `amount` is the increment, and `before` is the running sum before the increment. Both are stored as bit patterns.
     var amount: UInt64
     var before: UInt64
 }
@@ -59,7 +60,7 @@ struct CRDTOperation: Hashable, Sendable {
         case insert(GlobalListPosition, [ByteString])
         case setElement(GlobalListPosition, ByteString)
         case removeElements([GlobalListPosition])
-        /// Declares that this dot is the last change of its replica. This operation has no key.
+        /// Declares that a replica makes no changes after the given one. This operation has no key.
         case seal(Dot)
         /// A no-op that announces a replica, for example one that has written nothing else yet. This operation has no key.
         case begin
@@ -67,7 +68,8 @@ struct CRDTOperation: Hashable, Sendable {
 
     /// The key that the operation changes; empty for `deleteAll`, `seal` and `begin`.
     var key: ByteString
-    /// Whether the originating replica treated the key as new. If so, any earlier expiry that it had seen for the key is cancelled.
+    /// Whether the key was new to the replica that made this change. If so, the change cancels any earlier expiry that this
+    /// replica had seen for the key.
     var isFresh = false
     var action: Action
 }

@@ -1,5 +1,5 @@
-// The binary encoding of operations: a code, the key, and the code's operands. Replicas are encoded as their index in the delta's
-// table.
+// The binary encoding of a replicated operation: a code, the key, and the code's operands. A replica is encoded as an index into
+// the replica table of the enclosing batch of changes (the delta).
 
 extension CRDTOperation {
     private enum Code: UInt8 {
@@ -199,7 +199,7 @@ extension CRDTOperation {
 }
 
 extension CRDTOperation.Action {
-    /// Returns the action with these observed sums, or nil if this kind of action can't carry any.
+    /// Returns this action with its list of counter totals replaced by `resets`, or nil if this kind of action has no such list.
     fileprivate func replacingObservedSums(with resets: [ObservedCounterTotal]) -> CRDTOperation.Action? {
         switch self {
         case .deleteAll: .deleteAll(resets)

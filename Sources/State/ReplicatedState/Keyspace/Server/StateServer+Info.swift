@@ -132,7 +132,7 @@ extension StateServer {
         [
             ("consistency", configuration.consistency.rawValue),
             ("conditional", configuration.conditional.rawValue),
-            // The number of executed commands whose atomicity held on this replica only.
+            // The number of conditional writes run under eventual consistency. Such a write is atomic on this replica only.
             ("unsafe_conditional_ops", String(statistics.conditionalCommands)),
         ]
     }

@@ -49,7 +49,7 @@ package struct StateServer {
     /// The clients that are notified of changed keys, and the pending notices.
     var tracking: ClientTrackingTable
     var invalidations: [KeyInvalidationNotice] = []
-    /// For each client in broadcasting mode and each prefix, the index of its pending entry in `invalidations`.
+    /// The index in `invalidations` of each pending notice for a client that uses `CLIENT TRACKING BCAST`, by client and key prefix.
     var broadcasts: [ClientID: [ByteString: Int]] = [:]
 
     /// The timeouts of blocked clients.
@@ -71,13 +71,13 @@ package struct StateServer {
     // Whether the state uses `consistency: strong`. The following fields apply to that mode; see StateServer+Group.swift.
 
     let isShared: Bool
-    /// Whether the current request is executed immediately. Otherwise, under strong consistency, requests are postponed for the
-    /// Raft group.
+    /// Under strong consistency, whether the current request is executed now. If false, requests are postponed so that they can
+    /// go through Raft.
     var isDeciding = false
     /// Clients that have requests for the Raft group, which are postponed until `takeRaftRequests` collects them.
     var askers: [ClientID] = []
-    /// The pseudo-client that the leader uses to run requests forwarded by other replicas. `guestWait` is the condition on which
-    /// this client's last command blocked.
+    /// A client without a connection, which the Raft leader uses to run requests that other replicas have forwarded. `guestWait`
+    /// is the condition on which this client's last command blocked.
     let guest: StateClient
     var guestWait: BlockedCommandCondition?
     var wakeups = BlockedClientWakeups()
@@ -299,8 +299,8 @@ package struct StateServer {
     /// Whether request processing is suspended for backpressure, until there is room for more changes.
     package var isHeld = false
 
-    /// Whether requests must wait, because of backpressure (`isHeld`) or because the mutations of this event loop turn have
-    /// reached their size limit.
+    /// Whether requests must wait. They wait under backpressure (`isHeld`), and once the changes made in this iteration of the
+    /// event loop exceed their size limit.
     var isTurnFull: Bool { isHeld || keyspace.mutationBytes > Limits.replicatedTurnBytesMaximum }
 
     /// Applies changes from other replicas. They wake blocked clients and invalidate watches.
