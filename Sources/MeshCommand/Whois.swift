@@ -104,7 +104,8 @@ struct Whois: Command {
         return found
     }
 
-    /// Looks up a per-instance address, which is the same for all sidecars and is derived from the instance's deployment order.
+    /// Finds the workload instance that has `address` as its own virtual IP. Such an address is derived from the instance's
+    /// deployment, and so is the same for all sidecars.
     private func findByInstanceAddress(at address: IPAddress, _ instances: [Instance]) -> [Finding] {
         guard let number = instances.lazy.compactMap({ $0.virtualIPv4Address(for: address) }).first else {
             return []
@@ -137,7 +138,8 @@ struct Whois: Command {
         }
     }
 
-    /// Finds the matching closed flows in the records, using the last line from each end.
+    /// Searches the sidecars' connection logs for closed connections whose ID starts with `subject`. Uses the last line that each
+    /// end of a connection has logged.
     private func findClosedFlows() -> [Finding] {
         let wanted = Array("\"flow_id\":\"\(subject.lowercased())".utf8)
         var last: [String: Finding] = [:]

@@ -14,18 +14,21 @@ import Workloads
 package final class NodeClient {
     package enum Event: Sendable {
         case connected
-        /// An instance's announcement, with its leaf and issuer certificates. None of them has been verified.
+        /// The message with which a workload instance advertises itself, plus the instance's certificate and its issuer's.
+        /// Neither the message nor the certificates have been verified.
         case announcement([UInt8], certificates: [[UInt8]])
         case tombstone([UInt8])
         /// A message about the domain's signed policy.
         case policy(PolicyMessage)
-        /// How peers on other hosts reach this sidecar: through the node's endpoints, or through `relays`. `zone` is this host's zone.
+        /// The endpoints through which other hosts reach this sidecar: those of this host's mesh-node, and those of the `relays`
+        /// that forward for it. `zone` names the group of nearby hosts that this host belongs to.
         case reachable([Endpoint], relays: [Endpoint], zone: Zone?)
         /// The relays to use for hosts that this host can't reach directly, and whether this host accepts inbound connections.
         case detours([Endpoint], isOpen: Bool)
         /// A peer asks this sidecar to connect back to it; see `SidecarCore.Input.callRequested`.
         case callRequested([UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
-        /// An inbound connection is waiting at a relay. The sidecar can pick the connection up at these endpoints.
+        /// An inbound connection for this sidecar is waiting at a relay host. The sidecar can pick the connection up at the given
+        /// endpoints.
         case callWaits(CallbackID, at: [Endpoint])
         /// The current sequence number of the host's trust bundle.
         case trust(sequence: UInt64)
@@ -41,7 +44,7 @@ package final class NodeClient {
     private let launcherProcessID: Int32
     private let report: (Event) -> Void
     private var socket: ReconnectingFrameSocket!
-    /// The chains received on this connection, by the leaf's hash.
+    /// The certificate chains received on this connection, keyed by the hash of the leaf certificate.
     private var chains: [[UInt8]: [[UInt8]]] = [:]
     private var waiting: [(certificateHash: [UInt8], bytes: [UInt8])] = []
     private var hasRegistered = false
@@ -70,7 +73,7 @@ package final class NodeClient {
 
     // MARK: Messages to the node
 
-    /// Registers the sidecar's announcements with the node, or renews the registration.
+    /// Gives mesh-node the messages that advertise this sidecar's instance, or renews that registration.
     ///
     /// - Parameter certificates: the leaf certificate, followed by its issuer's.
     package func register(announcements: [[UInt8]], certificates: [[UInt8]], tombstone: [UInt8]) {
@@ -139,8 +142,8 @@ package final class NodeClient {
         }
         let hash = announcement.certificateHash
         if let chain = chains[hash] { return report(.announcement(bytes, certificates: chain)) }
-        // The node sends each certificate chain before the first announcement that uses it. So a missing chain was dropped from
-        // the cache. Queue the announcement, and request the chain again.
+        // The certificate chain must have been evicted from the cache, because mesh-node sends each chain before the first
+        // announcement that uses it. Queue the announcement, and request the chain again.
         guard waiting.count < Limits.nodeWaitingAnnouncementsMaximum else { return }
         waiting.append((hash, bytes))
         send(.certificateRequest(hash: hash))

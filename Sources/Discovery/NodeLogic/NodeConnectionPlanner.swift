@@ -36,7 +36,7 @@ package struct NodeConnectionPlanner: Sendable {
         case part(Link, because: String)
         /// Announce this host's endpoints on the local network.
         case announceOnLAN
-        /// Report a connection problem that differs from this address's previous problem.
+        /// Report a problem with the connection to this address. Emitted only if the problem differs from the last one at this address.
         case tell(String, problem: String)
     }
 
@@ -77,13 +77,14 @@ package struct NodeConnectionPlanner: Sendable {
     private var missing: Set<String> = []
     private var ownEndpoints: [Endpoint] = []
     private var seeds: [String] = []
-    /// Whether this host is in a large domain and has enough neighbours to stop dialling the seeds.
+    /// Whether this host has stopped dialling its configured seed addresses, because the domain is large and the host has enough
+    /// other connections.
     private var needsNoSeeds = false
     private var seeksHosts = false
     private var announcesOnLAN = false
     private var lanDiscoveryPause = Limits.lanDiscoveryPause
     private var few: NeighbourSelection
-    /// The state for dialling a host, if this node runs in a guest container; otherwise nil.
+    /// Chooses the host to connect to, if this node runs in a container that joined without being a host. Otherwise nil.
     private var guest: GuestHostSelector?
 
     /// Creates the state of a host's node.
@@ -101,13 +102,13 @@ package struct NodeConnectionPlanner: Sendable {
 
     package func isDialTarget(_ address: String) -> Bool { candidates[address]?.sources.isEmpty == false }
 
-    /// Closes all connections to the host behind `link`, and temporarily excludes that host from being a neighbour.
+    /// Closes all connections to the host at the other end of `link`, and temporarily stops choosing that host to connect to.
     package mutating func disconnectAndExcludeHost(
         ofConnection link: Link, because reason: String, at now: MonotonicTime
     ) -> [Effect] {
         guard let host = links[link]?.host else { return [] }
-        // A guest container excludes a host for a different duration than a host does. A guest excludes a host for being full,
-        // and that host may soon have room.
+        // A container that joined without being a host uses a shorter exclusion. Such a container excludes a host because the
+        // host is full, and the host may soon have room again.
         few.temporarilyExclude(
             host, for: guest == nil ? Limits.overlayRefusalDuration : Limits.hostFailureDuration, at: now)
         let links = links.filter { $0.value.host == host }.keys.sorted { $0.number < $1.number }
@@ -119,8 +120,8 @@ package struct NodeConnectionPlanner: Sendable {
         few.isExcluded(host, at: now)
     }
 
-    /// Reconnects after this guest container has received a certificate under a different root key or token. The host that the
-    /// guest connects to learns of the new certificate only from a new handshake.
+    /// Reconnects after this container, which joined without being a host, has received a certificate under a different root key
+    /// or token. The host at the other end learns of the new certificate only from a new handshake.
     package mutating func reconnectWithNewGuestCertificate(at now: MonotonicTime) -> [Effect] {
         guest?.resumeDialling()
         let parting: [Effect] = links.keys.sorted { $0.number < $1.number }.map {
@@ -178,8 +179,8 @@ package struct NodeConnectionPlanner: Sendable {
             if let host = link.host { linked[host, default: []] += [link.address].compactMap { $0 } }
         }
         if guest != nil { return updateAddressesToDialAsGuest(connectedAddresses: linked, at: now) }
-        // Don't count a connection to a seed address as a chosen neighbour. Every host dials the host that invited it. In a large
-        // domain, the inviting host would keep all those connections if they counted.
+        // Don't count connections to configured seed addresses when choosing which hosts to stay connected to. Every host dials
+        // its inviter as a seed, so in a large domain the inviter would otherwise keep all those connections.
         let chosen = few.chooseHostsToConnectTo(
             from: hosts, connected: linked.mapValues { !$0.allSatisfy(seeds.contains) }, ownName: ownName,
             at: now)
@@ -198,8 +199,8 @@ package struct NodeConnectionPlanner: Sendable {
         }
         scheduleLANAnnouncement(
             forMissingHosts: (chosen ?? Set(hosts.map(\.name))).subtracting(linked.keys), at: now)
-        // Update the known hosts' addresses before the seed addresses. A former seed address then stays connected if it is also a
-        // known host's endpoint.
+        // Update the known hosts' addresses before the configured seed addresses. An address that stops being a seed then keeps
+        // its connection, if the address also belongs to a known host.
         let effects = setDialCandidates(Array(addresses.prefix(Limits.neighboursMaximum / 2)), from: .hosts)
         updateWhetherToDialSeeds(isLargeDomain: chosen != nil)
         return effects + setDialCandidates(needsNoSeeds ? [] : seeds.map { ($0, now) }, from: .configuration)
@@ -238,7 +239,8 @@ package struct NodeConnectionPlanner: Sendable {
         }
     }
 
-    /// Replaces the addresses that `source` contributes, and schedules each to be dialled at its given time.
+    /// Replaces the addresses to dial that came from `source`, such as the config. Schedules each address to be dialled at the
+    /// time that is paired with it.
     private mutating func setDialCandidates(
         _ addresses: [(String, MonotonicTime)], from source: AddressSource
     )

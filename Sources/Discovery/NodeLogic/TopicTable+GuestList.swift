@@ -1,6 +1,6 @@
-// The list of guests and their workloads, which commands display. A host notifies its neighbours only when a guest arrives,
-// changes or leaves, so an idle guest causes them no traffic. Connections between workloads don't depend on this list, and it
-// isn't persisted.
+// The list of guests (containers that joined without being hosts) and their workloads, which commands display. A host notifies
+// its neighbours only when a guest arrives, changes or leaves, so an idle guest causes no traffic between hosts. Connections
+// between workloads don't depend on this list, and the list isn't persisted.
 
 import Identity
 import Primitives
@@ -14,8 +14,8 @@ extension TopicTable {
         effects += sortedNeighbours.map { .tell($0, .guest(.arrived(guest))) }
     }
 
-    /// Updates the list of a guest's instances, omitting workloads that the guest may not run. Neighbouring nodes are notified
-    /// only after the guest has reported its `version`.
+    /// Updates the list of workload instances in a guest (a container that joined without being a host), omitting workloads that
+    /// the guest may not run. Other nodes are notified only after the guest has reported its `version`.
     mutating func updateGuestInstances(
         _ instances: [KnownGuest.Instance], of link: NeighbourConnectionID, effects: inout [Effect]
     ) {
@@ -25,8 +25,8 @@ extension TopicTable {
         if !guest.version.isEmpty { publishGuestIfChanged(link, effects: &effects) }
     }
 
-    /// Derives a guest's instances from the tombstones (exit notices signed in advance) that the guest has left with this host.
-    /// This is for guests built from commit `fbf1f80b`, which send no instance list.
+    /// Works out which instances a joined container runs, from the exit notices (tombstones) that it has left with this host in
+    /// advance. Needed for containers that run the mesh build of commit `fbf1f80b`, which sends no instance list.
     mutating func deriveGuestInstancesFromTombstones(of link: NeighbourConnectionID, effects: inout [Effect])
     {
         guard let state = guests.links[link], !state.guest.renewsAnywhere else { return }
@@ -53,8 +53,8 @@ extension TopicTable {
 
     mutating func handleNeighbourGuestChange(_ message: GuestMessage, from neighbour: NeighbourConnectionID) {
         switch message {
-        // Accept up to twice the guest limit from a neighbour, because a host that is at the limit also lists guests that have
-        // just left.
+        // Let a neighbouring host list up to twice the maximum number of joined containers, because a host at the maximum also
+        // lists containers that have just left.
         case .arrived(var guest) where neighbours[neighbour]?.guests.count ?? 0 < 2 * capacity.guests:
             guest.host = neighbours[neighbour]?.host ?? ""
             neighbours[neighbour]?.guests[guest.issuerKeyID] = guest
@@ -65,7 +65,8 @@ extension TopicTable {
         }
     }
 
-    /// The guests of this host and its neighbours. A guest that is moving is listed at its new host.
+    /// The containers that have joined through this host or its neighbours, without being hosts. A container that is switching
+    /// hosts is listed at its new host.
     package var knownGuests: [KnownGuest] {
         var all: [[UInt8]: KnownGuest] = guests.listed
         for neighbour in neighbours.values { all.merge(neighbour.guests) { $0.since < $1.since ? $1 : $0 } }

@@ -36,7 +36,7 @@ extension TopicTable {
         return false
     }
 
-    /// Sends a neighbour all stored updates if its first message shows that it doesn't support update IDs.
+    /// Sends all stored updates to a newly connected node, if its first message shows that it can't gossip by update ID.
     mutating func sendAllUpdatesIfNoIDSupport(
         firstMessage message: NodeMessage, from neighbour: NeighbourConnectionID, at now: Now,
         effects: inout [Effect]
@@ -57,8 +57,8 @@ extension TopicTable {
         }
     }
 
-    /// Adapts gossip after the number of hosts has changed. A small domain sends full updates to all neighbours, and a large one
-    /// sends only update IDs (digests) to some.
+    /// Adapts gossip after the number of hosts has changed. With few hosts, every neighbour is sent each update in full. With
+    /// many hosts, some neighbours are sent only the update's ID.
     mutating func adaptGossipModeToHostCount(at now: MonotonicTime) {
         let count = store?.hostAnnouncements.count ?? 0
         let least = Limits.hostsAllConnected - (updates.usesDigests ? Limits.hostsSparedLess : 0)
@@ -93,7 +93,7 @@ extension TopicTable {
         }
     }
 
-    /// Gossips the stored announcements again for those of `topics` that no host subscribed to until now.
+    /// Finds those of `topics` that had no subscriber on any host until now, and gossips their stored announcements again.
     mutating func gossipNewlySubscribedTopics(
         _ topics: TopicBloomFilter, at now: Now, effects: inout [Effect]
     ) {
@@ -145,7 +145,8 @@ extension TopicTable {
         }
     }
 
-    /// Sends a terminated instance's tombstone to a neighbour that still announces the instance, if the neighbour supports update ids.
+    /// Sends the exit notice (tombstone) of a terminated instance to a neighbouring node that still advertises the instance. Does
+    /// nothing unless that node can gossip by update ID.
     mutating func sendTombstone(
         of instance: InstanceID, to neighbour: NeighbourConnectionID, effects: inout [Effect]
     ) {
@@ -181,8 +182,8 @@ extension TopicTable {
                 .have(missing.filter { updates.subject(ofUpdate: $0) == nil }), from: neighbour, at: now,
                 effects: &effects)
         case .have(let ids):
-            // Drop the IDs of updates that this node has already seen but that `Gossip` no longer remembers. Otherwise `Gossip`
-            // would treat those updates as missing.
+            // Drop the IDs of updates that this node has already seen, but that the `Gossip` state machine has forgotten.
+            // `Gossip` would otherwise treat those updates as missing.
             let open = ids.filter { updates.subject(ofUpdate: $0) == nil || updates.gossip.isUpdateKnown($0) }
             forwardToGossipStateMachine(.have(open), from: neighbour, at: now, effects: &effects)
         case .want(let ids):
@@ -206,21 +207,22 @@ extension TopicTable {
         }
     }
 
-    /// Adds a neighbour to gossip, and sends the updates that the neighbour lacks. `sums` holds the first inventory checksums
-    /// that the neighbour sent, which show that it supports update IDs.
+    /// Starts gossiping with a neighbouring node, and sends the updates that the neighbour lacks. `sums` holds the neighbour's
+    /// first checksums of its stored updates; sending them shows that it can gossip by update ID.
     private mutating func addGossipPeerAndSync(
         _ neighbour: NeighbourConnectionID, inventoryChecksums sums: [UInt64], at now: Now,
         effects: inout [Effect]
     ) {
         let wasTold = updates.silent.removeValue(forKey: neighbour) == nil
         var none: [Gossip.Effect] = []
-        // Discard the effects of adding the neighbour, because this node has already sent its own inventory checksums.
+        // Discard the messages that `addNeighbour` wants to send, because this node has already sent the checksums of its stored
+        // updates.
         let isTaken = updates.gossip.addNeighbour(neighbour.number, at: now.monotonic, effects: &none)
         guard !wasTold else { return }
         guard isTaken else { return sendFullState(to: neighbour, at: now, effects: &effects) }
         let inventory = makeUpdateInventory(at: now)
-        // A checksum of 0 means that the neighbour has no updates in that part of the inventory. Send those updates without
-        // waiting for a request.
+        // Each checksum covers one bucket of updates, and 0 means that the neighbour's bucket is empty. Send this node's updates
+        // from such buckets without waiting for a request.
         let empty = Set(sums.indices.filter { sums[$0] == 0 })
         for entry in announcementsStoredByAllHosts(at: now)
         where empty.contains(GossipUpdateInventory.bucketIndex(of: entry.id)) {

@@ -17,7 +17,7 @@ import SystemIO
 
 final class MaskedMountTree {
     enum MountAccess {
-        /// Writable, and later mounts on the host propagate into the tree.
+        /// The tree is writable, and file systems that the host mounts later also appear in the tree.
         case following
         case writable
         case readOnly
@@ -26,7 +26,8 @@ final class MaskedMountTree {
     /// The real path of the host's directory.
     let source: String
     let views: [RunDirectoryView]
-    /// A descriptor for the workload's mount namespace. `root` is the root of this tree in that namespace.
+    /// A descriptor for the workload's mount namespace. The next property, `root`, is a descriptor for this tree's top directory
+    /// in that namespace.
     private(set) var namespace: Int32 = -1
     private var root: Int32 = -1
 
@@ -36,7 +37,8 @@ final class MaskedMountTree {
     private var pendingMasks: [(path: String, tree: Int32)] = []
     private var pendingBinds: [(bind: PathMaskPlan.BindMount, tree: Int32)] = []
 
-    /// Creates a tree for the host directory `source`. `name` must be unique among all trees on the host.
+    /// Creates the workload's view of the host directory `source`, in which some paths are hidden. `name` must be unique among
+    /// all such views on the host.
     init(
         _ source: String, access: MountAccess, _ plan: PathMaskPlan, name: String,
         gate: RunDirectoryOpenInterceptor
@@ -96,8 +98,8 @@ final class MaskedMountTree {
             }
             guard isFirst || isCovered || isBindMountMissingOrStale(bind, in: plan) else { continue }
             let tree: Int32 = mesh_open_tree(bind.source, 0)
-            // A missing source is an error only during the initial setup. Later, the source may be a socket that disappears while
-            // its service restarts.
+            // A bind mount's source must exist during the initial setup. Later, skip a missing source, because it may be a socket
+            // that disappears while its service restarts.
             guard isFirst || tree >= 0 else { continue }
             pendingBinds.append((bind, try checked(tree, "cannot bind-mount \(bind.source)")))
             if access != .following { _ = mesh_make_private(tree) }
@@ -127,8 +129,8 @@ final class MaskedMountTree {
     private func isBindMountMissingOrStale(_ bind: PathMaskPlan.BindMount, in plan: PathMaskPlan) -> Bool {
         guard let wanted = MaskedMountTree.fileStatus(ofHostPath: bind.source) else { return false }
         let place: Int32 = openInWorkloadTree(hostPath: bind.target)
-        // If the mount point is missing, mount only if the target is under a mask, because mount points are never created in the
-        // host's own directories.
+        // Mount points are never created in the host's own directories. So if the mount point is missing, mount only if the
+        // target lies under a mask (a mount that hides the host's files).
         guard place >= 0 else { return plan.isPathMasked(bind.target) }
         defer { close(place) }
         var mount = statvfs()
@@ -160,7 +162,8 @@ final class MaskedMountTree {
         for (path, tree) in newMasks {
             if let former = masks.updateValue(tree, forKey: path) { close(former) }
         }
-        // Create the mount points first, because a read-only mask can't be written once it is attached.
+        // Create the bind mounts' mount points first. A mask (a mount that hides the host's files) may be read-only, and then
+        // can't be written once it is attached.
         for (bind, tree) in binds {
             createMountPoint(for: bind.target, isDirectory: MountSetup.isDirectory(tree))
         }
@@ -208,7 +211,7 @@ final class MaskedMountTree {
             close(former)
         }
         let place: Int32 = openInWorkloadTree(hostPath: path)
-        // Skip the mount if the host has deleted the file in the meantime, or if the path can't be opened. The workload can't
+        // Skip the mount if its target can't be opened, for example because the host has just deleted it. The workload can't
         // reach such a path either.
         if place < 0, [ENOENT, ENOTDIR, ELOOP, EACCES].contains(errno) { return }
         try checked(place, "cannot open \(path)")

@@ -15,7 +15,8 @@ extension IDMappingPlan {
         case .keep: return keepingCallerIDs(of: account)
         case .root: return isRoot ? try mappingAllIDs() : try mappingSubordinateIDs(of: account)
         case .named(let name):
-            // A root launcher has already switched to the named user, so any other account is an error.
+            // If the launcher was started as root, it has already switched to the configured user. So running as any other user
+            // here is an error.
             guard name == account.name else {
                 throw LaunchFailure(
                     "\(account.name) cannot run a workload as user \(name)",

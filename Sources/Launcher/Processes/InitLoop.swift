@@ -23,7 +23,7 @@ struct InitLoop {
     private var processOne: PID1SignalEmulator?
     /// When to suggest `init: true` if the program, as PID 1, still hasn't exited.
     private var initHintAt: MonotonicTime?
-    /// A service that exits successfully before this time has probably daemonized.
+    /// If the service exits with status 0 before this time, it has probably forked into the background as a daemon.
     private var daemonizeDeadline: MonotonicTime?
 
     /// How long after the stop signal to suggest `init: true`. The hint must come before the default stop timeout, when init is killed.
@@ -58,7 +58,8 @@ struct InitLoop {
                 ([signals, channel] + gates + listeners + ordered.connections).map(Poll.Source.input)
                 + tables.map { Poll.Source($0, events: POLLPRI) }
             IdleMemoryReleasingPoll.wait(for: &polled, milliseconds: pollTimeoutMilliseconds())
-            // Handle signals first, because a launcher command may forward a signal that also arrived directly.
+            // Handle signals before the launcher's commands, because the launcher may forward a signal that this process has also
+            // received directly.
             handleSignals(signals)
             if polled[1].isReady { handleLauncherCommand(signals) }
             for entry in polled[(2 + gates.count)...] where entry.isReady {
@@ -79,8 +80,8 @@ struct InitLoop {
         return Int32(clamping: (due - MonotonicTime.current()).milliseconds + 1)
     }
 
-    /// Suggests `init: true` if the program, as PID 1, has outlasted the stop signal. Node.js, for example, re-raises SIGTERM,
-    /// which the kernel drops for PID 1.
+    /// Suggests `init: true` if the program runs as PID 1 and is still running some time after the stop signal. Node.js, for
+    /// example, tries to exit by re-raising SIGTERM, but the kernel drops that signal for PID 1.
     private mutating func suggestInitOptionIfDue() {
         guard let due = initHintAt, due <= MonotonicTime.current() else { return }
         initHintAt = nil
@@ -96,9 +97,8 @@ struct InitLoop {
                 reapChildren()
             } else if follower?.handleSignal(signal) != true {
                 recordStopRequest(signal.number)
-                // If a process sent the signal, record it, so that a second copy forwarded by the launcher is recognized as a
-                // duplicate. If the terminal sent the signal, handle it here, because the launcher doesn't forward terminal
-                // signals.
+                // Remember a signal that a process sent, so that a copy forwarded by the launcher is recognized as a duplicate.
+                // Handle a signal from the terminal right here, because the launcher doesn't forward terminal signals.
                 if signal.code <= 0 {
                     direct.record(signal.number, at: MonotonicTime.current().nanoseconds)
                 } else if isInOurGroup {
@@ -162,7 +162,8 @@ struct InitLoop {
             let child = waitpid(-1, &status, WNOHANG | WUNTRACED | WCONTINUED)
             guard child > 0 else { return }
             guard child == workload else {
-                // Ignore stop and continue events of other children, which their terminals handle.
+                // This child isn't the main program. Report its exit, but ignore its stop and continue events, which its terminal
+                // handles.
                 if status & 0xFF != 0x7F, status != 0xFFFF { _ = ordered.handleExit(child, status) }
                 continue
             }

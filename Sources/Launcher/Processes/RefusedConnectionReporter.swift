@@ -14,7 +14,8 @@ struct RefusedConnectionReporter {
     /// Messages deferred until exit, so that they don't disturb a full-screen program.
     private var kept: [String] = []
 
-    /// The file in which refused connections are recorded for the runner, and the workload's name. Nil for an unmanaged launch.
+    /// The file through which refused connections are reported to mesh-runner, and the workload's name. Nil if mesh-runner
+    /// doesn't manage the workload.
     private let history: (file: String, workload: WorkloadName)?
     private var allowance = TokenBucket(burst: Limits.refusalNoticesMaximum, perSecond: 1)
 

@@ -24,8 +24,8 @@ struct ApplyInputFiles {
     private(set) var manifests: LoadedManifests?
 
     private(set) var alerts: AlertSettingsToApply?
-    /// Warnings about two kinds of settings: volume copies, backups and takeovers (automatic failover) that don't cover all data,
-    /// and `egress` entries that have no effect. See `recordIneffectiveSettings`.
+    /// Warnings about replication, backup and failover settings that don't cover all of a service's data, and about `egress`
+    /// entries that have no effect. See `recordIneffectiveSettings`.
     private(set) var gaps: [FileLineDiagnostic] = []
 
     private(set) var mounts = MountRoleAssignment()

@@ -55,7 +55,8 @@ struct Join: Command {
 
     @OptionGroup var options: ReportOptions
 
-    /// The time that a new manager waits for its keys, and then again for its admission as a manager.
+    /// How long a host that joins as a manager waits for its keys to be signed. The host then waits as long again to be listed as
+    /// a manager.
     private static let managerSeconds: Int = 15
 
     func validate() throws {
@@ -74,7 +75,7 @@ struct Join: Command {
         if !leave, let current, let former = HostMembership.issuerCertificateNeedingRenewal(current) {
             return try renewCertificate(former, of: current.bundle, using: code)
         }
-        // Stop mesh's internal workloads for the current domain. They are started again in the new one.
+        // If this host is leaving its current domain, stop mesh's internal workloads. They are started again in the new domain.
         if leave || !code.isOfSameDomain(current) {
             try DomainSchedulingMembership.leaveScheduling(options.directories)
         }
@@ -147,7 +148,7 @@ struct Join: Command {
         let isLinked = try node.waitUntilAnotherNodeConnects(within: 10)
         let isReachable = isLinked ? try node.waitForInviterToConnectBack(within: 4) : nil
         let mayOperate: Bool = isLinked && grant.issuer.names.contains(.everything)
-        // Wait longer if the inviter has promised the manager role, because that inviter is sure to sign this host's keys.
+        // Wait longer if the inviting host has promised to make this host a manager, because it is then sure to sign this host's keys.
         let seconds: Int = isInvited ? Join.managerSeconds : 4
         let operates: Bool = mayOperate && Join.waitForOperatorAndPolicyKeys(paths, within: seconds)
         let manages =
@@ -182,7 +183,8 @@ struct Join: Command {
         let request = IssuerCertificateRequest(host: name, issuerKey: key.publicKey)
         let call = try JoinRequestExchange(code, request, signedBy: key, former: former)
         let (grant, inviter, _) = try call.validatedAdmission(token: code, key: key.publicKey)
-        // Verify that the identity is unchanged, because an inviter on release 0.2.0 treats a renewal as a new host's request.
+        // Verify that the domain and this host's identity are unchanged. An inviting host on release 0.2.0 mistakes a certificate
+        // renewal for a new host's request to join.
         guard grant.bundle.id == bundle.id, grant.issuer.subject == former.subject else {
             throw CommandError(
                 "\(inviter) hasn't renewed the certificate of \(name) in \(bundle.trustDomain); "
@@ -237,8 +239,8 @@ struct Join: Command {
         }
     }
 
-    /// Waits for this host's operator and policy keys to be certified, and returns whether they were. The node asks a host that
-    /// holds a root key to sign the keys. A host on an earlier release doesn't sign them.
+    /// Waits until this host's keys for signing deployments and policies are certified, and returns whether that happened in
+    /// time. mesh-node asks a host with a root key to certify them, but a host on an earlier release doesn't do so.
     private static func waitForOperatorAndPolicyKeys(_ paths: MeshPaths, within seconds: Int) -> Bool {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
         while MonotonicTime.millisecondsExcludingSuspend() < deadline {
@@ -270,7 +272,7 @@ private struct JoinReport {
     let manages: Bool
     let unit: MeshNodeServiceUnit
     var isRenewal = false
-    /// Whether the token makes this host a manager, but the inviter didn't admit it as one in time.
+    /// Whether this host should have become a manager according to its join token, but wasn't admitted as one in time.
     var lacksRole: Bool = false
 
     /// A warning about what is still missing, or empty if the join is complete.

@@ -1,4 +1,4 @@
-// Opens join sessions at several addresses, and returns their answers as they arrive.
+// Sends a request to join a domain to several addresses in parallel, and returns the answers as they arrive.
 
 import Glibc
 import HostClient
@@ -9,7 +9,7 @@ import SidecarProtocol
 import SystemIO
 
 struct ParallelJoinConnector {
-    /// The secret of a session, and the request to send in it.
+    /// The token secret that authenticates a connection for joining, and the request to send over that connection.
     struct Handshake {
         let secret: InvitationSecret
         let request: () -> [UInt8]
@@ -17,7 +17,7 @@ struct ParallelJoinConnector {
 
     struct JoinCandidate {
         let address: JoinToken.Address
-        /// The handshakes to try in order. The next one is tried if the host doesn't recognize the previous one.
+        /// The secrets and requests to try at this address, in order. If the host doesn't recognize one, the next is tried.
         let handshakes: [Handshake]
     }
 

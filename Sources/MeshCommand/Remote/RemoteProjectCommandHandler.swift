@@ -7,7 +7,8 @@ import HostSupport
 enum RemoteProjectCommandHandler {
     /// The hidden subcommand that reads a `ParsedProjectCommand`, and then the project.
     static let subcommand: String = "receive-intent"
-    /// The hidden subcommand used by clients of release 0.3.0, which send the command's arguments with the project.
+    /// The hidden subcommand that clients of release 0.3.0 call. Those clients send the command's arguments together with the
+    /// project's files.
     static let earlierSubcommand: String = "receive-project"
     /// An option that makes a hidden subcommand simply exit with 0, so that a client can test whether this host supports it.
     static let probeOption: String = "--probe"

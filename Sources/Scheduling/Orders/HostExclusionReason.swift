@@ -11,24 +11,25 @@ package enum HostExclusionReason: Hashable, Sendable {
     /// The machine runs from a cloned disk of a host that was already running. `file` is the marker file that records the detection.
     case clone(file: String)
 
-    /// Returns `removed` if the domain no longer trusts this host's issuer (its intermediate certificate authority), and otherwise nil.
+    /// Returns `.removed` if the domain no longer trusts `issuer`, this host's intermediate certificate authority. Otherwise
+    /// returns nil.
     package init?(of issuer: Certificate, _ trust: DeploymentOrderVerifier) {
         let key = issuer.signingKey.keyID
         let roster = trust.bundle.roster
         let isManager = roster.managers.contains { $0.hostKeyID == key }
-        // Removing a root certificate excludes the root's host only if that host has no other root. Otherwise a legitimate host
-        // could be excluded, because an attacker with a manager's key may have added the removed root in that host's name.
+        // If a host's root certificate was removed, exclude the host only if it has no other root. An attacker with a manager's
+        // key may have added the removed root in the name of a legitimate host, which must not be excluded for that.
         let hasRoot = isManager || roster.standbys.contains { $0.hostKeyID == key }
         let hasLostRoot = !hasRoot && roster.removals.contains { $0.hostKeyID == key }
-        // Removing the root that signed a host's issuer excludes that host, unless the host is a manager. A manager can certify
-        // its issuer again with its own root.
+        // Exclude a host if the root that signed its intermediate certificate was removed. A manager host is exempt, because it
+        // can sign that certificate again with its own root key.
         let isCutOff = !isManager && trust.bundle.isVoidedByRootRemoval(issuer)
         guard trust.revoked.contains(key) || hasLostRoot || isCutOff else { return nil }
         self = .removed
     }
 
-    /// Like `init(of:_:)`, but also detects a cloned disk. `cloned` is the content of `MeshPaths.cloneFile`. The machine counts
-    /// as a clone while that content equals the key ID of `issuer`.
+    /// Like `init(of:_:)`, but also detects that this machine runs from a clone of another host's disk. The machine counts as a
+    /// clone while `cloned`, the content of `MeshPaths.cloneFile`, equals the key ID of `issuer`.
     package init?(
         of issuer: Certificate, _ trust: DeploymentOrderVerifier, cloned: [UInt8]?, _ paths: MeshPaths
     ) {

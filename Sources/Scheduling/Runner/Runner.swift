@@ -27,12 +27,12 @@ package final class Runner {
     var supervisor = InstanceSupervisor()
     var timetable = JobTimetable()
     private var clock = ClockStepDetector()
-    /// The placer (scheduler) for this host's local deployment orders.
+    /// The scheduler for the workloads that are deployed to this host alone, rather than to the whole domain.
     let own: PlacementContext
-    /// The placer for the domain's orders, or nil if this host isn't in a domain.
+    /// The scheduler for the workloads that are deployed to the whole domain, or nil if this host isn't in a domain.
     var placing: PlacementContext?
 
-    // The components below own their state, and hold no reference to the runner.
+    // Each of the following components keeps its own state, and holds no reference back to this `Runner`.
     let poller: EventPoller
     let instances: RunningInstanceLocator
     let dismissal: HostExclusionDetector

@@ -24,8 +24,8 @@ package struct BackupCatalog {
             self.tags = tags
         }
 
-        /// The backup's volumes, as `NAMESPACE/NAME`. In the backups of every mesh release, the tags that contain a slash are
-        /// exactly the volume names.
+        /// The backup's volumes, as `NAMESPACE/NAME`. In backups made by any mesh release, a tag is a volume name if and only if
+        /// it contains a slash.
         package var volumes: [String] { tags.filter { $0.utf8.contains(UInt8(ascii: "/")) } }
     }
 
@@ -37,8 +37,8 @@ package struct BackupCatalog {
         /// The backup with the newest data among those made up to this time, in seconds since 1970.
         case time(Int)
         /// The backup closest to this time, in seconds since 1970. The two candidates are the newest backup up to this time, and
-        /// the first backup within `roundSeconds` after it. This finds the backup that goes with one that another volume group
-        /// made at this time.
+        /// the first backup within `roundSeconds` after it. Used to find the backup that matches a backup of other volumes made
+        /// at this time.
         case round(Int)
     }
 
@@ -53,8 +53,8 @@ package struct BackupCatalog {
         }
     }
 
-    /// Backups that are at most this many seconds apart count as simultaneous. A project's volume groups start their backups
-    /// together, but may have to wait for each other.
+    /// Backups that are at most this many seconds apart count as simultaneous. The separate backups of one project's volumes
+    /// start together, but may have to wait for each other.
     private static let roundSeconds: Int = 600
 
     package let backups: [Backup]
@@ -128,7 +128,8 @@ package struct BackupCatalog {
         return backups.last(where: latest.contains)
     }
 
-    /// Returns the tags for a new backup, such as `shop/data` and `lineage=data:ID:GENERATION:EPOCH:NUMBER`.
+    /// Returns the tags for a new backup: each volume's name, such as `shop/data`, and a tag that ranks the volume's data by
+    /// recency, such as `lineage=data:ID:GENERATION:EPOCH:NUMBER`.
     package func tagsForNewBackup(of volumes: [String], lineages: [String: VolumeLineage]) -> [String] {
         volumes
             + volumes.compactMap { volume in
@@ -137,9 +138,9 @@ package struct BackupCatalog {
                 let (own, top): (RecencyRank?, RecencyRank) = (
                     ranks.last { $0.id == lineage.id }, ranks.last ?? RecencyRank()
                 )
-                // Detect that the volume has returned to an abandoned lineage ID (the ID of its data), for example after a copy
-                // with that ID was restored. The volume's epoch then exceeds both the epoch last backed up with that ID and the
-                // epoch of the newest ID.
+                // Detect that the volume has gone back to data with an abandoned ID, for example because a copy was restored. The
+                // volume's epoch, which grows with each move to another host, then exceeds the last backed-up epochs of both the
+                // abandoned ID and the newest ID.
                 let isBack: Bool =
                     top.id != lineage.id && lineage.point.epoch > max(top.epoch, own?.epoch ?? 0)
                 let generation: UInt64 = (isBack ? nil : own?.generation) ?? top.generation + 1
@@ -149,8 +150,9 @@ package struct BackupCatalog {
             }
     }
 
-    /// Returns the backups of `volumes`, except the newest `count`. A backup is never returned if it contains additional volumes,
-    /// or has a different lineage ID (the ID of a volume's data) or a later epoch than `lineages`.
+    /// Returns the backups of `volumes` to delete: all except the newest `count`. A backup is never returned if it contains
+    /// additional volumes. Nor is it returned if, compared with `lineages`, its data has a different ID or a higher epoch (a
+    /// counter of moves between hosts).
     package func backupsToPrune(of volumes: [String], lineages: [String: VolumeLineage], keeping count: Int)
         -> [Backup]
     {
@@ -169,8 +171,8 @@ package struct BackupCatalog {
         "lineage=\(volume.split(separator: "/").last ?? ""):"
     }
 
-    /// Returns a volume's backups, sorted so that the newest data comes last. A backup made by an earlier release has no
-    /// `lineage=` tag to rank it by, and takes the rank of the backups around it.
+    /// Returns a volume's backups, sorted so that the newest data comes last. The rank comes from each backup's `lineage=` tag. A
+    /// backup made by an earlier release lacks that tag, and takes its rank from the backups around it.
     private func backupsSortedByDataRecency(of volume: String) -> [(backup: Backup, rank: RecencyRank)] {
         let prefix: String = BackupCatalog.lineageTagPrefix(forVolume: volume)
         func rank(_ backup: Backup) -> RecencyRank? {

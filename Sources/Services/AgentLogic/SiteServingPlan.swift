@@ -1,4 +1,4 @@
-// The sites that a host serves according to all current deployment orders, and the certificates that these sites need.
+// The websites that a host serves for all currently deployed workloads, and the certificates that these websites need.
 
 import Identity
 import Orders
@@ -12,8 +12,8 @@ package struct SiteServingPlan {
         package let scope: DeploymentOrderScope
         package var site: WebsiteConfiguration
 
-        /// The time at which the deployment order claimed each of its host names and ports. Nil for a route that isn't applied
-        /// yet, which counts as the newest.
+        /// The time at which the workload first claimed each of its host names and ports. Nil if the route isn't deployed yet;
+        /// such a route counts as the newest in a conflict.
         package var claims: [UInt64: UInt64]?
 
         package init(
@@ -41,8 +41,8 @@ package struct SiteServingPlan {
 
         func timeClaimed(_ claim: PortOrSiteClaim) -> UInt64 { claims.map { $0[claim.key] ?? 0 } ?? .max }
 
-        /// This route split into parts, each with the host names that were claimed at the same time. A name's time is the latest
-        /// claim of that name or of the site's ports, because changing the ports counts as a new claim.
+        /// This route, split by the time at which the workload claimed each host name. Changing the site's ports counts as
+        /// claiming its names again. So each name gets the later of its own claim time and the newest port's.
         fileprivate var splitByClaimTime: [(time: UInt64, route: Route)] {
             let ports: UInt64 = site.ports.map { timeClaimed(.sitePort($0)) }.max() ?? 0
             return Dictionary(grouping: site.names) {
@@ -74,7 +74,7 @@ package struct SiteServingPlan {
         }
     }
 
-    /// A route that is omitted because it conflicts with an earlier one.
+    /// A website's route that isn't served, for example because it conflicts with a route that was added earlier.
     package struct Conflict {
         package let workload: WorkloadName
         package let site: WebsiteConfiguration
@@ -84,15 +84,15 @@ package struct SiteServingPlan {
 
     package private(set) var routes: [Route] = []
     package private(set) var conflicts: [Conflict] = []
-    /// The routes that only respond with 403, on every port that other routes have opened. These routes represent sites that deny
-    /// all clients, and sites with access restrictions that were left out of the plan.
+    /// The routes that only respond with 403. They apply on every port that other routes have opened. There is such a route for
+    /// websites that deny all clients, and for websites that have access restrictions but were left out of this plan.
     package private(set) var closures: [Route] = []
     /// The routes of each host name. The first route determines where the name's certificate comes from.
     package private(set) var byName: [String: [Route]] = [:]
-    /// Whether any of the routes' workloads should run.
+    /// Whether any workload with a website should be running, or is only paused.
     package var isWanted = false
-    /// A hash of the sites in each scope (this host or the domain), including sites that only other hosts serve. The hashes show
-    /// whether an agent has seen a change.
+    /// A hash of the websites deployed to this host alone, and one of those deployed to the domain, including websites that only
+    /// other hosts serve. The hashes show whether a host's agent process has seen a change.
     package private(set) var digests: [DeploymentOrderScope: UInt64] = [:]
 
     /// - Parameter mayServe: returns whether this host may run a workload.
@@ -103,7 +103,8 @@ package struct SiteServingPlan {
         }
         var uses: [UInt16: (isSecure: Bool, workload: WorkloadName)] = [:]
         var calls: Set<WorkloadConfiguration.OutboundAccessRule> = []
-        // In a conflict, the route that claimed the name or port first wins. Routes with equal claim times keep their original order.
+        // Sort by claim time, because in a conflict the website that first claimed the host name or port wins. Routes with equal
+        // times keep their original order.
         let aged = all.filter { mayServe($0.workload) && !$0.site.deniesAllClients }.flatMap(
             \.splitByClaimTime)
         for var route in aged.sorted(by: { $0.time < $1.time }).map(\.route) {
@@ -152,8 +153,9 @@ package struct SiteServingPlan {
         return plan
     }
 
-    /// Returns a route that responds with 403 for the host names of `route`, or nil if every name is skipped. A name is skipped
-    /// if exactly the same address is served by another workload, or by a route with its own access restrictions.
+    /// Returns a route that responds with 403 for the host names of `route`, or nil if no name remains. A name is left out if
+    /// another workload serves exactly the same address. Unless `route` denies all clients, a name is also left out if a route
+    /// with its own access restrictions serves that address.
     private func makeDenyAllRoute(for route: Route) -> Route? {
         var closure = Route(workload: route.workload, scope: route.scope, site: route.site.denyingAllClients)
         closure.site.names.removeAll { name in
@@ -200,7 +202,8 @@ package struct SiteServingPlan {
         byName[name]?.first?.site.tlsCertificateSource(forHostName: name) ?? .none
     }
 
-    /// Returns the name whose certificate covers `name`: a wildcard with the same authority, or `name` itself.
+    /// Returns the host name whose certificate covers `name`. That is the matching wildcard name, if the wildcard is served and
+    /// gets its certificate from the same source. Otherwise it is `name` itself.
     package func certificateName(covering name: String) -> String {
         let wildcard = "*" + name.drop { $0 != "." }
         return byName[wildcard] != nil

@@ -33,7 +33,8 @@ package struct PeerImageFetcher {
         let living: [String] = known.filter(\.isAlive).compactMap {
             try? HostStatus(canonical: $0.hostStatus).host
         }
-        // Include hosts that were declared off but are connected again, because one may be the only host with an imported image.
+        // Include hosts that an operator declared permanently shut down but that are connected again. Such a host may be the only
+        // one that has an imported image.
         let returned: [String] =
             (try? DomainHosts.connectIfDomainStateReceived(paths)?.fetchDomainVolumeView().returnedHosts)
             ?? []

@@ -71,7 +71,7 @@ struct IdentityHandler {
         json.member("serial", certificate.serial)
         json.member("not_before", certificate.notBefore.rfc3339)
         json.member("not_after", certificate.notAfter.rfc3339)
-        // A root is never renewed; a rotation replaces it.
+        // Omit the renewal status for a root certificate, because a root is replaced by a new one instead of being renewed.
         guard certificate.kind != .root else { return }
         json.member("life_used_percent", life.percentUsed(at: now))
         json.member("overdue", life.isRenewalOverdue(at: now))

@@ -15,7 +15,7 @@ final class PublishedUDPPort: SocketHandler {
     private let socket: Int32
     private var line: PortPublication
     private unowned let driver: SidecarDriver
-    /// The pair of addresses (client and local) that replies use, for each client that has a UDP association.
+    /// Maps each active UDP client to the destination and source addresses with which replies are sent to that client.
     private var ends: [Endpoint: mesh_datagram_ends] = [:]
     /// The addresses of the datagram that is being handled.
     private var current = mesh_datagram_ends()
@@ -73,7 +73,7 @@ extension PublishedUDPPort: UDPAssociationOwner {
     func handleNewAssociation(_ association: OutboundUDPAssociation, source: Endpoint, destination: Endpoint)
     {
         ends[source] = current
-        // The closure retains this object for the lifetime of the association.
+        // The closure captures `self` strongly, which keeps this object alive as long as the client's UDP association lasts.
         driver.ports.addClient(association.handle, of: line) { self.ends[source] = nil }
         driver.submitToCore(.clientCame(association.handle, source, by: line))
     }
@@ -82,12 +82,13 @@ extension PublishedUDPPort: UDPAssociationOwner {
         driver.router.flowEnded(flow, reason)
     }
 
-    /// Returns nil. If the callee replies from a different port, the host has no socket through which to send that reply.
+    /// Returns nil. If the target workload replies from a port other than the one addressed, the host has no socket from which to
+    /// send that reply.
     func findOrOpenListenerForReply(at endpoint: Endpoint) -> DatagramListener? { nil }
 
     func removeListener(_ listener: DatagramListener) {}
 
-    /// Does nothing, because a published port is always served while its socket is open.
+    /// Does nothing. No datagram has to wait here, because a published port is served whenever its socket is open.
     func holdDatagramForUnservedEndpoint(_ bytes: ByteBuffer, from source: Endpoint, to destination: Endpoint)
     {}
 

@@ -29,14 +29,14 @@ final class InboundUDPAssociation: SocketHandler, UDPAssociation {
     private var socket: LocalUDPDeliverySocket?
     /// The workload's endpoint that the peer originally addressed.
     private(set) var destination: Endpoint?
-    /// This association's key in `callerPorts`.
+    /// The source address and port under which this object is registered in `callerPorts`.
     private var source: Endpoint?
-    /// Writes a datagram to a workload port through the TAP device. Nil if delivery uses a socket.
+    /// A closure that sends a datagram to the given port of the workload through the TAP device. Nil if a socket is used instead.
     private var frames: (([UInt8], UInt16) -> Void)?
-    /// The workload's other ports that have sent replies.
+    /// The ports from which the workload has replied, other than the port that the peer originally addressed.
     private var others: Set<UInt16> = []
-    /// The workload port to which the peer's datagrams are sent. Nil if the peer has switched to another port from which the
-    /// workload hasn't replied.
+    /// The workload's port that receives the peer's datagrams. Nil if the peer now addresses a port that is neither the original
+    /// one nor one from which the workload has replied.
     private var target: UInt16?
     private var link: (any StreamTransport)?
     private var stream = StreamID(number: 0)
@@ -58,7 +58,8 @@ final class InboundUDPAssociation: SocketHandler, UDPAssociation {
         self.owner = owner
     }
 
-    /// Opens a socket for the next route. Returns false if no route is left.
+    /// Opens a socket for the next untried route, which is a pair of addresses for delivering datagrams to the workload. Returns
+    /// false if all routes were tried.
     func openSocketForNextRoute() throws(SystemError) -> Bool {
         if routes.isEmpty, let rest = restOfRoutes {
             routes = rest()[...]
@@ -99,7 +100,7 @@ final class InboundUDPAssociation: SocketHandler, UDPAssociation {
         return true
     }
 
-    /// Configures delivery through the TAP device, using `frames`, instead of a socket.
+    /// Sets up delivery without a socket: each datagram is passed to `frames`, which writes it to the TAP device.
     func openViaTAP(
         from source: Endpoint, to destination: Endpoint, send frames: @escaping ([UInt8], UInt16) -> Void
     ) {

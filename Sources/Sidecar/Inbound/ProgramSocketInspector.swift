@@ -15,13 +15,13 @@ final class ProgramSocketInspector {
     /// The sock_diag socket, created on first use.
     private var cachedDiagSocket: Int32?
     private(set) var processID: Int32?
-    /// Until this deadline, deliveries to a port that has never been open are retried.
+    /// The end of the program's startup time. Until then, an incoming connection is retried if its port has never been seen open.
     private(set) var startupDeadline = NIODeadline.distantFuture
 
     init(_ driver: SidecarDriver) { self.driver = driver }
 
-    /// Reports the program's listening ports to the core, if the config enables port detection. Does nothing before the program
-    /// has started or after it has exited.
+    /// Reports the program's listening ports to `SidecarCore`, if the config enables port detection. Does nothing before the
+    /// program has started or after it has exited.
     func reportListeningPorts() {
         guard processID != nil, !driver.drainer.isDraining, driver.core.configuration.servesDetectedPorts
         else {
@@ -80,8 +80,8 @@ final class ProgramSocketInspector {
         return Array(found.prefix(max(0, count)))
     }
 
-    /// Reports to the core whether a port is open; an unknown state counts as open. Uses only the kernel's socket table, because
-    /// the program can't tell a test connection from a real one, and may accept only one.
+    /// Tells `SidecarCore` whether the program listens on `port`; an unknown state counts as listening. Reads the kernel's socket
+    /// table instead of connecting, because the program would take a test connection for a real one, and may accept only one.
     func reportWhetherPortIsOpen(_ port: ServicePort) {
         driver.submitToCore(.probed(port, isUp: port.protocol != .tcp || isListening(for: port) != false))
     }
@@ -92,13 +92,15 @@ final class ProgramSocketInspector {
         }
     }
 
-    /// Starts the startup timeout for a `--beside` program, which may already be running or may start once the sidecar is ready.
+    /// Starts the startup timeout in `--beside` mode, in which mesh doesn't start the program. The program may already be
+    /// running, or may start once the sidecar is ready.
     func startStartupTimeoutInBesideMode() {
         startupDeadline = .now() + .nanoseconds(Int64(Limits.startTimeout.nanoseconds))
         reportWhetherServedPortsAreOpen()
     }
 
-    /// Returns the served ports that other machines can reach without going through a `--beside` sidecar, or nil if that is unknown.
+    /// Returns the served ports on which the program listens at a non-loopback address, or nil if that is unknown. In `--beside`
+    /// mode, other machines can reach these ports directly and bypass the sidecar.
     func portsReachableWithoutSidecar() -> [ServicePort]? {
         guard let listening = try? listeningSockets(includingUDP: true) else { return nil }
         let configuration: WorkloadConfiguration = driver.core.configuration
@@ -110,7 +112,7 @@ final class ProgramSocketInspector {
         }
     }
 
-    /// Whether a delivery to this TCP port would reach the program, or nil if unknown.
+    /// Returns whether the program listens on this TCP port at an address that the sidecar connects to, or nil if that is unknown.
     private func isListening(for port: ServicePort) -> Bool? {
         guard let listening = try? listeningSockets(includingUDP: false),
             listening.count < Limits.listenersMaximum
@@ -133,8 +135,8 @@ final class ProgramSocketInspector {
         return mesh_takes_datagram(socket, &datagram) != 0
     }
 
-    /// Handles a connection from the program to the workload's own address. The program can reach its served port the way peers
-    /// do, even if it listens only on 127.0.0.1, or `serves` maps that port to another.
+    /// Handles a connection from the program to its own mesh address. The program reaches itself at the port that peers use, even
+    /// if it listens only on 127.0.0.1 or the config's `serves` maps that port to another.
     func relayConnectionToOwnPort(at dialled: Endpoint) {
         let port = ServicePort(dialled.port, .tcp)
         reportListeningPorts()

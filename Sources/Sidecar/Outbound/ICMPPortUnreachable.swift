@@ -38,7 +38,8 @@ struct ICMPPortUnreachable {
         return message
     }
 
-    /// Sends the message on `socket`, a raw ICMP socket of the matching address family in the mesh-side network namespace.
+    /// Sends the message on `socket`, which must be a raw ICMP socket of the same address family. The socket must be in the
+    /// network namespace at mesh's end of the workload's veth pair.
     func send(on socket: Int32) {
         let message = encoded()
         let receiver = Endpoint(source.address, 0)

@@ -7,8 +7,8 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Listens on peers' virtual IPs for the workload's outgoing connections (dials). A connection attempt that finds no listener is
-/// delayed while the callee is asked whether it serves that port.
+/// Intercepts the workload's outgoing connections by listening on its peers' virtual IPs. If a connection attempt finds no
+/// listener, the attempt is delayed while the target workload is asked whether it serves that port.
 final class OutboundConnectInterceptor {
     private let driver: SidecarDriver
     private(set) lazy var meshListeners = RetainedListenerSockets(sockets: driver.sockets, loop: driver.loop)
@@ -20,17 +20,18 @@ final class OutboundConnectInterceptor {
         [unowned self] in
         driver.router.acceptOutboundConnection($0, local: $1, remote: $2)
     }
-    /// The closures that resume delayed connection attempts. Each closure runs after the callee has been asked whether it serves
-    /// the port.
+    /// The closures that resume delayed connection attempts. Each closure runs after the target workload has been asked whether
+    /// it serves the requested port.
     private var heldDials: [HeldConnectionAttemptID: () -> Void] = [:]
     private var lastHeldDial: UInt64 = 0
-    /// Whether the kernel queues connection attempts that find no listener in the mesh-side namespace.
+    /// Whether the kernel queues the workload's connection attempts, instead of refusing them, if the sidecar has no listener at
+    /// their destination.
     private var kernelHoldsDials = false
 
     init(_ driver: SidecarDriver) { self.driver = driver }
 
     func listenOnVirtualIP(_ address: IPAddress, port: ServicePort) {
-        // A gateway has no workload network to listen in.
+        // A gateway sidecar runs without a program, so there is no program's network in which to listen.
         guard let network = driver.network else { return }
         if Endpoint(address, port.port) == driver.range.stateEndpoint {
             driver.replica.start()
@@ -68,10 +69,10 @@ final class OutboundConnectInterceptor {
         listeners.stopAccepting()
     }
 
-    /// Delays a connection attempt while the callee is asked whether it serves the port.
+    /// Delays a connection attempt while the target workload is asked whether it serves the requested port.
     ///
-    /// - Parameter release: called when the query is over, or immediately if `Limits.heldDialsMaximum` is reached or the sidecar
-    ///   is stopping. The closure must check whether a listener now exists.
+    /// - Parameter release: resumes the attempt, and must check whether a listener now exists. Called when the query is over, or
+    ///   immediately if `Limits.heldDialsMaximum` is reached or the sidecar is stopping.
     func delayConnectWhileQueryingCallee(_ dial: RefusedConnection, release: @escaping () -> Void) {
         guard heldDials.count < Limits.heldDialsMaximum, driver.stage != .stopping else { return release() }
         lastHeldDial += 1
@@ -82,7 +83,7 @@ final class OutboundConnectInterceptor {
 
     func resumeHeldConnectAttempt(_ id: HeldConnectionAttemptID) { heldDials.removeValue(forKey: id)?() }
 
-    /// Handles the connection attempts that the kernel has queued on the `veth` datapath.
+    /// Handles the connection attempts that the kernel has queued for the sidecar, if the workload's traffic goes through a veth pair.
     func handleQueuedConnectAttempts(_ dials: [QueuedPacket]) {
         for packet in dials {
             guard let dial = RefusedConnection(sent: packet.bytes) else {
@@ -115,7 +116,7 @@ final class OutboundConnectInterceptor {
     }
 
     /// Handles connection attempts that the kernel has refused. If the kernel can't queue attempts, the sidecar still asks the
-    /// callee about the port, so that the program's retry can succeed.
+    /// target workload whether it serves the port, so that the program's retry can succeed.
     func handleRefusedConnectAttempts(_ dials: [RefusedConnection]) {
         for dial in dials {
             driver.submitToCore(.dialRefused(dial))

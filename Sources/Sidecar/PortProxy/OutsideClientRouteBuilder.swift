@@ -10,7 +10,8 @@ import Workloads
 /// event loop.
 final class SharedSubstituteAddressTable: Sendable {
     private let table = Mutex(SubstituteClientAddressPool())
-    /// Whether the workload's network has routes for IPv6 substitute addresses. Launchers of earlier releases don't create them.
+    /// Whether the workload's network has routes for the IPv6 addresses that stand in for outside clients' real addresses.
+    /// Launchers of earlier releases don't create these routes.
     fileprivate let hasRoutesOfIPv6 = Atomic(false)
 
     func updateIPv6Support(launcherProtocolLevel launcherLevel: UInt64) {
@@ -31,7 +32,8 @@ struct OutsideClientRouteBuilder {
     let ownV6: IPAddress?
     let substitutes: SharedSubstituteAddressTable
 
-    /// Returns whether the workload can see `client` at its real address instead of a substitute.
+    /// Returns whether the workload can be shown the real address of `client` as the connection's source, instead of a substitute
+    /// address.
     func canPreserveSourceAddress(of client: Endpoint) -> Bool {
         // Exclude addresses in the mesh's virtual IP ranges, which the workload would mistake for a peer's.
         isVeth && client.address.isIPv4 && !client.address.isLoopbackOrUnspecified
@@ -39,7 +41,8 @@ struct OutsideClientRouteBuilder {
                 VirtualAddressRange(containing: client.address.v4 ?? 0))
     }
 
-    /// Returns the addresses with which to deliver `client` over `route`, or nil if that route isn't available for it.
+    /// Returns the source and destination addresses for passing a connection from `client` to the workload. Returns nil if the
+    /// addressing mode `route` can't be used for this client.
     func deliveryRoute(for client: Endpoint, via route: PortProxyAddressingMode, toPort port: UInt16)
         -> WorkloadDialRoute?
     {
@@ -47,8 +50,8 @@ struct OutsideClientRouteBuilder {
         case .client:
             guard canPreserveSourceAddress(of: client) else { return nil }
             var way = WorkloadDialRoute.viaMeshNamespace(to: PortProxyAddress.v4, from: client, port: port)
-            // Let the next route be tried if this one fails. A workload that was started without published ports doesn't have the
-            // port proxy's address in its network.
+            // Fall back to the next route if this one fails. This route needs `PortProxyAddress`, which a workload lacks if it
+            // was started without published ports.
             way.isOptional = true
             return way
         case .standIn:

@@ -26,7 +26,7 @@ final class FlowRecordWriter: @unchecked Sendable {
     struct Counts: Sendable {
         /// The number of records written to disk.
         var written: UInt64 = 0
-        /// The number of lines written to disk, including signatures and gap markers.
+        /// The number of lines written to disk, including signature lines and the lines that mark lost records.
         var lines: UInt64 = 0
         /// The number of records lost because the queue was full.
         var dropped: UInt64 = 0

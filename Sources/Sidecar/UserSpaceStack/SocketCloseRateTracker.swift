@@ -1,6 +1,7 @@
 import Primitives
 
-/// Detects whether sockets close so often that libslirp's buffers should be reused. Reuse doubles the memory for each socket.
+/// Detects whether sockets close so often that libslirp's buffers should be reused. Reusing buffers has a cost: it doubles the
+/// memory for each socket.
 struct SocketCloseRateTracker {
     private static let closesMinimum = 64
     private static let period = MonotonicTime.Duration.seconds(1)
@@ -11,7 +12,7 @@ struct SocketCloseRateTracker {
 
     mutating func recordClose() { closes += 1 }
 
-    /// Returns whether the churn is now high, or nil if that hasn't changed.
+    /// Returns whether sockets now close at a high rate, or nil if the answer hasn't changed.
     mutating func pollHighCloseRateChange(at now: MonotonicTime) -> Bool? {
         let isReached = closes >= Self.closesMinimum
         guard isReached || now - periodStart >= Self.period else { return nil }

@@ -75,7 +75,7 @@ extension UserSpaceStackClient {
             if flow >= 0 { close(flow) }
             return false
         }
-        // Reset the connection if its endpoint was withdrawn while the report was in transit.
+        // Reset the connection if the sidecar withdrew its permission for the destination while this report was in transit.
         let isLate = served[tuple.destination] == false
         guard let delegate, !isLate else {
             resetConnection(from: Endpoint(tuple.destination), to: Endpoint(tuple.source))
@@ -88,7 +88,8 @@ extension UserSpaceStackClient {
         return true
     }
 
-    /// Returns whether the stack may open this flow: the sidecar has approved its query, or its destination needs no query.
+    /// Returns whether the user-space TCP/IP stack may open this connection. Either the stack has asked and the sidecar has
+    /// approved, or the destination was approved in advance.
     private func isFlowApproved(queryNumber number: UInt64, tuple: FourTuple) -> Bool {
         guard number <= UserSpaceStackClient.numberMask else { return false }
         if let known = running?.questions.removeValue(forKey: number) {
@@ -102,10 +103,11 @@ extension UserSpaceStackClient {
             && meshRange.isDialableAddress(tuple.destination.address)
     }
 
-    /// Records a connection query from the stack. Returns false if its number is invalid or already in use.
+    /// Records that the user-space TCP/IP stack has asked whether it may open a connection. Returns false if the query's number
+    /// is invalid or already in use.
     ///
-    /// At the limit, the older half of the queries is evicted. Queries can be left over when the workload gives up or the stack
-    /// times out.
+    /// If the table is full, the older half of the queries is evicted. Queries can be left over when the workload gives up or the
+    /// stack times out.
     private func recordPendingConnectionQuery(number: UInt64, tuple: FourTuple) -> Bool {
         guard number <= UserSpaceStackClient.numberMask, let count = running?.questions.count,
             running?.questions[number] == nil
@@ -125,7 +127,8 @@ extension UserSpaceStackClient {
     static let numberMask: UInt64 = 1 << generationShift - 1
     static let generationMask: UInt64 = 1 << 24 - 1
 
-    /// Returns a query ID that is unique across restarts, by combining the stack's query number with its process generation.
+    /// Returns a query ID that stays unique when the user-space TCP/IP stack restarts. The ID combines the query's number with
+    /// the generation number of the stack's process.
     private func connectionID(forQueryNumber number: UInt64) -> UserSpaceStackConnectionID {
         UserSpaceStackConnectionID(number: generation << UserSpaceStackClient.generationShift | number)
     }

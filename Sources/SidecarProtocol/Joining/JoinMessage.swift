@@ -1,10 +1,10 @@
-// A joining host's request, sent inside its join session.
+// The request that a new host sends to the inviting host in order to join the domain.
 
 import Identity
 import Primitives
 
 package struct JoinRequest: Hashable, Sendable {
-    /// The signed trust request, as produced by `IssuerCertificateRequest.signed`.
+    /// The host's signed request for a certificate for its own certificate authority, as produced by `IssuerCertificateRequest.signed`.
     package var request: [UInt8]
     /// The joining host's current time. It is checked because certificates are useless to a host with a wrong clock.
     package var time: WallTime
@@ -34,7 +34,8 @@ package struct JoinRequest: Hashable, Sendable {
 }
 
 package enum JoinAnswer: Hashable, Sendable {
-    /// The host was admitted: its trust grant, the inviting host's name, and whether the new host is to become a manager.
+    /// The host may join. The values are its certificate with the domain's roots and discovery key, the inviting host's name, and
+    /// whether the new host is to become a manager.
     case admitted(IssuerCertificateGrant, by: String, manages: Bool = false)
     /// The host was refused. The text gives the problem and its remedy, separated by a semicolon.
     case refused(String)

@@ -23,8 +23,8 @@ package struct ManagerTakeoverCheck: Sendable {
         self.now = now
     }
 
-    /// Returns the managers that haven't been unreachable for long enough, each with the remaining time. Revoked and unknown
-    /// managers are skipped.
+    /// Returns the manager hosts that were reachable too recently for another host to replace them, each with the time left to
+    /// wait. Revoked and unknown managers are skipped.
     package func managersBlockingTakeover(in roster: ManagerRoster) -> [(
         host: KnownHost, left: MonotonicTime.Duration
     )] {
@@ -37,8 +37,8 @@ package struct ManagerTakeoverCheck: Sendable {
         }
     }
 
-    /// Returns whether a takeover is accepted without manual confirmation: a manager must have named the host as a standby, and
-    /// all managers must have been unreachable for long enough.
+    /// Returns whether a host may replace the domain's lost managers without manual confirmation. A manager must have named that
+    /// host as a standby, and all managers must have been unreachable for long enough.
     package func acceptsTakeover(_ statement: ManagerChangeStatement, in roster: ManagerRoster) -> Bool {
         guard let standby = roster.standbys.first(where: { $0.subject == statement.subject }) else {
             return false

@@ -1,7 +1,7 @@
-// A signed heartbeat (beacon) from the party that supervises a domain's policy.
+// A beacon: a signed heartbeat that the supervisor of a domain's policy sends.
 //
-// If the policy lists freshness keys, flows continue for at most one lease period after the last beacon signed with one of them.
-// A beacon asserts nothing but its creation time.
+// A policy may list the keys that sign these heartbeats (freshness keys). Connections then continue for at most `Limits.lease`
+// after the last heartbeat signed with a listed key. A heartbeat asserts nothing but its creation time.
 
 import Identity
 import Primitives
@@ -9,7 +9,7 @@ import Primitives
 package struct FreshnessBeacon: Hashable, Sendable {
     package let trustDomain: TrustDomainID
     package let issuedAt: WallTime
-    /// The 16-byte ID of the key that signed the beacon.
+    /// The 16-byte ID of the key that signed this policy heartbeat.
     package let keyID: [UInt8]
     private let signed: SignedBytes
 
@@ -19,7 +19,7 @@ package struct FreshnessBeacon: Hashable, Sendable {
         static let keyID: UInt64 = 4
     }
 
-    /// Returns a signed, encoded beacon for the time `now`.
+    /// Returns an encoded policy heartbeat (beacon) for the time `now`, signed with `key`.
     package static func signedBeaconBytes(
         of trustDomain: TrustDomainID, at now: WallTime, by key: SigningKeyPair
     ) -> [UInt8] {
@@ -54,18 +54,19 @@ package struct FreshnessBeacon: Hashable, Sendable {
     }
 }
 
-/// Tracks the freshness beacons that are valid under the current policy.
+/// Tracks the signed heartbeats (beacons) that are valid under the current policy.
 package struct PolicyFreshnessTracker: Sendable {
-    /// The latest issue time seen for each key, so that a replayed beacon has no effect.
+    /// For each signing key, the issue time of its latest policy heartbeat, so that a replayed heartbeat has no effect.
     private var newest: [[UInt8]: WallTime] = [:]
-    /// The time until which the policy counts as fresh. Nil before the first beacon or grace period.
+    /// The time at which connections stop being allowed unless another signed policy heartbeat arrives. Nil before the first
+    /// heartbeat or grace period.
     package private(set) var until: MonotonicTime?
-    /// The beacon from which `until` was computed, retained for peers that connect later.
+    /// The signed policy heartbeat from which `until` was computed, retained for peers that connect later.
     package private(set) var beacon: [UInt8]?
 
     package init() {}
 
-    /// Verifies and records a beacon. Returns whether it extends `until`.
+    /// Verifies and records a signed policy heartbeat (beacon). Returns whether the heartbeat postpones the deadline `until`.
     package mutating func verifyAndRecordBeacon(
         _ bytes: [UInt8], for policy: PolicyDocument, at now: Now
     ) throws(PolicyError) -> Bool {
@@ -93,12 +94,14 @@ package struct PolicyFreshnessTracker: Sendable {
         return true
     }
 
-    /// Starts a grace period of one lease, for when a policy that requires beacons replaces one that didn't.
+    /// Allows `Limits.lease` for the first signed policy heartbeat to arrive. Used when a policy that requires these heartbeats
+    /// replaces one that didn't.
     package mutating func startGracePeriodForFirstBeacon(at now: MonotonicTime) {
         if until == nil { until = now + Limits.lease }
     }
 
-    /// Discards the state of keys that the policy no longer lists, including a current beacon signed with such a key.
+    /// Forgets the heartbeat signing keys that the policy no longer lists. If such a key signed the current heartbeat, discards
+    /// that heartbeat too.
     package mutating func discardBeacons(notSignedByAnyOf keys: [SigningPublicKey]) {
         let kept = Set(keys.map(\.keyID))
         newest = newest.filter { kept.contains($0.key) }

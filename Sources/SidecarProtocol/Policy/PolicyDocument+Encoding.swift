@@ -15,7 +15,8 @@ extension PolicyDocument {
         static let locks: UInt64 = 9
         static let freshnessKeys: UInt64 = 10
         static let settles: UInt64 = 11
-        /// Keys added in the second policy schema. The numbers are even, which tells a reader to skip a key that it doesn't know.
+        /// The CBOR map keys that the second version of the policy format added. They are even, because a reader skips an unknown
+        /// key that is even.
         static let splits: UInt64 = 66
         static let channelRules: UInt64 = 68
         static let internet: UInt64 = 70

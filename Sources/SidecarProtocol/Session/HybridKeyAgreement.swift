@@ -37,8 +37,8 @@ package struct HybridKeyAgreement {
         return pair
     }
 
-    /// Encapsulates a secret to the responder's key, puts the ciphertext into the initiator's proof, and returns the secret.
-    /// Returns nil unless both sides support ML-KEM.
+    /// Generates a secret, encapsulates it with the responder's ML-KEM public key, and returns it. The ciphertext goes into
+    /// `own`, the initiator's handshake payload. Returns nil unless both sides support ML-KEM.
     func encapsulateSecret(_ theirs: PeerIdentityProof, in own: inout PeerIdentityProof) throws(SessionError)
         -> SecretBytes?
     {

@@ -13,7 +13,7 @@ struct SessionTimers {
     /// The number and send time of the unanswered ping that is being timed.
     private var pinged: (number: UInt64, at: MonotonicTime)?
     private var pingCount: UInt64 = 0
-    /// Whether a HEAD frame, which reports the policy version, was sent since a ping was last due.
+    /// Whether this side has sent a HEAD frame (a report of its policy version) since the last time that a ping was due.
     var hasSentHead = false
     private var sparedPings = 0
     private(set) var roundTrip: MonotonicTime.Duration?
@@ -57,8 +57,8 @@ struct SessionTimers {
         return pingCount
     }
 
-    /// Returns true, and reschedules, if the due ping can be skipped. Periodic HEAD frames already keep an idle session alive, so
-    /// only every fourth ping is needed, to measure the round trip.
+    /// Returns true, and schedules the next ping, if the due ping can be skipped. Periodic reports of the policy version (HEAD
+    /// frames) already keep an idle session alive. Every fourth ping is still sent, to measure the round trip.
     mutating func postponePingIfRedundant(at now: MonotonicTime) -> Bool {
         guard hasSentHead, pinged == nil, now - lastHeard < Limits.pingDuration, sparedPings < 3 else {
             return false
@@ -69,8 +69,8 @@ struct SessionTimers {
         return true
     }
 
-    /// If the shortest round-trip time at the start of a session is in this range, the time is measured again. Such a time may
-    /// mostly be scheduling delay while one of the two programs starts.
+    /// A new session measures its round-trip time again if the shortest result so far is in this range. Such a result may mostly
+    /// be scheduling delay while a program at either end starts.
     private static let doubtfulNanoseconds: Range<UInt64> = 150_000..<10_000_000
     private static let firstPingsMaximum: UInt64 = 8
 

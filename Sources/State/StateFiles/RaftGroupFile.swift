@@ -19,19 +19,19 @@ package enum RaftGroupFile {
     private static let begun = "begun"
 
     package enum StartupRole: Equatable {
-        /// This replica founds the group with this ID, unless its directory already has a group.
+        /// This replica creates the Raft group with the given ID, unless the replica's directory already holds a group.
         case founds(UInt64)
         case joins
         /// No Raft group has been chosen yet, and this host isn't allowed to create one.
         case unknown
     }
 
-    /// Decides whether a starting replica founds the group or joins it.
+    /// Decides whether a starting replica creates the Raft group or joins an existing one.
     ///
     /// - Parameters:
     ///   - parent: the directory that contains the replicas' directories.
     ///   - replica: the name of the starting replica.
-    ///   - mayFound: whether this host knows no other hosts.
+    ///   - mayFound: whether a new group may be created, because this host knows no other hosts.
     package static func chooseAndRecordStartupRole(
         inDirectory parent: String, replicaName replica: [UInt8], mayCreateGroup mayFound: Bool
     ) throws(StateDirectoryError) -> StartupRole {
@@ -43,8 +43,8 @@ package enum RaftGroupFile {
             }
             if founder == hexadecimal(replica) { return (.founds(group), nil) }
             if founder == begun { return (.joins, nil) }
-            // This replica becomes the founder (the replica that creates the group) if there is no founder, or if the founder's
-            // directory was deleted. Deleting that directory also deleted any group that was created in it.
+            // This replica creates the Raft group if no replica was chosen to do so, or if the chosen replica's directory was
+            // deleted. Deleting that directory also deleted any group that was created in it.
             guard founder == nobody || !replicaExists(founder, in: parent) else { return (.joins, nil) }
             return (.founds(group), (group, hexadecimal(replica)))
         }
@@ -64,9 +64,9 @@ package enum RaftGroupFile {
         } == .unknown
     }
 
-    /// Creates a new group whose first replica's files are written in advance, and returns its ID.
+    /// Creates a new Raft group, and returns its ID. The files of the group's first replica are written before that replica starts.
     ///
-    /// - Parameter write: writes those files, given the group's ID.
+    /// - Parameter write: writes the first replica's files, given the group's ID.
     package static func createGroup<Failure: Error>(
         in parent: String, _ write: (UInt64) throws(Failure) -> Void
     ) throws -> UInt64 {

@@ -40,7 +40,7 @@ package struct SavedProcessAuthorizations: Hashable, Sendable {
     }
 }
 
-/// A change to a process's rights, stored as one line of the issuer's log.
+/// A change to the workload names that a process is authorized for, stored as one line of the certificate issuer's log.
 package enum ProcessAuthorizationChange: Hashable, Sendable {
     case instance(SavedProcessAuthorizations.Instance)
     case grant(RunAsWorkloadGrant)
@@ -146,7 +146,8 @@ extension SavedProcessAuthorizations {
 }
 
 extension CertificateIssuancePolicy {
-    /// Returns the instances and grants that a process holds, which would be lost if this issuer exited without saving them.
+    /// Returns the workload instances that a process holds certificates for, and the permissions to use workload names that it
+    /// has granted. Both would be lost if the certificate issuer exited without saving them.
     package func instancesAndGrants(
         heldBy process: RequesterProcess
     ) -> (instances: [SavedProcessAuthorizations.Instance], grants: [RunAsWorkloadGrant]) {
@@ -159,7 +160,8 @@ extension CertificateIssuancePolicy {
         return (held, grants.compactMap { $0.value.contains(process) ? $0.key : nil })
     }
 
-    /// Restores the instances and workload name grants of a process that is still running, as a previous issuer process saved them.
+    /// Restores what the certificate issuer saved about a running process before restarting: the process's workload instances,
+    /// and the permissions to use workload names that the process has granted.
     package mutating func restoreInstancesAndGrants(
         _ rights: SavedProcessAuthorizations, to process: RequesterProcess
     ) {

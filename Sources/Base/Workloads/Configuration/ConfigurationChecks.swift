@@ -242,8 +242,8 @@ extension WorkloadConfiguration {
     }
 
     private func unservedPortErrors() -> [ValidationIssue] {
-        // Skip the check without an explicit list in `serves`, because the program's listening sockets then decide which ports
-        // are served.
+        // Skip the check unless the config's `serves` lists ports explicitly. Without such a list, the program's listening
+        // sockets decide which ports are served.
         guard !serves.isEmpty, !serves.contains(.any) else { return [] }
         let served = servedPortNumbers
         var found: [ValidationIssue] = []
@@ -263,21 +263,22 @@ extension WorkloadConfiguration {
 }
 
 extension WorkloadConfiguration {
-    /// Returns the keys whose values differ in `other`, and whose changes are handled as `change`.
+    /// Returns the config keys that have a different value in `other`, and whose reload behaviour is `change`.
     package func changedKeys(
         handledAs change: ConfigurationKey.ReloadBehavior, in other: WorkloadConfiguration
     ) -> [String] {
         ConfigurationKey.all.filter { $0.change == change && $0.differs(self, other) }.map(\.name)
     }
 
-    /// Returns the keys whose values differ in `other`, and that can't change while the workload runs. A few entries are phrases
-    /// that describe part of a key.
+    /// Returns the config keys that have a different value in `other` and can't change while the workload runs. Where only part
+    /// of a key can't change, the entry is a phrase such as "the http ports of serves".
     ///
     /// - Parameter keepsState: whether the running workload already has a state store, regardless of its configuration.
     package func changedKeysNeedingRestart(
         in other: WorkloadConfiguration, hasStateStore keepsState: Bool = false
     ) -> [String] {
-        // Adding the first pub/sub channels needs a restart, because a workload without state has no `state.mesh` server for them.
+        // Adding the first pub/sub channels needs a restart. The state store at `state.mesh` serves the channels, and this
+        // workload was started without one.
         let begins = !keepsState && !hasState && other.hasState && consistency == other.consistency
         return changedKeys(handledAs: .fixed, in: other)
             + (begins ? ["the first of publishes and subscribes"] : [])

@@ -3,8 +3,8 @@
 import Primitives
 
 extension DNSQuestion {
-    /// Converts another name server's response to this question into the sidecar's own, keeping only the answer section. Returns
-    /// nil if it can't be parsed, or answers a different question.
+    /// Builds the sidecar's response to this DNS question from another name server's `response`, keeping only the answer section.
+    /// Returns nil if `response` can't be parsed, or answers a different question.
     ///
     /// Compression pointers in the records stay valid, because everything before the records keeps its length.
     package func relayedResponse(from response: [UInt8]) -> [UInt8]? {

@@ -15,8 +15,8 @@ package enum WorkloadResolvConf {
             guard let range = server.v4.map({ VirtualAddressRange(containing: $0) }),
                 range.nameService.address == server
             else { return false }
-            // Outside the original range (198.18.0.0/15), the address is a private one that a host's real name server may also
-            // have, so require the options line too.
+            // In mesh's original address range (198.18.0.0/15), the name server's address is proof enough. Other ranges hold
+            // private addresses that a real name server may also have, so there require mesh's `options` line too.
             return range == .original
                 || wordsByLine(of: file).contains { $0.joined(separator: " ") == options }
         }

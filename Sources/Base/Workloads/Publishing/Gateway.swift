@@ -22,13 +22,14 @@ extension WorkloadConfiguration {
                 && publish.allSatisfy { $0.callee != nil }
     }
 
-    /// The index of the `accepts` entry that admits the hosts' gateways, if there is one.
+    /// The index of the `accepts` entry that allows connections from gateways (the sidecars that open hosts' published ports), or
+    /// nil if there is none.
     var gatewayAcceptIndex: Int? {
         accepts.firstIndex { $0.from == WorkloadName.gateway.pattern && $0.requests.isEmpty }
     }
 
-    /// The ports that gateways may connect to, in addition to the automatically detected listening ports. This keeps a program
-    /// that listens only on 127.0.0.1 reachable through its published port, as it would be without a gateway.
+    /// The ports to which published ports may be forwarded, in addition to the automatically detected listening ports. A program
+    /// that listens only on 127.0.0.1 thus stays reachable through the host's gateway sidecar, as it would be without one.
     package var gatewayPorts: [ServicePort] {
         guard servesDetectedPorts, let index = gatewayAcceptIndex else { return [] }
         return accepts[index].ports.map { ServicePort($0, .tcp) }

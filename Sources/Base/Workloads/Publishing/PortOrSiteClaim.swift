@@ -42,10 +42,11 @@ extension WebsiteConfiguration {
 }
 
 extension PlacementSettings {
-    /// Returns when the claim was first made, in milliseconds since 1970; 0 in a deployment order of an earlier release.
+    /// Returns when the workload first claimed this port or website address, in milliseconds since 1970. Returns 0 for a
+    /// deployment by an earlier release.
     package func timeFirstClaimed(_ claim: PortOrSiteClaim) -> UInt64 { claims[claim.key] ?? 0 }
 
-    /// Returns the time since which the workload's sites have claimed this port, or nil if they don't use it.
+    /// Returns when the workload first claimed this host port for its websites, or nil if they don't use the port.
     package func timeSitesFirstClaimed(port: ServicePort) -> UInt64? {
         claims[PortOrSiteClaim.sitePort(port).key]
             ?? (sites.contains { !$0.deniesAllClients && $0.ports.contains(port) } ? 0 : nil)
@@ -61,8 +62,8 @@ extension WorkloadSpec {
                 })
     }
 
-    /// Sets the time of each of this spec's claims to ports and site addresses. A claim that `former` also had keeps its time,
-    /// and a new claim gets `time`.
+    /// Records when the workload first claimed each of its host ports and website addresses. A claim that the previous spec
+    /// `former` also had keeps its time, and a new claim gets `time`.
     ///
     /// - Parameter wasStopped: whether the workload was stopped. Its port claims then count as new, because other workloads were
     ///   free to take the ports.
@@ -78,7 +79,8 @@ extension WorkloadSpec {
         placement.claims = times
     }
 
-    /// Returns an error for each published port that exposes a protected site's program without the site's access control.
+    /// Returns an error for each published port through which clients could reach a website's program directly, bypassing the
+    /// website's access control.
     package func errorsForPortsBypassingSiteAccess(in lines: [PortPublication]) -> [ConfigurationError] {
         lines.compactMap { line in
             guard line.callee == nil, line.port.protocol == .tcp, line.address?.isLoopback != true,

@@ -11,7 +11,7 @@ package struct VolumeDataSettings: Hashable, Sendable {
 
         package init() {}
 
-        /// Each entry, with the role that it gives its mount.
+        /// The entries of all three lists, each paired with its list's storage role: `scratch`, `shared` or `local`.
         package var entries: [(text: String, role: Mount.StorageRole)] {
             scratch.map { ($0, .scratch) } + shared.map { ($0, .shared) } + local.map { ($0, .local) }
         }
@@ -29,30 +29,30 @@ package struct VolumeDataSettings: Hashable, Sendable {
 
     /// The number of hosts that store the data, including the workload's own host.
     package var copies: UInt64 = 1
-    /// A counter that increases each time that the data moves to another home host. Set by `mesh`, never by a config file.
+    /// A counter that increases each time that the volumes move to another host. Set by `mesh`, never by a config file.
     package var epoch: UInt64 = 0
     package var backup: BackupSettings?
-    /// Whether another host takes over automatically when the data's home host is lost.
+    /// Whether the service fails over to another host automatically when the host that stores its volumes is lost.
     package var takesOver = false
-    /// Identifies the lease for automatic failover. Present since the first deployment order that enabled `takesOver`. Set by
-    /// `mesh`, never by a config file.
+    /// Identifies the lease (an expiring permission to run) that automatic failover uses. Present since the first deployment that
+    /// enabled `takesOver`. Set by `mesh`, never by a config file.
     package var leaseOrigin: TakeoverLeaseID?
-    /// The machine id of the data's home host; 0 if unknown. A different machine that reuses the home host's name isn't allowed
-    /// to create a new volume.
+    /// The machine id of the host that stores the volumes; 0 if unknown. A different machine that reuses that host's name isn't
+    /// allowed to create a new volume.
     package var homeMachine: UInt64 = 0
     package var exceptions = NonDataMountLists()
     /// The maximum time for which the program is paused for a snapshot, in seconds.
     package var pauseSeconds: UInt64 = 1
-    /// Whether the service has its own home host and snapshots, separate from the rest of its project.
+    /// Whether the service's volumes are placed on a host and snapshotted separately from the rest of its project.
     package var isIndependent: Bool = false
-    /// The snapshot group. Services with the same namespace, home host and group share their snapshots. Set by `mesh`, never by a
-    /// config file.
+    /// The name of the service's snapshot group. Services share their snapshots if they have the same namespace and group name,
+    /// and their volumes are on the same host. Set by `mesh`, never by a config file.
     package var group: String = ""
 
     /// Whether the config requests copies, backups or automatic takeover.
     package var isProtected: Bool { copies > 1 || backup != nil || takesOver }
 
-    /// The identity of the service's takeover lease; nil if it runs without a lease.
+    /// The ID of the lease (an expiring permission to run) that automatic failover uses; nil if the service runs without one.
     package var lease: TakeoverLeaseID? { takesOver ? leaseOrigin : nil }
 
     package init() {}
@@ -112,9 +112,10 @@ package struct VolumeDataSettings: Hashable, Sendable {
     }
 }
 
-/// Identifies a takeover lease, and distinguishes it from the leases of earlier workloads of the same name.
+/// Identifies the lease (an expiring permission to run) that a workload's automatic failover uses. Earlier workloads of the same
+/// name had different IDs.
 package struct TakeoverLeaseID: Hashable, Sendable {
-    /// The data's home host when the lease was created, which is the lease's first voter.
+    /// The host that stored the volumes when the failover lease was created. That host is the first to have a vote on the lease.
     package let host: String
     /// The time at which the lease was created, in milliseconds since 1970.
     package let time: UInt64

@@ -43,8 +43,8 @@ struct EgressRefusalAggregator: Sendable {
         return .now(EgressFlowReport(flow.flowProtocol, tuple, .refused(refusal, attempts: 1)))
     }
 
-    /// Returns a report for each kind of refusal whose repeats have been counted for a second. Kinds without repeats are removed
-    /// from the table.
+    /// Returns a report for each refusal whose repeats have been counted for a second. A refusal that wasn't repeated in that
+    /// second is forgotten.
     mutating func takeDueReports(at now: MonotonicTime) -> [EgressFlowReport] {
         var reports: [EgressFlowReport] = []
         for (kind, entry) in entries where now - entry.since >= Limits.stackRefusalTime {

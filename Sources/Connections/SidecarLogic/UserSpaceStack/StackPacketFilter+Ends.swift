@@ -14,7 +14,8 @@ struct TCPSequenceState: Sendable {
     private(set) var stackNext: UInt32 = 0
     /// The workload's latest acknowledgement number.
     private(set) var workloadExpects: UInt32?
-    /// libslirp's latest acknowledgement number. The next two properties hold the window that each side last advertised.
+    /// The last TCP acknowledgement number that libslirp sent. `workloadWindow` and `stackWindow` are the receive windows that
+    /// the workload and libslirp last advertised.
     private(set) var stackExpects: UInt32?
     private(set) var workloadWindow: UInt16 = 0
     private(set) var stackWindow: UInt16 = 0
@@ -72,7 +73,7 @@ struct TCPSequenceState: Sendable {
         return isFinished
     }
 
-    /// Records that the gate has sent a FIN to the workload on libslirp's behalf.
+    /// Records that `StackPacketFilter` has sent a FIN to the workload on libslirp's behalf.
     mutating func recordSlirpFIN(at sequence: UInt32) {
         stackNext = sequence &+ 1
         stackEnd = .sent(next: stackNext)
@@ -106,8 +107,8 @@ extension StackPacketFilter {
         resetSlirpSide(tuple, numbers, effects: &effects)
     }
 
-    /// Resets libslirp's side of a connection. A second RST is sent at libslirp's last acknowledgement number, because with a
-    /// zero window libslirp accepts no other.
+    /// Resets libslirp's side of a connection. If libslirp's last acknowledgement number differs from the first RST's sequence
+    /// number, a second RST carries that number, because libslirp accepts no other while its window is zero.
     func resetSlirpSide(_ tuple: FourTuple, _ numbers: TCPSequenceState, effects: inout [PacketAction]) {
         effects.append(.inject(writer.resetFrameForSlirp(tuple, sequence: numbers.workloadNext), nil))
         guard let expected = numbers.stackExpects, expected != numbers.workloadNext else { return }

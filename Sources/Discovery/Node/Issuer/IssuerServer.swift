@@ -58,15 +58,16 @@ final class IssuerServer: ServerConnectionDelegate {
         scheduleIdleExit()
     }
 
-    /// Schedules the issuer's exit after 3 idle seconds if it serves a guest, to save memory. Every guest has its own issuer,
-    /// which is needed only twice an hour. The node restarts the issuer for the next connection.
+    /// In a container that joined without being a host, schedules this certificate issuer's exit after 3 idle seconds, to save
+    /// memory. Each such container has its own issuer, which is needed only twice an hour. mesh-node restarts the issuer for the
+    /// next connection.
     private func scheduleIdleExit() {
         idleTimer?.cancel()
         guard source.isGuest, let socket, socket.connectionCount == 0 else { return }
         let lastNumber: UInt64 = socket.lastNumber
         idleTimer = eventLoop.assumeIsolated().scheduleTask(in: .seconds(3)) { [self] in
-            // Exit only if no client has connected since the exit was scheduled, and if the next issuer can restore each
-            // process's names and grants from the saved log.
+            // Exit only if no client has connected since the exit was scheduled. The saved log must also let a restarted issuer
+            // restore which workload names each process may use.
             guard socket.lastNumber == lastNumber, file.isUpToDate,
                 processes.values.allSatisfy({ $0.startTime > 0 })
             else { return }
@@ -148,12 +149,12 @@ final class IssuerServer: ServerConnectionDelegate {
         }
         var answer = requestCertificate()
         if case .refused = answer, reapExitedProcesses() { answer = requestCertificate() }
-        // Save the granted name before responding, so that the next issuer knows it even if this one crashes.
+        // Before responding, save which workload name this process was given, so that a restarted issuer still knows it after a crash.
         if case .issued = answer { saveNamesAndGrants(of: process) }
         return answer
     }
 
-    /// Reloads the policy and saves its head (epoch and hash) to disk, without waiting for the next certificate request.
+    /// Reloads the policy and saves its version number and hash to disk, without waiting for the next certificate request.
     private func reloadAndSavePolicyHead() {
         let now = Now.current()
         do {
@@ -178,8 +179,8 @@ final class IssuerServer: ServerConnectionDelegate {
         return RunAsWorkloadGrant.taken
     }
 
-    /// Logs a warning at most once an hour after 66 % of the issuer certificate's lifetime, because an operator must then get it
-    /// renewed.
+    /// Logs a warning once 66 % of the issuer certificate's lifetime has passed, because an operator must then get the
+    /// certificate renewed. Warns at most once an hour.
     private func warnIfRenewalOverdue(of issuer: Certificate, at now: Now) {
         let life = CertificateLifetime(of: issuer)
         guard life.isRenewalOverdue(at: now.wall),
@@ -198,8 +199,8 @@ final class IssuerServer: ServerConnectionDelegate {
         -> CertificateIssuancePolicy.RequesterProcess
     {
         let processID = connection.peer.processID
-        // A PID uniquely identifies a watched process that hasn't exited. The exception is PID 0, which stands for any process
-        // that the issuer can't see.
+        // Look the process up by PID, which is unique among the watched processes that haven't exited. PID 0 is the exception: it
+        // stands for any process that this server can't see.
         if processID != 0, let token = tokens[processID], let known = processes[token] {
             return known.process
         }

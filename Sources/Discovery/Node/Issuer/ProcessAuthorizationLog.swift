@@ -1,4 +1,5 @@
-// The on-disk log of the names and grants that processes hold. `SavedProcessAuthorizations` defines its format.
+// The on-disk log of which workload names each process holds, or has allowed a user to use. `SavedProcessAuthorizations` defines
+// the format.
 
 import Glibc
 import Identity
@@ -10,7 +11,7 @@ struct ProcessAuthorizationLog {
     private let path: String
     private var descriptor: Int32 = -1
     private var byteCount = 0
-    /// The rights that are already in the log, keyed by PID.
+    /// The workload name authorizations that are already in the log, keyed by PID.
     private var known: [Int32: SavedProcessAuthorizations] = [:]
 
     /// The size in bytes at which the log is compacted by rewriting it.
@@ -21,7 +22,8 @@ struct ProcessAuthorizationLog {
     /// Whether the last write succeeded.
     var isUpToDate: Bool { descriptor >= 0 }
 
-    /// Returns the rights that the previous issuer saved. If they can't be read, logs the error and returns none.
+    /// Returns the processes' workload name authorizations, as the certificate issuer saved them before it restarted. If they
+    /// can't be read, logs the error and returns an empty array.
     func read() -> [SavedProcessAuthorizations] {
         do {
             guard

@@ -4,7 +4,8 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// Handles the issuer's requests about guest tokens. Admitting a guest writes nothing, so it also works if the disk is full.
+/// Handles requests about guest tokens, with which containers join the domain without being hosts. Admitting such a container
+/// writes nothing, and so works even if the disk is full.
 struct GuestRegistrar {
     let paths: MeshPaths
     let signer: HostCertificateSigner
@@ -30,8 +31,8 @@ struct GuestRegistrar {
         register.cancelTokens(where: revokes)
         try register.addToken(
             proofHash, toRun: names, for: life, bundle: signer.domain.bundle.encoded, at: now)
-        // Check that the token's workload names fit in a certificate, by signing a trial certificate with the longest host name.
-        // Names that don't fit then fail when the token is created, instead of each time a guest starts.
+        // Sign a trial certificate with the longest possible host name, to check that the token's workload names fit in a
+        // certificate. Names that don't fit then fail when the token is created, instead of each time a container joins with it.
         let longest = IssuerCertificateRequest(
             host: String(repeating: "a", count: Limits.nameBytesMaximum),
             issuerKey: signer.domain.issuerKey.publicKey)
@@ -56,15 +57,15 @@ struct GuestRegistrar {
             let token = try GuestRegistrar.readGuestTokenRegistry(paths).tokens.first(where: { $0.id == id }),
             token.isActive(at: now)
         else { throw JoinRefusal.unknown }
-        // A root rotation invalidates the tokens of the previous root.
+        // When the domain's root key is replaced, the tokens that were created under the previous root key become invalid.
         guard signer.isOwnRootActive(in: try TrustBundle(canonical: token.bundle)) else {
             throw JoinRefusal.guestTokenEnded
         }
         return try signer.signSharedGuestToken(token, verifier: verifier, addresses: addresses)
     }
 
-    /// Signs a certificate for a guest, whichever manager created the token. The issuer verifies the request again, because it
-    /// doesn't trust the node's check.
+    /// Signs a certificate for a container that joins with a guest token, whichever manager host created that token. Verifies the
+    /// request again, because this process doesn't trust mesh-node's check.
     func signGuestCertificate(
         _ request: GuestJoinRequest, token: SharedGuestToken, isRevoked revokes: ([UInt8]) -> Bool,
         at now: WallTime
@@ -79,8 +80,8 @@ struct GuestRegistrar {
             token: token.terms)
     }
 
-    /// Admits a guest built from commit `fbf1f80b`, which authenticates with the token's secret itself. Returns nil if `proof`
-    /// doesn't belong to a guest token.
+    /// Admits a container that runs the mesh build of commit `fbf1f80b`, which authenticates with the guest token's secret
+    /// itself. Returns nil if `proof` doesn't belong to a guest token.
     func admitGuestUsingTokenSecret(
         _ request: IssuerCertificateRequest, proof: [UInt8], isRevoked revokes: ([UInt8]) -> Bool
     )

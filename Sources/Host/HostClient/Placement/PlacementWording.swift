@@ -1,4 +1,4 @@
-// Formats the placer's answers as text for users. No decision depends on these texts.
+// Formats the scheduler's explanations as text for users. The texts are for display, and no decision depends on them.
 
 import HostSupport
 import Identity
@@ -7,7 +7,8 @@ import Placement
 import Workloads
 
 extension HostPlacementDiagnosis {
-    /// This report as the text that follows the host's name, such as `runs shop/web` or `is not eligible: it is drained`.
+    /// The diagnosis as the rest of a sentence that starts with the host's name, such as `runs shop/web` or `is not eligible: it
+    /// is drained`.
     package var wording: String { verdictWording + (pressure.map { "; \($0.wording)" } ?? "") }
 
     private var refusalWording: String? {

@@ -18,7 +18,8 @@ package enum DeploymentOrderDiskReader {
             .flatMap { PlacementOrder(accepted: $0) }
     }
 
-    /// Returns the workload's spec from its local order, else from the domain's order, else from its first instance on this host.
+    /// Returns the workload's spec (its deployed config). Tries the deployment to this host alone, then the deployment to the
+    /// whole domain, and then the spec that is stored for the workload's first instance on this host.
     package static func readWorkloadSpec(of name: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
         DeploymentOrderScope.allCases.lazy.compactMap {
             readDeploymentOrder(forKey: PlacementOrder.storeKey(of: name), scope: $0, in: paths)?.spec
@@ -27,7 +28,7 @@ package enum DeploymentOrderDiskReader {
             ?? WorkloadSpec.storedSpec(of: name, in: paths)
     }
 
-    /// Whether this host's operator key signed the domain's order for the workload.
+    /// Returns whether the workload's domain-wide deployment was signed with this host's key for deploying (its operator key).
     package static func isDeploymentSignedByThisHost(_ name: WorkloadName, in paths: MeshPaths) -> Bool {
         let file = paths.deploymentOrderFile(PlacementOrder.storeKey(of: name), .domain)
         guard let bytes = try? FileContent.read(file, atMost: Limits.runnerFrameBytesMaximum),
@@ -55,7 +56,8 @@ package enum DeploymentOrderDiskReader {
         }
     }
 
-    /// Returns the specs of all workloads, including those that an earlier release manages without an order.
+    /// Returns the deployed configs (specs) of all workloads, including workloads that an earlier release runs without a stored
+    /// deployment order.
     package static func specs(in paths: MeshPaths) -> [WorkloadName: WorkloadSpec] {
         var specs: [WorkloadName: WorkloadSpec] = [:]
         for namespace in FileBytes.entryNames(inDirectory: paths.managedDirectory) {
@@ -77,7 +79,7 @@ package enum DeploymentOrderDiskReader {
 }
 
 extension WorkloadSpec {
-    /// Returns the stored spec of the workload's first instance on this host, or nil if there is none.
+    /// Returns the deployed config (spec) that is stored for the workload's first instance on this host, or nil if none can be read.
     package static func storedSpec(of workload: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
         storedSpec(in: paths.managedWorkloadDirectory(workload))
     }

@@ -1,5 +1,6 @@
-// Guards the namespace `mesh`, which is reserved for mesh's own workloads: every host may run them, and their orders aren't
-// encrypted. Releases up to 0.2.0 allowed users' projects in it; these are listed so that they can be removed.
+// Guards the namespace `mesh`, which is reserved for mesh's own workloads. Every host may run those workloads, and their
+// deployments aren't encrypted. Releases up to 0.2.0 allowed users' projects in that namespace; such projects are listed so that
+// they can be removed.
 
 import Applications
 import HostSupport
@@ -27,8 +28,8 @@ package enum ReservedNamespaceChecks {
         }
     }
 
-    /// Returns the users' workloads in the reserved namespace. A workload counts as mesh's own if it has no source file, or is
-    /// the port relay of another workload.
+    /// Returns the workloads that users have deployed in the reserved namespace `mesh`. A workload counts as mesh's own if it has
+    /// no source file, or if it exists to open another workload's published ports (a port relay).
     ///
     /// - Parameter sources: the source file of each workload.
     package static func userWorkloadsInNamespace(sourceFiles sources: [WorkloadName: String]) -> Set<

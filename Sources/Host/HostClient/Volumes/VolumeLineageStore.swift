@@ -1,4 +1,5 @@
-// Reads and writes this host's `VolumeIdentityRecord` files, which the runner reports to the other hosts.
+// Reads and writes the files that identify the data in each of this host's volumes (`VolumeIdentityRecord`). mesh-runner reports
+// their contents to the other hosts.
 
 import Glibc
 import HostSupport
@@ -22,14 +23,15 @@ package struct VolumeLineageStore {
         return records
     }
 
-    /// Returns a volume's record.
+    /// Returns this host's stored record of which data a volume holds, or nil if none can be read.
     ///
     /// - Parameter volume: the name as `NAMESPACE/NAME`.
     package func record(of volume: String) -> VolumeIdentityRecord? {
         FileBytes.read(recordPath(volume)).flatMap { try? VolumeIdentityRecord(try CBOR(canonical: $0)) }
     }
 
-    /// Returns the lineage (history) of each of `volumes`, omitting volumes that are blocked from use.
+    /// Returns the data ID and version history of each of `volumes`. Omits a volume that has no stored record, or on which no
+    /// program may start.
     package func lineages(of volumes: [String]) -> [String: VolumeLineage] {
         var lineages: [String: VolumeLineage] = [:]
         for volume in volumes {
@@ -38,7 +40,8 @@ package struct VolumeLineageStore {
         return lineages
     }
 
-    /// Runs `body` with a lock that covers the records and marker files of all volumes in the namespace of `volume`.
+    /// Runs `body` under a lock on the files that identify the volumes' data (records and markers). The lock covers all volumes
+    /// in the namespace of `volume`.
     package func withLock<Value>(_ volume: String, _ body: () throws -> Value) rethrows -> Value {
         let directory: String = FilePath.directory(of: recordPath(volume))
         try? PrivateDirectory.createWithParents(directory, inStateDirectoryOf: paths)
@@ -48,7 +51,8 @@ package struct VolumeLineageStore {
         return try body()
     }
 
-    /// Writes a volume's record. An existing file can be overwritten without free space, so that data can be moved off a full disk.
+    /// Writes the file that identifies a volume's data. If the file exists, this works even without free space, so that data can
+    /// be moved off a full disk.
     package func write(_ record: VolumeIdentityRecord, of volume: String) throws(CommandError) {
         let path: String = recordPath(volume)
         let bytes: [UInt8] = record.item.encoded()
@@ -69,8 +73,8 @@ package struct VolumeLineageStore {
         }
     }
 
-    /// Returns the path of a symlink that records where a bind mount was at its last start. The symlink points to the real
-    /// directory that contained the mount.
+    /// Returns the path of a symlink that remembers where a bind mount's source was when its service last started. The symlink
+    /// points to the real path of the source's parent directory.
     package func symlinkPathToBindMountParent(of volume: String) -> String {
         "\(FilePath.directory(of: recordPath(volume)))/.\(volume.drop { $0 != "/" }.dropFirst()).parent"
     }

@@ -62,7 +62,8 @@ package enum UserNamespaceRunner {
             (try? runInUserNamespace(["sh", "-c", script, "sh", "\(free + 1)"] + archives))?.output ?? []
         let counts = String(decoding: output, as: UTF8.self).split(separator: "\n").compactMap { Int($0) }
         guard counts.count == 2 else { return false }
-        // Allow one wasted block per file. Inodes are checked only if the file system reports their number.
+        // `counts` holds the total bytes and the number of files. Add one block per file for rounding. Check the free inodes too,
+        // if the file system reports an inode count.
         return counts[0] + counts[1] * Int(disk.f_frsize) > free
             || disk.f_files > 0 && counts[1] > disk.f_favail
     }

@@ -28,7 +28,7 @@ extension ComposePlan {
             var fate: ComposeKey.Handling
             do throws(ConfigurationError) {
                 let service = try resolveAndValidateNetworkOwner(of: entry, joiningWorkload: guest)
-                // Skip the service if the network's owner was itself rejected, and so has no workload.
+                // Skip this service if the service whose network it shares was itself rejected, and so has no workload.
                 guard let index = workloads.firstIndex(where: { $0.service == service }) else { continue }
                 if project.hasZeroReplicas(entry.key) { continue }
                 fate = try ComposePlan.mergeAsAdditionalProgram(guest, into: &workloads[index])
@@ -50,8 +50,8 @@ extension ComposePlan {
         }
     }
 
-    /// Follows `network_mode` references to the service that owns the network. Throws if `guest` can't become one of that
-    /// service's programs.
+    /// Follows `network_mode: service:NAME` references, and returns the service that owns the shared network. Throws if the
+    /// joining service, `guest`, can't run as an additional program in the owner's workload.
     private func resolveAndValidateNetworkOwner(
         of entry: ComposeValue.Entry, joiningWorkload guest: ComposeWorkload
     )
@@ -106,7 +106,7 @@ extension ComposePlan {
         if joined.members.isEmpty {
             joined.members = [owner]
             var program = try makeProgram(of: owner)
-            // The first program needs no health check of its own, because the workload's check covers it.
+            // Drop the first program's own health check, because the check of the whole workload already covers that program.
             program.health = nil
             joined.configuration.programs = [program]
             joined.configuration.command = []
@@ -127,12 +127,12 @@ extension ComposePlan {
             !own.placement.conditions.contains($0)
         }
         joined.configuration.needs += other.needs
-        // Choose the restart policy of the merged workload, which applies once all of its programs have exited. Each program also
-        // keeps its own restart policy.
+        // Choose the restart policy for the merged workload as a whole, which applies once all of its programs have exited. Each
+        // program also keeps a restart policy of its own.
         if own.restart != other.restart {
             joined.configuration.restart = [own.restart, other.restart].contains(.always) ? .always : .never
         }
-        // Programs of one workload share an init, or have none.
+        // The merged services must agree on the `init` setting, because their programs share one init process or all run without one.
         joined.configuration.hasInit = own.hasInit == true ? true : other.hasInit ?? own.hasInit
         joined.stopTimeout = [joined.stopTimeout, guest.stopTimeout].compactMap { $0 }.max()
         joined.limits += guest.limits.filter { limit in
@@ -201,7 +201,8 @@ extension ComposePlan {
     ) {
         var configuration = workload.configuration
         defer { workload.configuration = configuration }
-        // Skip the network's owner. It never depends on the services that join its network, because Docker rejects that as a cycle.
+        // Skip the first member, which is the service that owns the shared network. That service never depends on the services
+        // that share its network, because Docker rejects that as a cycle.
         for (index, member) in workload.members.enumerated().dropFirst() {
             let inner = member.configuration.needs.filter { moved[$0.workload] == configuration.workload }
             configuration.programs[index].needs =

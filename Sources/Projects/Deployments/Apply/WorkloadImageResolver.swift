@@ -18,8 +18,8 @@ package enum WorkloadImageResolver {
         wereJustPulled isFresh: Bool = false
     ) throws(CommandError) {
         let store = ImageStore(paths: paths)
-        // Cache the health check of each image, because searching the stored deployment orders requires decoding their configs,
-        // which is slow.
+        // Look up each image's health check only once. A lookup may search the configs of the stored deployments, and decoding
+        // those is slow.
         lazy var checked: [WorkloadSpec] = DeploymentOrderDiskReader.currentAndPreviousSpecs(in: paths).filter
         {
             $0.health != nil
@@ -121,8 +121,8 @@ package enum WorkloadImageResolver {
         }
     }
 
-    /// Returns the deployed spec if automatic updates (`update:`) have chosen that spec's images. The chosen images take
-    /// precedence over this host's image of the same name, which may be older or may have failed.
+    /// Returns the workload's deployed spec if automatic updates (`update:`) have chosen its images. Those images then take
+    /// precedence over local images of the same name, because a local image may be older or may have failed.
     private static func deployedSpecIfAutoUpdated(
         of workload: WorkloadToApply, in paths: MeshPaths, wasJustPulled isFresh: Bool
     ) throws(CommandError) -> WorkloadSpec? {

@@ -112,7 +112,8 @@ struct Buildah {
         return ImageSource(reference: "dir:\(directory)/image", title: name.shortName)
     }
 
-    /// Returns a tag that is unique to this state directory, because several state directories may share one buildah store.
+    /// Returns an image tag that is unique to this mesh state directory, because mesh setups with different state directories may
+    /// share one buildah store.
     private func tagUniqueToStateDirectory(for name: ContainerImageName) -> String {
         "localhost/mesh-build:" + SHA256.hash(Array("\(paths.state) \(name.fullName)".utf8)).prefix(8).hex
     }

@@ -1,5 +1,5 @@
-// Implements `mesh config export`, which reassembles a project's files. The files come from the archives that the project's
-// current deployment orders refer to.
+// Implements `mesh config export`, which recreates a deployed project's source files. The files come from the archives that the
+// project's current deployments refer to.
 
 import Applications
 import Glibc
@@ -103,8 +103,8 @@ package struct ProjectExport {
         notes += source.fixedPaths.compactMap { absolutePathNote(for: $0, in: archive) }
     }
 
-    /// Returns the archive's entries, updated with the files that were edited later. The archive lacks these edits, because a
-    /// restart sends edited files inside the deployment orders without updating the archive.
+    /// Returns the archive's entries, with the current content of each file that was edited later. The archive lacks such edits,
+    /// because a restart embeds edited files in the deployment itself and doesn't update the archive.
     private func entriesWithEditsApplied(
         _ applied: [FileArchive.Entry], of specs: [WorkloadSpec], in directory: String
     )

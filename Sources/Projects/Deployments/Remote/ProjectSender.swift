@@ -39,8 +39,8 @@ package struct ProjectSender {
             compose?.plan.project.directory
             ?? ProjectSourceArchiver.commonDirectory(of: others.map(FilePath.directory(of:)))
         let last: String = origin.split(separator: "/").last.map(String.init) ?? "project"
-        // Use the project name as written in the compose files. On the remote host, the bind mount paths contain this name, and
-        // those paths must not change when the project is renamed.
+        // Use the project name that is written in the compose files, even if the project runs under another name. The bind mount
+        // paths on the remote host contain the name, and must not change when the project is renamed.
         let written: String? = compose.map { ComposeProjectIdentity.normalized($0.plan.project.name) }
         let name: String = (written?.isEmpty == true ? compose?.plan.namespace : written) ?? last
         project = SentProjectMetadata(
@@ -80,8 +80,8 @@ package struct ProjectSender {
             || project.remotePath(of: path) != nil && compose?.mentionsAbsoluteOrTildePath(to: path) == false
     }
 
-    /// Rewrites a real (symlink-free) path so that it starts with the project's directory, `project.origin`. That directory may
-    /// be a symbolic link, whereas non-compose files are identified by their real paths.
+    /// If the project's directory (`project.origin`) is a symbolic link, rewrites a real path inside the link's target to go
+    /// through the link. Needed because files other than compose files are identified by their real paths.
     private func pathViaProjectDirectorySymlink(_ path: String) -> String {
         let real: String = FilePath.resolvingSymlinks(project.origin)
         return real != project.origin && path.isWithin(path: real)
@@ -175,17 +175,19 @@ package struct ProjectSender {
         }
     }
 
-    /// Removes the initial content of writable bind mounts from the files to send. Only an apply uses that content.
+    /// Removes the initial content of writable bind mounts from the files to send. That content is needed only when the project
+    /// is applied.
     package mutating func omitWritableBindMountContents() { sources.removeAll { $0.part == .seed } }
 
-    /// The world-writable bind mounts whose initial content is sent. Release 0.3.0 drops that permission.
+    /// The paths of the world-writable bind mounts whose initial content is sent. A remote host on release 0.3.0 creates them
+    /// without write permission for others.
     package var worldWritableBinds: [String] {
         sources.filter { $0.part == .seed && (FileStatus($0.path)?.permissions ?? 0) & 0o002 != 0 }.map(
             \.path)
     }
 
-    /// Returns a `DIGEST PATH` line for each sent file that the workload reads or mounts read-only. The lines have the format of
-    /// the file `sent` on the receiving host.
+    /// Returns a `DIGEST PATH` line for each sent file that the workload reads or mounts read-only. The receiving host uses the
+    /// same format in its file named `sent`.
     package func sentFileManifest(of workload: WorkloadToApply) throws(CommandError) -> Set<String> {
         var read = Set(workload.inputFiles)
         for case .path(let path) in workload.configuration.images.flatMap(\.volumes).map(\.source) {

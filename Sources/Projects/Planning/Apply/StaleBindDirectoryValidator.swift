@@ -1,4 +1,4 @@
-// Keeps services from starting on the outdated files in a bind mount's directory, after the mount's data has moved elsewhere.
+// Prevents a service from starting on the outdated files that remain in a bind mount's directory after the data has moved elsewhere.
 
 import AgentLogic
 import Applications

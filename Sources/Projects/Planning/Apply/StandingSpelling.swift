@@ -1,5 +1,5 @@
-// Keeps a deployed workload's file paths when its project is applied from another checkout, so that applying identical files
-// changes nothing. A deployed path is kept only if the path serves merely to identify data or files that the domain already has.
+// When a project is applied from another checkout, keeps the mount paths that are already deployed, so that applying identical
+// files changes nothing. This applies only to a path that merely identifies data or files that the hosts already store.
 
 import Applications
 import Workloads

@@ -2,8 +2,8 @@ import Identity
 import Workloads
 
 extension StartDependency {
-    /// Sorts each item after its dependencies, and otherwise preserves the order. Deployment orders are written in this sequence,
-    /// so that a host learns of a dependency's change first.
+    /// Sorts the items so that each comes after its dependencies, and otherwise preserves their order. Workloads are deployed in
+    /// this sequence, so that a host learns of a change to a dependency before a change to its dependents.
     package static func sorted<Item>(_ items: [Item], by spec: (Item) -> WorkloadSpec) -> [Item] {
         var left = Dictionary(items.map { (spec($0).workload, $0) }) { first, _ in first }
         var sorted: [Item] = []

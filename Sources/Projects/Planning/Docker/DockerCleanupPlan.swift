@@ -49,7 +49,8 @@ package struct DockerCleanupPlan {
     package private(set) var keptContainers: [(name: String, reason: ReasonToKeep)] = []
     package private(set) var keptVolumes: [(name: String, reason: ReasonToKeep)] = []
 
-    /// Whether the only leftovers are volumes that were never imported, and their containers.
+    /// Whether the cleanup leaves nothing in docker except volumes that were never imported into mesh, and the containers that
+    /// use them.
     package var isComplete: Bool {
         keptVolumes.allSatisfy { $0.reason == .notImported }
             && keptContainers.allSatisfy { if case .holdsVolume = $0.reason { true } else { false } }

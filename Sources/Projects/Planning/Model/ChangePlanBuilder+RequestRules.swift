@@ -7,9 +7,9 @@ import Placement
 import Workloads
 
 extension ChangePlanBuilder {
-    /// Throws if a host on an earlier release wouldn't enforce the HTTP request rules of `spec`.
+    /// Throws if a host that runs an earlier mesh release wouldn't enforce the HTTP request rules of the workload `spec`.
     ///
-    /// - Parameter earlier: the other specs that this plan has prepared so far.
+    /// - Parameter earlier: the specs of the other workloads that this plan has prepared so far.
     func requireEnforceableHTTPRules(
         of spec: WorkloadSpec, plannedSpecs earlier: [WorkloadSpec], in scope: DeploymentOrderScope
     )
@@ -20,8 +20,8 @@ extension ChangePlanBuilder {
         }
         guard let oldest = older.first else { return }
         func hostDisplayName(of status: HostStatus) -> String { scope == .host ? "this host" : status.host }
-        // Reject the change if the workload runs on a host whose older runner can't parse the config, because that runner would
-        // keep the instance running without the new rules.
+        // Reject the change if the workload runs on a host whose mesh release is too old to parse the new config. That host would
+        // keep the instance running without the new HTTP rules.
         for status in older
         where spec.hasHTTPPorts && status.assignments.keys.contains(where: { $0.workload == spec.workload }) {
             let knowsHTTP: Bool = status.details.generation >= HostStatus.Details.httpGeneration

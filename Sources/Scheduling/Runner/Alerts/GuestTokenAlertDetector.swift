@@ -5,7 +5,8 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// Detects guest tokens that expire soon, or with which guests can no longer start.
+/// Detects problems with guest tokens, which let containers join the domain: a token expires soon, or containers can no longer
+/// start with it.
 struct GuestTokenAlertDetector {
     private var found: [AlertCondition] = []
     private var nextLook = MonotonicTime(nanoseconds: 0)
@@ -21,7 +22,7 @@ struct GuestTokenAlertDetector {
     {
         guard now >= nextLook else { return found }
         let started: MonotonicTime = .current()
-        // Scale the interval with the check's duration, so that thousands of tokens don't keep the runner busy.
+        // Wait longer before the next check if this one was slow, so that thousands of tokens don't keep mesh-runner busy.
         defer { nextLook = now + max(Self.interval, (MonotonicTime.current() - started) * 1_000) }
         guard
             let bytes = FileBytes.read(
@@ -42,8 +43,8 @@ struct GuestTokenAlertDetector {
         let problems = store.tokens.compactMap { token in
             review.mostUrgentProblem(of: token).map { (token, $0) }
         }
-        // Report missing addresses only at the second check in a row, because a host that has just joined or started doesn't know
-        // all addresses yet.
+        // If none of a token's addresses leads to a host any more, report that only at the second failed check in a row. A host
+        // that has just joined or started doesn't know all addresses yet.
         found = problems.filter { $0.1 != .addressesGone || suspects.contains($0.0.terms.id) }.map {
             token, problem in
             AlertCondition(

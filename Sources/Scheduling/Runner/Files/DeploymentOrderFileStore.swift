@@ -1,4 +1,5 @@
-// Stores the deployment orders of one scope on this host's disk, in one file per key.
+// Stores deployment orders (decisions to run or stop workloads) on this host's disk, in one file each. A store holds either this
+// host's own orders or the domain's.
 //
 // An order that starts something is written before it is accepted. Other orders take effect immediately and are written once
 // there is space, because a full disk may be the reason for a stop.
@@ -13,7 +14,7 @@ import Workloads
 struct DeploymentOrderFileStore {
     private let paths: MeshPaths
     private let scope: DeploymentOrderScope
-    /// The orders that couldn't be written yet, by key.
+    /// The encoded deployment orders that couldn't be written to disk yet, by their storage key.
     private var unsaved: [String: [UInt8]] = [:]
     /// When `retrySavingOrdersIfDue` should next try to write the unsaved orders.
     private(set) var next: MonotonicTime?

@@ -1,5 +1,5 @@
-// Implements `update:`. At each scheduled time one host runs `mesh image update`, which pulls the images and
-// signs the orders. Every host tracks the schedule, so that another can step in if that host is down.
+// Implements the config key `update:`. At each scheduled time, one host runs `mesh image update`, which pulls the images and
+// signs new deployments. Every host tracks the schedule, so that another can step in if the updating host is down.
 
 import CLinuxShims
 import Glibc
@@ -26,9 +26,9 @@ final class ImageUpdateScheduler {
 
     var nextUpdateTime: WallTime? { timetable.next }
 
-    /// Sets a workload's update schedule from its deployment order.
+    /// Sets the schedule of a workload's automatic image updates, as its deployment specifies.
     ///
-    /// - Parameter order: nil if the workload is stopped or removed.
+    /// - Parameter order: the workload's deployment; nil if the workload is stopped or removed.
     func setImageUpdateSchedule(of name: WorkloadName, fromDeployment order: PlacementOrder?) {
         let schedule = order?.spec.map { $0.applyingProgramTimeZone(to: $0.placement.update) } ?? Schedule()
         let last =
@@ -36,8 +36,8 @@ final class ImageUpdateScheduler {
             ? order.map { max($0.issuedAt, TimestampFile.read(from: updateTimeFile) ?? $0.issuedAt) } : nil
         timetable.setSchedule(
             schedule, of: name, last: last, at: WallTime.current(), TimeZones.utcOffsetSeconds)
-        // Kill an update if all its workloads were stopped or removed. An unresponsive registry would otherwise keep the update
-        // and the runner alive for minutes.
+        // Kill the running image update if all workloads that it updates were stopped or removed. An unresponsive registry would
+        // otherwise keep the update and mesh-runner alive for minutes.
         guard order == nil, let (process, names) = running else { return }
         running?.names.removeAll { $0 == name }
         if names == [name] { kill(-process, SIGKILL) }

@@ -41,7 +41,8 @@ package final class HostRequestRouter {
     }
 
     private func answer(_ request: HostMessage) throws -> HostMessage {
-        // Handle the inventory request first, so that a host that has just booted can answer before it has the domain's state.
+        // Answer a request for this host's list of volumes and copies first. A host that has just booted can then answer before
+        // it has received the domain's state.
         if request == .inventory {
             return .bytes(HostVolumeInventory.recheckedLocalInventory(paths).encoded())
         }

@@ -37,8 +37,8 @@ final class Restic {
         command = ResticCommand(repository: settings.repository, key: key, variables: settings.variables)
         if let host = settings.host {
             command.repository = HostedRepository.directory(of: volume, keyID: key.id, paths)
-            // If the backup host isn't among the domain's hosts, use the local repository directory if it exists. A host that has
-            // left its domain still has the backups that it stored.
+            // If the host that stores the backups isn't in this domain, use the local repository directory if it exists. This
+            // host may have left its domain, and then still has the backups that it stored.
             func isBackupHostInDomain() throws -> Bool {
                 try DomainHosts.connectIfDomainStateReceived(paths)?.allHosts().contains {
                     $0.hostStatus.host == host
@@ -96,8 +96,8 @@ final class Restic {
     /// another host is using the repository.
     func pruneOldBackups(_ volumes: [String], keeping count: UInt64) throws {
         let lineages: [String: VolumeLineage] = VolumeLineageStore(paths: paths).lineages(of: volumes)
-        // Delete no backups if a volume is now on hold, which blocks its service's start. Such a volume has no lineage (version
-        // history) to compare the backups with.
+        // Delete no backups if one of the volumes is now blocked from use, so that its service can't start. Such a volume has no
+        // version history to compare the backups with.
         guard volumes.allSatisfy({ VolumeLineageStore(paths: paths).record(of: $0)?.hold == nil }) else {
             return
         }

@@ -1,4 +1,5 @@
-// The home host's side of volume replication: takes a snapshot of a service's volumes, and sends other hosts the blocks that they lack.
+// The sending side of volume replication, on the host that stores a service's volumes. Takes a snapshot of the volumes, and sends
+// other hosts the blocks that they lack.
 
 import AgentLogic
 import Glibc
@@ -9,7 +10,7 @@ import Primitives
 import Workloads
 
 package final class VolumeCopySender {
-    /// Routine runs don't refresh an unchanged copy that is younger than this, to avoid contacting the copy's host.
+    /// Periodic replication skips another host's copy if the copy is unchanged and younger than this, to avoid contacting that host.
     private static let idleMilliseconds: UInt64 = 45_000
 
     private let group: VolumeGroup
@@ -26,11 +27,11 @@ package final class VolumeCopySender {
         return withUnsafeBytes(of: name.machine) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
     }
 
-    /// Whether the snapshot is a preliminary one (a draft) for moving the volumes; see `VolumeMoveSnapshotter`. A draft isn't a
-    /// valid copy, and the connection that carried a draft can't be reused.
+    /// Whether this is a preliminary snapshot (a draft), taken to prepare moving the volumes to another host; see
+    /// `VolumeMoveSnapshotter`. A draft isn't a valid copy, and a connection that has carried a draft can't be reused.
     package var isDraft: Bool { snapshot.isDraft }
 
-    /// Verifies that the local volumes are the group's valid data, and takes the snapshot.
+    /// Verifies that this host's volumes hold the valid data of the services in `group`, and then takes a snapshot of the volumes.
     package convenience init(
         _ group: VolumeGroup, tries: Int, _ paths: MeshPaths, move: VolumeMoveSnapshotter? = nil
     )
@@ -40,8 +41,8 @@ package final class VolumeCopySender {
         try self.init(unverified: group, tries: tries, paths, move: move)
     }
 
-    /// Takes a snapshot on a former home host, without verifying that the local volumes are the group's valid data. The snapshot
-    /// is used only for comparison.
+    /// Takes a snapshot on a host that the volumes have moved away from, without verifying that its data is still valid. The
+    /// snapshot is used only for comparison.
     convenience init(ofFormer group: VolumeGroup, _ paths: MeshPaths) throws {
         try self.init(unverified: group, tries: 1, paths, move: VolumeMoveSnapshotter())
     }
@@ -98,8 +99,8 @@ package final class VolumeCopySender {
             byHost: link.peer.host, in: snapshot.store)
     }
 
-    /// Updates the volumes' copy on `host`. If the content is unchanged, only the copy's timestamp is refreshed. A refresh adds
-    /// no entry to the version history, and so writes nothing on this host.
+    /// Updates the copy of the volumes that `host` stores. If the content is unchanged, only the copy's timestamp is refreshed.
+    /// Such a refresh creates no new version of the volumes, and so writes nothing on the sending host.
     ///
     /// - Parameter isRoutine: whether to skip a copy that is unchanged and still recent.
     private func updateCopy(on host: String, hostStatus holder: HostStatus?, isRoutine: Bool) throws {
@@ -123,7 +124,8 @@ package final class VolumeCopySender {
 
     // MARK: Copies
 
-    /// Updates as many copies as the service is configured to have, and records in its volumes' records why any are missing.
+    /// Updates the volumes' copies on other hosts, up to the configured number. If that fails, saves the reason in each volume's
+    /// `VolumeRecord`.
     package static func updateCopiesAndRecordOutcome(
         _ group: VolumeGroup, in view: VolumePlacementView, tries: Int, isRoutine: Bool = false,
         _ paths: MeshPaths
@@ -174,8 +176,8 @@ package final class VolumeCopySender {
         _ group: VolumeGroup, except served: [String], _ view: VolumePlacementView, _ paths: MeshPaths
     ) {
         let lineages: [String: VolumeLineage] = VolumeLineageStore(paths: paths).lineages(of: group.volumes)
-        // Don't ask hosts to drop their copies if the volumes' lineages (version histories) are missing. A host treats a drop
-        // request without lineages as a user's explicit removal.
+        // Don't ask other hosts to delete their copies if this host lacks the volumes' version histories. A host treats a request
+        // without histories as a user's explicit removal of the volumes.
         guard !lineages.isEmpty || group.dataVolumes.isEmpty else { return }
         for host in view.hostsWithOldCopies(of: group, excludingHosts: served) {
             guard let link = try? AuthenticatedHostConnection(to: host, paths) else { continue }
@@ -193,7 +195,8 @@ package final class VolumeCopySender {
 
     // MARK: Moves
 
-    /// Returns the path of the receipt file, which tells a former home host that another host received all its data.
+    /// Returns the path of the receipt for moving the volumes. The receipt shows the host that used to store them that another
+    /// host has received all their data.
     package static func volumeMoveReceiptPath(_ group: VolumeGroup, _ paths: MeshPaths) -> String {
         SnapshotStore.directoryPath(for: .own, volumes: group.volumes, in: paths) + "/moved"
     }

@@ -14,7 +14,8 @@ struct SnapshotPostgresCluster {
     private let logDirectory: Int
     private let controlFile: Int
 
-    /// Returns nil unless the snapshot contains exactly one cluster, whose server was running with a log that can be streamed.
+    /// Returns nil unless the snapshot contains exactly one PostgreSQL cluster. The cluster's server must have been running, with
+    /// a write-ahead log that can be streamed.
     init?(in directory: String) throws {
         guard SnapshotStore.mayContainPostgresCluster(directory) else { return nil }
         let index = try SnapshotStore.readIndex(at: directory + "/index")

@@ -9,8 +9,8 @@ final class HTTPProcessStream {
     let id: UInt32
     /// The connection to schedule when a frame arrives, or nil after `halfCloseAndDiscardInput`.
     var connection: HTTPConnection?
-    /// For an upstream stream, the callee instance. This is the preferred instance until `isOpened` is set, and afterwards the
-    /// instance actually reached.
+    /// For an upstream stream, the instance that the request goes to. Until `isOpened` is set, this is the preferred instance.
+    /// Afterwards, this is the instance that was actually reached.
     var link: LinkID?
     var isOpened: Bool = false
     private(set) var input = ByteBuffer()
@@ -45,7 +45,8 @@ final class HTTPProcessStream {
 
     // MARK: Reading
 
-    /// Passes the next input, which may be empty, to `body`. The bytes that it leaves in its argument remain unread.
+    /// Passes the next buffered input, which may be empty, to `body`. `body` consumes bytes by advancing its argument, and any
+    /// bytes left there stay unread.
     func read<Result>(_ body: (inout UnsafeRawBufferPointer) -> Result) -> Result {
         let (result, count): (Result, Int) = input.withUnsafeReadableBytes { bytes in
             let offered: Int = min(bytes.count, Limits.httpReadBytes)
@@ -170,8 +171,8 @@ final class HTTPProcessStream {
             if hasSentEnd { removeFromWorker() }
         case .reset(_, let reason):
             if !reason.allowsDelivery { (input, hasReceivedEnd) = (ByteBuffer(), false) }
-            // A reset after the end of the stream isn't a failure, because the peer's sidecar may simply have exited. A reset by
-            // the workload itself always is.
+            // A reset that follows the end of the stream isn't a failure, because the peer's sidecar may simply have exited. But
+            // a reset that the workload itself caused is always a failure.
             isReset = !hasReceivedEnd || reason == .workloadReset
             removeFromWorker()
         }

@@ -15,14 +15,14 @@ package struct RaftKeepalive: Sendable {
     let isLeading: Bool
     /// The replicas to which the keepalive is sent. For a follower, that is only the leader.
     let peers: [InstanceID]
-    /// The group's wall clock time, and the monotonic time at which it was read.
+    /// The wall clock time, aligned with the Raft leader's clock. `since` is the monotonic time at which it was read.
     let time: WallTime
     let since: MonotonicTime
     let heartbeat: MonotonicTime.Duration
 
-    /// Returns the keepalives to send now, given that the replica's thread has been busy since `start`. Returns none during the
-    /// first half of a heartbeat interval. Keepalives stop after 300 intervals (a minute) in a command, or 25 intervals waiting
-    /// for the disk, so that a stuck leader loses its leadership.
+    /// Returns the keepalives to send now for a replica whose thread has been busy since `start`. Returns none until the thread
+    /// has been busy for half a heartbeat interval. So that a stuck leader gets replaced, also returns none after 300 intervals
+    /// (a minute) of running a command, or 25 intervals of waiting for the disk.
     package func dueMessages(
         at now: MonotonicTime, busySince start: MonotonicTime, isWaitingForDisk isAtDisk: Bool = false
     ) -> [(to: InstanceID, message: [UInt8])] {
@@ -39,7 +39,8 @@ package struct RaftKeepalive: Sendable {
 }
 
 extension StrongReplica {
-    /// Passes an up-to-date keepalive to the registered callback, so that another thread can send it while this thread is busy.
+    /// Passes an up-to-date Raft keepalive message to the callback `pulseGiven`, so that another thread can send the message
+    /// while this thread is busy.
     mutating func updateKeepalive(at now: Now) {
         guard let giveAway = pulseGiven, let core else { return }
         let term = core.hardState.currentTerm

@@ -194,7 +194,8 @@ extension StrongReplica {
         return self.core?.isTransferringLeadership != true
     }
 
-    /// Closes the log in order to reload the keyspace from it. Meanwhile, all messages from peers except hellos are ignored.
+    /// Closes the log in order to reload the keyspace from it. During the reload, messages from other replicas are ignored,
+    /// except a hello (the first message between two replicas).
     mutating func beginKeyspaceReload(at now: Now) {
         phase = .reopening
         stopKeepalives()

@@ -29,13 +29,12 @@ final class PagedIndex {
     private static let cachedPagesMaximum = 512
 
     let directory: String
-    /// The index's root. While changes are pending, only its `volumes` is up to date. Flushing the changes updates the rest.
+    /// The root of the index's Merkle tree. Until pending changes are flushed, only `root.volumes` is up to date.
     var root: SnapshotIndexRoot
     /// The changed nodes that haven't been written to pages yet. A nil value means that the node was deleted.
     private(set) var pending: [UInt64: FileNodeWithNames?] = [:]
     private var cache: [[UInt8]: IndexPage] = [:]
-    /// A cache of the rows of all groups (the level above the leaf pages). Together, these rows reference all pages. Nil until
-    /// changes are first flushed.
+    /// A cache of the references to all leaf pages, read from the pages one level up (the groups). Nil until changes are first flushed.
     private var table: [IndexPage.KeyValueRow]?
 
     init(_ root: SnapshotIndexRoot = SnapshotIndexRoot(), in directory: String) {
@@ -84,7 +83,8 @@ final class PagedIndex {
         return page
     }
 
-    /// Returns the references to the groups and pages that this index has and `other` lacks.
+    /// Returns references to the pages that this index has and `other` lacks. `pages` lists the leaf pages, and `groups` lists
+    /// the pages one level up.
     func groupAndPageReferences(notIn other: PagedIndex) throws -> (
         groups: [IndexPage.KeyValueRow], pages: [IndexPage.KeyValueRow]
     ) {

@@ -28,9 +28,9 @@ final class SnapshotScan {
         /// When the paused programs must resume, in `MonotonicTime.millisecondsExcludingSuspend`. Nil if the programs that write
         /// to the volumes aren't paused.
         var deadline: Int?
-        /// Whether to visit every name, regardless of what the watches report.
+        /// Whether to visit every directory entry, regardless of which changes the directory watches have reported.
         var isThorough = false
-        /// The maximum time for which the volumes' programs may be paused after this pass.
+        /// The maximum time for which the programs that write to the volumes may be paused after this scan.
         var pauseSeconds = 1
     }
 
@@ -60,7 +60,7 @@ final class SnapshotScan {
     private(set) var devices: [dev_t] = []
     /// The reason why directory watches can't be used for a volume with many files, or nil if there is no such problem.
     private(set) var obstacle: CommandError?
-    /// The roots' real paths, by their names.
+    /// The real path of each volume's root directory, keyed by the volume's name.
     private(set) var places: [String: String] = [:]
     private var mounts: [MountTable.Entry] = []
     /// When the next full pass is due, in `MonotonicTime.millisecondsExcludingSuspend`. Incremental passes suffice until then.
@@ -70,7 +70,7 @@ final class SnapshotScan {
     /// The names that still have to be visited, keyed by their directory's node.
     var dirty: [UInt64: Set<[UInt8]>] = [:]
 
-    /// The estimate of the next pause's duration, from the last pass that ran without a pause.
+    /// Estimates how long the programs must be paused for the next snapshot, from the last scan that ran while they weren't paused.
     private var forecast: SnapshotPauseEstimator
     private var clonable: Set<UInt64> = []
 
@@ -80,7 +80,8 @@ final class SnapshotScan {
     private var begun: UInt64 = 0
     private var visitsAll = true
     private var hasChanged = false
-    /// The nodes that the current pass has read but can't mark as up to date, because they changed recently or are mapped.
+    /// The files that the current scan has read but can't mark as up to date, because they changed recently or are memory-mapped
+    /// for writing.
     private(set) var fresh: Set<UInt64> = []
     /// The number of names that the current pass has visited.
     private(set) var visits = 0
@@ -99,7 +100,8 @@ final class SnapshotScan {
         settings.keepsContent && obstacle == nil && tree.count >= settings.watchedNodesMinimum
     }
 
-    /// The error to report if pausing the programs is predicted to exceed the time limit by so much that it isn't worth trying.
+    /// The error to report if the snapshot's pause of the programs is predicted to far exceed its time limit, so that it isn't
+    /// worth trying. Otherwise nil.
     var overrunError: CommandError? { forecast.pauseTooLongError(cloning: clonable) }
 
     /// Runs one pass, and returns whether anything may have changed since the last pass.
@@ -131,7 +133,8 @@ final class SnapshotScan {
         try tree.save()
     }
 
-    /// Resolves the roots and sets up the watches. Returns whether the watches have seen all changes since the last pass.
+    /// Resolves the volumes' root paths, and sets up the directory watches. Returns whether the watches have seen all changes
+    /// since the last scan.
     private func prepareRootsAndWatches() throws -> Bool {
         let former = (places, mounts)
         for root in roots {
@@ -150,8 +153,8 @@ final class SnapshotScan {
             tree.watch = try DirectoryWatch(watchesMaximum: settings.watchesMaximum)
         }
         mounts = try DirectoryWatch.watchableMounts(of: places.values.sorted(), in: MountTable.current())
-        // Also recheck the files that were open at the last pass. Such a file may have been written and closed under a name that
-        // it no longer has.
+        // Recheck the files that are open or mapped for writing, and also those that were open during the last scan. Such a file
+        // may since have been written and closed under a name that it no longer has.
         for inode in pass.mapped.union(pass.open ?? []).union(formerlyOpen) {
             for device in devices.indices { tree.suspects.insert(SnapshotScan.nodeID(inode, on: device)) }
         }
@@ -322,7 +325,8 @@ final class SnapshotScan {
             attributes: file < 0 ? [] : extendedAttributes(of: file))
     }
 
-    /// Returns whether `time` is old enough to be trusted. Requires three seconds if the file system may store only whole seconds.
+    /// Returns whether a file's change time is old enough to prove, if it stays the same, that the file is unchanged. The time
+    /// must be three seconds old if the file system may store only whole seconds.
     private func isOldEnoughToTrust(_ time: timespec) -> Bool {
         SnapshotScan.nanoseconds(time) + (time.tv_nsec == 0 ? 3_000_000_000 : settings.settlingNanoseconds)
             < begun

@@ -22,8 +22,8 @@ extension ReplicatedStore {
         }
         for (index, standing) in standings.enumerated() where standing.hasContext {
             for (other, counter) in seen.enumerated() where standings[other] != .free {
-                // A replica's causal context holds the highest counter that it has seen from each other replica. Encode each
-                // counter as its lag behind this store's counter, which is usually zero.
+                // `context` holds, for each replica, the highest change counter that the replica at `index` has seen from it.
+                // Encode how far that counter lags behind this store's own, because the lag is usually zero.
                 let context = index == 0 ? seen : contexts[index]
                 out.writeVarint(counter - min(counter, other < context.count ? context[other] : 0))
             }
@@ -48,8 +48,9 @@ extension ReplicaLifecycle {
         case .left: out.writeByte(EncodedCase.left.rawValue)
         case .sealed(let by, let counter, let time):
             out.writeByte(EncodedCase.sealed.rawValue)
-            // `counter` is the sealed replica's agreed last change, and may be zero if the seal was reopened. Decoders reject
-            // zero, so zero is encoded as `seen + 1`. That is unambiguous, because no seal's counter exceeds `seen`.
+            // `counter` numbers the last change of a departed replica, as the others have agreed. The counter may be zero if more
+            // changes were found later. Decoders reject zero, so encode zero as `seen + 1`. That is unambiguous, because
+            // `counter` never exceeds `seen`.
             let end: UInt64 = counter == 0 ? seen + 1 : counter
             for number in [UInt64(by.replica), by.counter, end, time.raw] { out.writeVarint(number) }
         case .retired(let time):

@@ -11,7 +11,7 @@ struct RaftClientSessions: Hashable {
     struct ReplicaSession: Hashable {
         var node: RaftNodeID
         var incarnation: UInt64
-        /// The highest request number whose answer is no longer needed. `answers` starts with the next number.
+        /// The highest request number whose answer is no longer needed. `answers[0]` is the answer to request `settled + 1`.
         var settled: UInt64
         var answers: [[UInt8]]
 
@@ -22,8 +22,8 @@ struct RaftClientSessions: Hashable {
         /// The request is the next in sequence, and should be run.
         case next
         case answered([UInt8])
-        /// The request is ignored: its replica has restarted since sending it, it arrived out of order, or its answer is no
-        /// longer needed.
+        /// The request is ignored. Either the sending replica has restarted since, the request arrived out of order, or the
+        /// answer is no longer needed.
         case dropped
     }
 

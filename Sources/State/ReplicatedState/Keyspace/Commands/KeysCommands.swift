@@ -282,8 +282,8 @@ extension Keyspace {
         databases[b].expiries = expiries
         (databases[a].footprint, databases[b].footprint) = (databases[b].footprint, databases[a].footprint)
         for (from, to) in [(a, b), (b, a)] {
-            // The swap has moved these keys from database `from` to database `to`. Record their deletion from database `from`, as
-            // for a move.
+            // The swap has moved the keys of database `from` to database `to`. Record the deletion of each key that `from` no
+            // longer has, as if the key had been moved.
             selected = from
             let items = databases[to].items
             for index in 0..<items.count {

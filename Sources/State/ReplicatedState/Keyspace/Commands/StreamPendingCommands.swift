@@ -109,8 +109,9 @@ extension Keyspace {
     ) {
         updateConsumerSeenTime(arguments[3], in: open)
         let count = open.group.delivery(of: entry.id)?.count ?? 1
-        // A claim must not change whether the group still has to deliver this entry as a new one, so store the fingerprint only
-        // for an entry after the group's start that needs no delivery.
+        // Claiming an entry must not change whether the consumer group still has to deliver it as new. A stored fingerprint
+        // (content hash) marks the entry as delivered. So store one only if the entry follows the group's start position and
+        // needs no delivery.
         let isRecorded = entry.id > open.group.start && !open.group.needsDelivery(entry)
         let delivery = StreamConsumerGroup.Delivery(
             consumer: arguments[3], time: claim.time,

@@ -21,7 +21,7 @@ struct BlockedClientWakeups {
         let client: ClientID
         let answer: ForwardedCallsReply
         var waiters: [ClientID]
-        /// How many more times this reply may be held again because a woken BLMOVE has woken yet another client.
+        /// How many more times this reply may be delayed because an unblocked BLMOVE has in turn unblocked another client.
         var moves = 16
     }
 
@@ -45,7 +45,8 @@ extension StateServer {
         return stream.undeliveredIndices(for: found, atMost: most).count
     }
 
-    /// Sends a blocked client's request to the leader again, because the awaited element exists or recently existed.
+    /// Sends a blocked client's command, such as BLPOP, to the Raft leader again, because the element that the client waits for
+    /// exists or recently existed.
     mutating func retryBlockedRequest(_ client: StateClient) {
         guard let blocked = client.blocked, case .ask(_, let group) = blocked.wait.purpose else { return }
         wakeups.woken[client.id] = BlockedClientWakeups.WokenClient(
@@ -107,8 +108,8 @@ extension StateServer {
         }
     }
 
-    /// Finishes a client's wakeup. Offers the elements that the client didn't consume to the next blocked clients, and releases
-    /// the answers that were held until this client was served.
+    /// Finishes unblocking a client. Offers any elements that the client didn't consume to the next blocked clients. Then sends
+    /// the replies to other clients that were delayed until this client was served.
     private mutating func finishWakeupAndReleaseReplies(
         _ woken: BlockedClientWakeups.WokenClient, of id: ClientID, nextWaiters next: [ClientID]
     ) {
@@ -140,7 +141,8 @@ extension StateServer {
         return wakeups.woken.filter { $0.value.keys.contains(where: named.contains) }.map(\.key).sorted()
     }
 
-    /// Returns whether a write may wake a local blocked client. If so, later reads in the pipeline wait for the write's answer.
+    /// Returns whether a write may unblock a client of this replica, such as one in BLPOP. If so, reads that are pipelined after
+    /// the write wait for the write's answer.
     func writeMayUnblockLocalClient(_ call: PostponedCall, inDatabase database: Int) -> Bool {
         guard call.way == .leader, !keyspace.databases[database].waiting.isEmpty else { return false }
         return call.words.dropFirst().contains { keyspace.databases[database].waiting.index(of: $0) != nil }
