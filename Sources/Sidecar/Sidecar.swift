@@ -91,7 +91,8 @@ package enum Sidecar {
         return start
     }
 
-    /// Sends the sidecar's protocol level to the launcher. A launcher from the first release ignores it.
+    /// Tells the launcher which version of the launcher protocol this sidecar speaks. A launcher from the first release ignores
+    /// the message.
     private static func sendProtocolLevelToLauncher() {
         let message = SidecarMessage.speaks(LaunchProtocolVersion.own).encoded()
         mesh_send(launcherSocket, message, message.count, nil, 0)

@@ -20,10 +20,10 @@ import SidecarProtocol
 
 /// The topics that the domain's hosts listen to, and the topics that this host has announced to them.
 struct TopicSubscriptions: Sendable {
-    /// The subscriptions that another host has declared. `instance` identifies that host's node process, and `topics` are the
-    /// topics whose announcements were already sent to that host.
+    /// The topics that another host has subscribed to. `instance` identifies the other host's node process. The stored
+    /// announcements on `topics` have already been sent to the other host.
     struct HostSubscriptions: Sendable {
-        /// The instance ID in the host's latest announcement; nil before its first announcement.
+        /// The ID of the other host's node process, from that host's latest announcement. Nil until the host has announced itself.
         var instance: InstanceID?
         var topics: TopicBloomFilter
     }
@@ -63,8 +63,8 @@ extension TopicTable {
             guard case .host(let name) = identity.subject, identity != ownHost else { continue }
             let topics = TopicBloomFilter(of: entry.announcement)
             if linked.contains(name) {
-                // Merge the topics of all announcements of this host. After its node restarts, the old node's announcement may
-                // still be stored.
+                // A neighbour may have several announcements, because one from before its node restarted may still be stored.
+                // Merge their topics.
                 listeners.neighbours[name] = listeners.neighbours[name]?.union(topics) ?? topics
             } else {
                 listeners.others = listeners.others.union(topics)
@@ -103,8 +103,8 @@ extension TopicTable {
         listening.heard[name] = TopicSubscriptions.HostSubscriptions(instance: host.instance, topics: topics)
         guard known?.isSuperset(of: topics) != true else { return }
         let own = neighbours.filter { $0.value.host == name }.keys
-        // Skip neighbours that gossip with digests (update ids). Such a neighbour already stores the announcements on all topics
-        // that any host subscribes to.
+        // Skip neighbours that take part in gossip by update id, in which only the ids of updates may be sent. Such a neighbour
+        // already stores the announcements on all topics that any host subscribes to.
         let ways = (own.isEmpty ? Array(neighbours.keys) : Array(own)).filter {
             !updates.usesDigests || lacksUpdateIDSupport($0)
         }.sorted { $0.number < $1.number }

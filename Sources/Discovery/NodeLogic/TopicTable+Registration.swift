@@ -9,7 +9,8 @@ enum RegistrationRefusal: Error, CustomStringConvertible {
     case noTrust
     case refused(AnnouncementStoreError)
     case tombstone(AnnouncementError)
-    /// The tombstone or an announcement belongs to a different instance or incarnation than the rest of the registration.
+    /// The parts of the registration disagree: its exit notice (tombstone) or an announcement belongs to another instance, or to
+    /// another sidecar process of the instance.
     case inconsistent(String)
     case otherInstance(InstanceID)
 
@@ -25,7 +26,8 @@ enum RegistrationRefusal: Error, CustomStringConvertible {
 }
 
 extension TopicTable {
-    /// Registers an instance. The whole registration is validated before any of its announcements is stored.
+    /// Registers a workload instance on this host, and stores the announcements that describe it. Nothing is announced until the
+    /// whole request has been validated.
     mutating func register(
         _ request: NodeRegistration, from client: ClientConnectionID, at now: Now, effects: inout [Effect]
     ) throws(RegistrationRefusal) {
@@ -40,8 +42,8 @@ extension TopicTable {
             throw .refused(.full("registrations", limit: capacity.registrations))
         }
         let (topics, stored) = try storeAnnouncements(request.announcements, at: now)
-        // Publish the tombstone from the previous registration. The tombstone withdraws announcements that the instance has
-        // dropped, or that came from an earlier sidecar (incarnation) of the instance.
+        // Publish the exit notice (tombstone) that came with the previous registration. The notice withdraws announcements that
+        // the instance has dropped, or that an earlier sidecar of the instance made.
         if let known, let former = known.tombstone,
             known.incarnation < tombstone.incarnation || !known.topics.isSubset(of: topics)
         {
@@ -109,7 +111,8 @@ extension TopicTable {
         return (topics, new)
     }
 
-    /// Runs the checks that must pass before a registration's announcements are stored, and returns its verified tombstone.
+    /// Runs the checks that must pass before a registration's announcements are stored. Returns the registration's verified
+    /// tombstone, the notice to publish when the sidecar exits.
     private func validateRegistration(
         _ request: NodeRegistration, _ chain: AnnouncementStore.VerifiedCertificateChain, at now: Now
     ) throws(RegistrationRefusal) -> Tombstone {
@@ -153,7 +156,8 @@ extension TopicTable {
         return tombstone
     }
 
-    /// Publishes the tombstone that an instance sends when it shuts down. The instance stays registered until its process exits.
+    /// Publishes the exit notice (tombstone) that an instance sends when it shuts down. The instance stays registered until its
+    /// process exits.
     mutating func withdrawInstance(
         _ tombstone: [UInt8], from client: ClientConnectionID, at now: Now, effects: inout [Effect]
     ) {

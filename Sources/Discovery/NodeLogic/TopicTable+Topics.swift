@@ -36,7 +36,8 @@ extension TopicTable {
         if subscribers[topic]?.isEmpty == true { subscribers[topic] = nil }
     }
 
-    /// Sends an announcement's original bytes, preceded by its certificate chain if the client hasn't been sent that yet.
+    /// Sends an announcement's original bytes to `client`. The announcement's certificate chain is sent first, unless the client
+    /// is known to have received it.
     private mutating func send(
         _ announcement: Announcement, _ bytes: [UInt8], to client: ClientConnectionID, effects: inout [Effect]
     ) {
@@ -44,7 +45,8 @@ extension TopicTable {
         if let chain = store?.certificateChain(leafHash: hash),
             clients[client]?.certificates.contains(hash) == false
         {
-            // Bound the record of sent certificates. A client that has discarded a certificate requests it again.
+            // Clear the set of certificates sent to this client when it is full. A client that has discarded a certificate
+            // requests it again.
             if clients[client]!.certificates.count >= capacity.certificates {
                 clients[client]?.certificates.removeAll()
             }
@@ -63,7 +65,7 @@ extension TopicTable {
         }
     }
 
-    /// Sends a tombstone to every client that subscribes to one of the instance's topics.
+    /// Sends an instance's exit notice (tombstone) to every client that subscribes to one of the instance's topics.
     func sendTombstoneToSubscribers(_ burial: AnnouncementStore.StoredTombstone, effects: inout [Effect]) {
         var told: Set<ClientConnectionID> = []
         for topic in burial.topics { told.formUnion(subscribers[topic] ?? []) }

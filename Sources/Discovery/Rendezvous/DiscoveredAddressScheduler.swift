@@ -72,8 +72,8 @@ package struct DiscoveredAddressScheduler: Sendable {
         guard var entry = entries[address], entry.standing == .tried || entry.standing == .met else { return }
         if entry.standing == .tried {
             refused += 1
-            // Halve the address's report count after a failed dial, so that a bad address loses priority even if a malicious node
-            // repeats it.
+            // After a failed dial, halve the count of how often DHT nodes have returned the address. A bad address then loses
+            // priority even if a malicious node keeps returning it.
             entry.namings = (entry.namings + 1) / 2
         }
         if now - entry.named > DiscoveredAddressScheduler.memory {

@@ -11,12 +11,12 @@ import SystemIO
 enum VolumeSeeding {
     /// The name prefix of a draft: a temporary directory that stays locked while a launch populates it.
     private static let draftPrefix = ".filling-"
-    /// The nanoseconds value in the mtime that marks a volume as blank. Creating the first file changes the mtime, which clears
-    /// the mark permanently.
+    /// A volume that still awaits an image's files is marked by this value in the nanoseconds of its mtime. Creating the first
+    /// file changes the mtime, which clears the mark permanently.
     private static let blankMark = 1
 
-    /// Creates and populates the volume at `directory`, unless it exists and isn't blank. If launches do so concurrently, the
-    /// first wins.
+    /// Creates the volume at `directory` and fills it with the image's files. An existing volume is filled only if it is marked
+    /// as still awaiting files. If several launches do this concurrently, the first wins.
     ///
     /// - Parameters:
     ///   - root: the root of the image's file system.
@@ -28,8 +28,8 @@ enum VolumeSeeding {
         let parent = String(directory[..<end])
         let place = mesh_open_inside(root, target, Int32(MESH_PLACE_ONLY) | O_DIRECTORY)
         defer { if place >= 0 { close(place) } }
-        // The temporary directory is renamed to this path while its files are moved into a blank (unpopulated) volume. Other
-        // launches can then find the directory and wait for the move to end.
+        // To fill an existing empty volume, a launch renames its temporary directory to this path and moves the files from there.
+        // The fixed path lets other launches find the directory and wait for the move to end.
         let moving = "\(parent)/\(draftPrefix)\(directory[end...].dropFirst()).moving"
         if MeshDirectorySetup.exists(directory), place < 0 || !isMarkedUnpopulated(directory) {
             return waitUntilUnlocked(stagingDirectory: moving)

@@ -1,11 +1,11 @@
-// Keeps a running workload's masks (hidden paths), name resolution files and view of /run up to date as the host's files change.
+// Keeps a running workload's hidden paths, name resolution files and view of /run up to date as the host's files change.
 //
 // Theory of operation
 //
-//   Three kinds of event trigger an update of all mount trees: a change to the workload's mounts, including a mount that the
-//   kernel has detached; a change in /etc or /run; and a change in a parent directory of a masked path. Each watch fires once,
-//   and is rearmed after a pause. For the last kind the pause grows while nothing relevant changes, so that a busy /tmp doesn't
-//   keep waking the init process of every workload.
+//   Three kinds of event trigger an update of all host directories that the workload sees: a change to the workload's mounts,
+//   including a mount that the kernel has detached; a change in /etc or /run; and a change in a parent directory of a hidden
+//   path. Each watch fires once, and is rearmed after a pause. For parent directories, the pause grows while nothing relevant
+//   changes, so that a busy /tmp doesn't keep waking the init process of every workload.
 
 import CLinuxShims
 import Glibc
@@ -25,7 +25,7 @@ final class HostChangeMonitor {
     let gate: RunDirectoryOpenInterceptor
 
     private let trees: [MaskedMountTree]
-    /// The mount namespace in which the host's files are visible without masks.
+    /// The mount namespace in which the host's files are visible, including those that are hidden from the workload.
     private let outer: Int32
     private var masks: PathMaskPlan
     private var names: ResolverFileWriter?
@@ -39,7 +39,8 @@ final class HostChangeMonitor {
         .seconds(1), .seconds(16)
     )
 
-    /// Opens the mount table of each tree, and leaves the calling process in the `outer` mount namespace.
+    /// Opens /proc/self/mountinfo in the mount namespace of each of `trees`. Afterwards the calling process is in the mount
+    /// namespace `outer`.
     init(_ trees: [MaskedMountTree], outer: Int32, gate: RunDirectoryOpenInterceptor, _ plan: LaunchPlan)
         throws(LaunchFailure)
     {
@@ -107,12 +108,12 @@ final class HostChangeMonitor {
             (lazy.isDue, lazy.quietUntil) = (!lazy.notice.isSupported, now + lazy.pause)
         }
         if updateHiddenPathsAndResolverFiles() {
-            // Shorten the pause before the next update again, because more changes tend to follow, as when a directory is deleted
-            // and recreated.
+            // A hidden path has appeared or disappeared, so go back to the shortest pause between updates. More changes tend to
+            // follow, as when a directory is deleted and recreated.
             (lazy.isDue, lazy.pause, lazy.quietUntil) = (true, HostChangeMonitor.lazyPause.shortest, now)
         }
-        // An update scans all of /run, so wait at least as long as this update took before the next. That leaves half of the time
-        // for answering the program's open(2) calls that `gate` has blocked.
+        // An update scans all of /run, so pause for at least as long as this update took. The pause leaves half of the time for
+        // answering the program's intercepted open(2) calls.
         let end = MonotonicTime.current()
         prompt.quietUntil = end + max(prompt.pause, end - now)
     }

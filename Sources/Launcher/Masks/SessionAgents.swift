@@ -1,8 +1,8 @@
-// An SSH or GPG agent of the user's login session, whose socket is in a masked directory.
+// An SSH or GPG agent of the user's login session, whose socket is in a directory that is hidden from the workload.
 //
-// A one-off command can use the agents, just as it can use the user's files. A workload with a name or a published port can't by
-// default, because an intruder could then use unlocked keys. That workload sees a dummy socket in place of each agent. When a
-// program connects to the dummy socket, init prints the flag that grants access.
+// A one-off command can use the agents, just as it can use the user's files. By default, a workload with a name or a published
+// port can't use them, because an intruder could then use unlocked keys. Such a workload sees a dummy socket in place of each
+// agent. When a program connects to the dummy socket, the workload's init process prints the flag that grants access.
 
 import Glibc
 import Identity
@@ -14,7 +14,7 @@ package struct SSHOrGPGAgent: Equatable, Sendable {
     let name: String
     /// The real path of the agent's socket.
     let socket: String
-    /// The masked directory that contains the socket.
+    /// The directory that contains the socket and is hidden from the workload.
     let mask: String
     var isAdmitted = false
 }
@@ -40,8 +40,8 @@ extension PathMaskPlan {
                 let mask = directories.first(where: { PathMaskPlan.isPathWithin(directory: $0, path: path) })
             else { continue }
             let given = binds.first { PathMaskPlan.isPathWithin(directory: $0.target, path: path) }
-            // Skip an agent whose socket is in a directory that the config lists under `sockets`. The workload sees that host
-            // directory unchanged.
+            // Skip an agent whose socket is in a directory that the config lists under `sockets`, because the workload sees such
+            // a directory exactly as it is on the host.
             if let given, given.target != path { continue }
             if isCommand, given == nil { binds.append(BindMount(path, at: path, isReadOnly: false)) }
             agents.append(
@@ -58,7 +58,8 @@ struct DummyAgentSockets {
 
     var listeners: [Int32] { Array(waiting.keys) }
 
-    /// Creates the dummy sockets. Must be called after the masks are mounted.
+    /// Creates dummy sockets in place of the agents that the workload may not use. Must be called after the mounts that hide the
+    /// host's directories are in place.
     init(_ agents: [SSHOrGPGAgent] = []) {
         for agent in agents {
             // Create the socket's parent directories with mode 0700, because gpg rejects a directory that others can enter.

@@ -20,8 +20,8 @@ extension IDMappingPlan {
         }
     }
 
-    /// Writes the ID maps of the inner user namespace (B). The calling process must be in the outer namespace (A), with its
-    /// capabilities.
+    /// Writes the uid_map and gid_map of `process`, which is in the inner of two nested user namespaces (B). The calling process
+    /// must be in the outer namespace (A), and hold its capabilities there.
     func writeInnerNamespaceIDMaps(for process: pid_t) throws(LaunchFailure) {
         try IDMappingPlan.writeProcFile("/proc/\(process)/uid_map", to: IDMappingPlan.mapFileText(innerUsers))
         try IDMappingPlan.writeProcFile(

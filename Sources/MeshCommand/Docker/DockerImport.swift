@@ -66,7 +66,7 @@ struct DockerImport {
     private var hasStopped = false
 
     private var paths: MeshPaths { directories.paths }
-    /// Whether mesh's copies are up to date: the import completed, and no docker container has been started since.
+    /// Whether mesh's copies of docker's volumes are up to date: the import completed, and no docker container has been started since.
     private var isCopied: Bool { record.runs.map { Set(containers.map(\.run)).isSubset(of: $0) } == true }
 
     init(_ compose: LoadedComposeProject, _ request: ParsedProjectCommand) throws {
@@ -306,7 +306,8 @@ struct DockerImport {
         return imports
     }
 
-    /// Waits until the host status lists the new volumes, because home hosts are chosen from the statuses.
+    /// Waits until this host's status report lists the new volumes. mesh uses these reports to choose the host that stores a
+    /// service's data.
     private func waitUntilHostListsVolumes(_ volumes: Set<String>) throws {
         guard DomainHosts.isEligibleForDomainScheduling(paths) else { return }
         try VolumeRecovery.waitUntilHostStatusShowsVolumes(

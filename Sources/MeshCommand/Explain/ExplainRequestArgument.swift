@@ -37,7 +37,7 @@ struct ExplainRequestArgument: CustomStringConvertible {
 }
 
 extension HTTPRequestPermissions {
-    /// A description of each list of request rules that restricts the caller.
+    /// Descriptions of the rules that limit which HTTP requests the caller may make, one per list of rules.
     var notes: [String] {
         func rulesText(_ rules: [RequestRule]) -> String { rules.map(\.description).joined(separator: ", ") }
         var notes: [String] = [outsideRules, rules].compactMap {

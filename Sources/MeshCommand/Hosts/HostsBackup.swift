@@ -29,8 +29,8 @@ struct HostsBackup: Command {
 
     /// The paths in the state directory that a backup excludes. Other users' directories are excluded because each user backs up
     /// their own. mesh's internal workloads are excluded because they refer to this machine's directories; they are recreated
-    /// after a restore. Lineage records (volume histories) are excluded too, so a restored volume has no recorded history when it
-    /// is compared with its copies.
+    /// after a restore. The volumes' version histories (`./lineage`) are excluded too. A restored volume therefore has no history
+    /// when mesh compares it with its copies on other hosts.
     private static let leftOut = [
         "./logs", "./records", "./run", "./user", "*.log", "*.log.[0-9]", "*.replaced-*", "./.restoring",
         "./kept/mesh/hosts", "./kept/mesh/images-*", "./orders/host/*+mesh+hosts",
@@ -126,7 +126,7 @@ struct HostsBackup: Command {
     }
 
     private func tarArguments(_ paths: MeshPaths, excluding volumes: [ManagedVolume]) -> [String] {
-        // Exclude open invitations, which stay with the original host.
+        // Exclude the pending invitations to join the domain. They stay on this host, and aren't restored elsewhere.
         let invitations = ["issuer", "node", "system/issuer", "system/node"].map { "./\($0)/invitations" }
         let names =
             HostsBackup.leftOut + invitations + (withoutImages ? ["./images"] : [])

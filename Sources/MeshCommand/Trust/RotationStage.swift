@@ -11,7 +11,7 @@ import Identity
 
 enum RotationStage: String {
     case none
-    /// The trust bundle has a second root, but the issuer is still signed by the first.
+    /// The new root certificate is trusted alongside the old one, but the old root still signs the host's certificate authority.
     case added
     case signed
 
@@ -34,7 +34,7 @@ enum RotationStage: String {
 }
 
 extension RootKeyDirectory {
-    /// The key file of the new root, until that root has signed the issuers.
+    /// The file that holds the new root key during a rotation, until that key has signed the hosts' certificate authorities.
     var nextKeyFile: String { path + "/root-next.key" }
     /// The key file of the previous root, until that root is removed from the trust bundle.
     var oldKeyFile: String { path + "/root-old.key" }

@@ -1,4 +1,5 @@
-// Tracks the home hosts of volumes during one command: those in the current orders, and those that the command has chosen.
+// Tracks which host stores each volume (its home host) during one command. Covers both the deployed volumes and those that the
+// command has placed.
 
 import Identity
 import Orders
@@ -6,21 +7,21 @@ import Placement
 import Workloads
 
 package struct VolumeHomeAssignments {
-    /// The home hosts of each volume. A volume has several only in a `SplitHomeVolume`.
+    /// The hosts that store each volume. A volume has several only if its services disagree about the host; see `SplitHomeVolume`.
     private var homes: [String: Set<String>] = [:]
     private var ordered: [WorkloadName: DeployedWorkloadList.PlacedWorkload] = [:]
     private var applied: [WorkloadName: WorkloadSpec] = [:]
     /// For each volume, the applied workloads that mount it.
     private var users: [String: Set<WorkloadName>] = [:]
 
-    /// Maps each workload that can be included in a joint snapshot of its project to all workloads that the snapshot would cover.
+    /// For each workload that can share a snapshot with others of its project, all workloads that the snapshot would cover.
     private var projects: [WorkloadName: SharedHomeHostGroup] = [:]
-    /// The home host of each workload whose group has been placed.
+    /// For each workload that has been placed so far, the host chosen to store its volumes.
     var decided: [WorkloadName: String] = [:]
     /// The number of new workloads assigned to each host.
     var chosen: [String: Int] = [:]
 
-    /// - Parameter applied: the specs that are about to be deployed, without the volumes that mesh generates.
+    /// - Parameter applied: the workloads that are about to be deployed. Their specs omit the volumes whose files mesh generates.
     package init(standing works: [DeployedWorkloadList.PlacedWorkload], applied: [WorkloadSpec]) {
         for work in works where !work.homeHost.isEmpty {
             ordered[work.workload] = work
@@ -52,8 +53,8 @@ package struct VolumeHomeAssignments {
         }
         for index in specs.indices {
             specs[index].placement.home = ""
-            // A backup without a password has no key ID yet, so use the ID that is already known for its destination. Grouping
-            // the services needs the ID now, but the deployment plan assigns it only later.
+            // Grouping the services needs their backups' key IDs. A backup without a password gets its ID only later, from the
+            // deployment plan. So use the ID that the project already has for the same repository.
             guard let backup = specs[index].placement.data.backup, backup.usedKeyID.isEmpty else { continue }
             let key: String = keys[[specs[index].workload.namespace, backup.repository]] ?? ""
             specs[index].placement.data.backup?.keyID = key
@@ -72,7 +73,8 @@ package struct VolumeHomeAssignments {
     package func hostWithMostProjectVolumes(of name: WorkloadName, in view: VolumePlacementView) -> String? {
         guard let project = projects[name] else { return nil }
         var known: [String] = project.volumes.compactMap { homes[$0]?.min() }
-        // No volume has a known home host, so look for hosts that store the data. The data may have outlived its deployment orders.
+        // No volume of the project is assigned to a host, so look for hosts that still have the data. Data may remain after its
+        // services are no longer deployed.
         if known.isEmpty {
             known = project.volumes.compactMap { view.rankedCopies(of: [$0], homeHost: "").all.first?.host }
         }
@@ -89,14 +91,15 @@ package struct VolumeHomeAssignments {
         for volume in volumes where !home.isEmpty { homes[volume, default: []].insert(home) }
     }
 
-    /// Returns the hosts that are a home of all these volumes, ignoring volumes without one. Returns nil if none has a home host.
+    /// Returns the hosts to which all of these volumes are assigned. Unassigned volumes are ignored. Returns nil if no volume is
+    /// assigned.
     package func commonHomeHosts(of volumes: [String]) -> Set<String>? {
         let known: [Set<String>] = volumes.compactMap { homes[$0] }
         return known.first.map { known.reduce($0) { $0.intersection($1) } }
     }
 
-    /// Returns the workload together with all workloads being deployed that share volumes with it. Workloads that already have
-    /// different home hosts for a shared volume (a `SplitHomeVolume`) stay in separate groups.
+    /// Returns the workload together with all workloads being deployed that share volumes with it. Two workloads stay in separate
+    /// groups if they already store a shared volume on different hosts; see `SplitHomeVolume`.
     package func homeGroup(of spec: WorkloadSpec) -> SharedHomeHostGroup {
         var found: [WorkloadName: WorkloadSpec] = [spec.workload: spec]
         var rest: [WorkloadSpec] = [spec]
@@ -133,7 +136,7 @@ package struct VolumeHomeAssignments {
         Set([first, second].compactMap { homeHost(of: $0, usingVolume: volume) }).count == 2
     }
 
-    /// Returns a volume of the group that the current orders place on several hosts, if any.
+    /// Returns a volume of the group that the deployed services store on several different hosts, or nil if there is none.
     func homeConflict(in group: SharedHomeHostGroup) -> SplitHomeVolume? {
         SplitHomeVolume.conflicts(in: Array(ordered.values)).first { group.volumes.contains($0.volume) }
     }

@@ -20,7 +20,7 @@ final class NodeConnection {
     private(set) var isConnected = false
     /// If this is a guest (a container that joined the domain), the host that most recently accepted it.
     private var guestHost: String?
-    /// When this guest lost its connection to a host, or nil while it is connected.
+    /// In a container that joined the domain without being a host: when the connection to a host was lost. Nil while connected.
     private var hostLostAt: MonotonicTime?
     private var retry = NodeRestartBackoff()
     private(set) lazy var client = NodeClient(
@@ -30,8 +30,8 @@ final class NodeConnection {
 
     init(_ driver: SidecarDriver) { self.driver = driver }
 
-    /// Whether this guest is connected to a host, or was within the last five seconds. The grace period covers a switch to
-    /// another host, during which calls still work.
+    /// Whether this container, which joined the domain without being a host, is connected to a host or was within the last five
+    /// seconds. The five seconds cover a switch to another host, during which calls still work.
     var hasGuestHost: Bool {
         guestHost != nil && hostLostAt.map { MonotonicTime.current() - $0 < .seconds(5) } != false
     }

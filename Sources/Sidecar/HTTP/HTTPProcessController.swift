@@ -122,7 +122,8 @@ final class HTTPProcessController: HTTPChannelDelegate {
             let problem: String = "the installed mesh-sidecar is a different release from the running sidecar"
             failure = problem
             guard ports != nil else { throw HTTPProcessFrame.MalformedFrameError() }
-            // Exit, so that the launcher starts a new sidecar from the installed release, which the HTTP process already runs.
+            // The HTTP process runs the installed release, which differs from this sidecar's. Exit, so that the launcher starts a
+            // new sidecar from the installed release too.
             driver.logErrorAndFailStartup(problem)
             exit(1)
         case .failed(let reason): failure = reason

@@ -144,7 +144,7 @@ final class StateProcessController: SocketHandler, LoopIterationEndHandler {
         } catch {
             failure = failure ?? "malformed message from the state process"
             tellLauncher(.endState, [])
-            // Treat the channel as closed. The launcher kills the process before it starts the next one.
+            // Don't wait for the state process to close the channel. The launcher kills that process before it starts the next one.
             channelEnded()
         }
     }
@@ -184,7 +184,8 @@ final class StateProcessController: SocketHandler, LoopIterationEndHandler {
         setAcceptsReplicaMessages(false)
         while let answer = questions.popFirst() { answer("waiting") }
         guard !isInSidecar else { return handler(.lost(why ?? "the state threads exited")) }
-        // If the launcher has never acknowledged starting a state process, run the state store on threads of the sidecar instead.
+        // If the launcher has never acknowledged a request to start the state store's process, run the store on threads of the
+        // sidecar instead.
         guard channel.hasReceived || restarts > 0 else {
             isInSidecar = true
             return startProcess()
@@ -192,7 +193,7 @@ final class StateProcessController: SocketHandler, LoopIterationEndHandler {
         scheduleRestart(why)
     }
 
-    /// Stops the state process permanently, and releases the directory so that another sidecar can lock it.
+    /// Stops the state store's process permanently, and unlocks the store's data directory so that another sidecar can lock it.
     func stopAndReleaseDirectory() {
         directory = nil
         if let channel = channel.take() { sockets.unwatch(channel.descriptor) }
@@ -227,7 +228,8 @@ final class StateProcessController: SocketHandler, LoopIterationEndHandler {
         flush()
     }
 
-    /// Sends the queued requests. If the state process falls too far behind, other replicas are ignored until it has caught up.
+    /// Sends the queued requests to the state store's process. If too many bytes remain unsent, messages from other replicas are
+    /// ignored until the process has caught up.
     private func flush() {
         guard let channel else { return }
         let isDone = channel.flush()

@@ -40,15 +40,15 @@ package final class UserSpaceStack {
     private var current: (flow: StackFlowKey?, hasOpened: Bool) = (nil, false)
     /// The frames to feed to libslirp once it has returned from the current call.
     private var injections: [[UInt8]] = []
-    /// The error and hang-up events of libslirp's sockets that haven't been handled yet.
+    /// The unhandled epoll events that report an error or a hang-up on one of libslirp's sockets.
     private var closed: [mesh_readiness] = []
     private var ready = [mesh_readiness](repeating: mesh_readiness(), count: 128)
-    /// A reusable array for the gate's effects.
+    /// A reusable array for the actions that the packet filter returns.
     private var spareEffects: [StackPacketFilter.PacketAction] = []
     /// Whether the sidecar has sent the `settle` command, and is waiting to hear that all of the workload's frames have been processed.
     private var isSettling = false
-    /// Whether to report the backlog (unsent egress data) to the sidecar at the start of the next loop iteration. Set once all
-    /// frames have been processed after a `settle` command.
+    /// Whether to tell the sidecar, at the start of the next loop iteration, how much data for destinations outside the mesh is
+    /// still unsent. Set once all frames have been processed after the sidecar's `settle` command.
     var isBacklogDue = false
     private var isEnded = false
     /// Whether any socket has been opened since memory was last returned to the system.
@@ -59,11 +59,12 @@ package final class UserSpaceStack {
     var isTAPBlocked: Bool { tap.isBlocked }
 
     private static let framesAtOnce = 64
-    /// The maximum number of commands handled per loop iteration. The limit exceeds the size of the sidecar's queue, so that a
-    /// command to reset a connection is handled before the close of that connection's socket.
+    /// The maximum number of the sidecar's commands handled per loop iteration. This is more than the sidecar can queue, so a
+    /// command to reset a connection is handled before the connection's socket is seen to close.
     private static let commandsAtOnce = 2 * Limits.stackQueueMaximum
 
-    /// Creates the stack. `listener` is the Unix socket that receives libslirp's connections to virtual IPs, or -1 with `veth`.
+    /// Creates the stack. `listener` is the Unix socket that receives libslirp's connections to the virtual IPs of other
+    /// workloads. `listener` is -1 if `datapath` is `veth`.
     init?(
         _ library: SlirpLibrary, own: IPv4Address, hardware: HardwareAddress,
         datapath: WorkloadConfiguration.Datapath,
@@ -106,7 +107,7 @@ package final class UserSpaceStack {
             mesh_return_memory()
         }
         var readsFrames = false
-        // If the list of events is full, the sidecar's socket may have been left out.
+        // If epoll filled the whole `ready` array, an event for the sidecar's socket may not have fitted. Read that socket anyway.
         var readsCommands = count == ready.count
         for index in 0..<Int(max(0, count)) {
             let event = ready[index]
@@ -166,12 +167,13 @@ package final class UserSpaceStack {
         var events: UInt32 = 0
         if reading { events |= UInt32(MESH_READY_IN) }
         if writing { events |= UInt32(MESH_READY_OUT) }
-        // Request errors if nothing else is wanted, because an empty mask would unregister the descriptor. Hang-ups are reported
-        // regardless.
+        // An empty event mask would unregister the descriptor, so ask for error events when neither reading nor writing is
+        // wanted. epoll reports hang-ups regardless of the mask.
         _ = mesh_epoll_want(epoll, descriptor, events == 0 ? UInt32(MESH_READY_ERR) : events, isKnown ? 1 : 0)
     }
 
-    /// Updates the epoll interest for the TAP and the sidecar's socket, so that no frame is read while output is queued.
+    /// Updates which events epoll reports for the TAP device and the sidecar's socket. Reading frames is paused while either has
+    /// queued output.
     private func updateEpollInterest() {
         setEpollInterest(for: channel.descriptor, writing: channel.isBlocked, isRegistered: true)
         setEpollInterest(
@@ -217,7 +219,7 @@ package final class UserSpaceStack {
         swap(&spareEffects, &effects)
     }
 
-    /// Calls `decide` on the gate, and performs the resulting effects.
+    /// Passes the packet filter to `decide`, and performs the actions that `decide` produces.
     func updateGateAndPerformEffects(
         _ slirp: SlirpStack,
         _ decide: (inout StackPacketFilter, inout [StackPacketFilter.PacketAction]) -> Void
@@ -263,7 +265,7 @@ package final class UserSpaceStack {
         current.flow = nil
     }
 
-    /// Passes the queued TCP reset frames to libslirp. These resets are replies to frames that libslirp itself emitted.
+    /// Passes the queued TCP resets to libslirp. Each reset answers a frame that libslirp sent earlier.
     private func feedQueuedFrames(_ slirp: SlirpStack) {
         while let frame = injections.popLast() { feedFrame(frame, to: slirp, flow: nil) }
     }
@@ -337,16 +339,16 @@ package final class UserSpaceStack {
         }
     }
 
-    /// Returns false for a time-limited allowance to one of this host's addresses. Such allowances come from DNS answers, and the
-    /// owner of a name could point it at this host.
+    /// Returns false if `address` belongs to this host and is allowed only for a limited time. Time-limited permissions come from
+    /// DNS answers, and the owner of a name could point the name at this host.
     private func passesDNSRebindingCheck(for address: IPv4Address, allowedUntil until: MonotonicTime?) -> Bool
     {
         until == nil || mesh_is_own_address(address.number.bigEndian) == 0
     }
 
     func sendReportToSidecar(_ report: UserSpaceStackReport, flowSocket flow: Int32 = -1) {
-        // Drop the report if the queue is full, which means that the sidecar hasn't read for a long time. The effect is like
-        // packet loss.
+        // The report is dropped, much like a lost packet, if the queue to the sidecar is full. A full queue means that the
+        // sidecar hasn't read for a long time.
         _ = channel.sendOrQueue(UserSpaceStackChannel.OutgoingPacket(bytes: report.encoded(), flow: flow))
         if channel.isBlocked { updateEpollInterest() }
     }

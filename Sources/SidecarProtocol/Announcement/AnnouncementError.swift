@@ -1,14 +1,15 @@
 import Identity
 import Primitives
 
-/// Why an announcement or a tombstone is refused.
+/// The reason for rejecting a sidecar's signed announcement of itself, or the notice of its exit (a tombstone).
 package enum AnnouncementError: VersionedFieldsDecodingError, Equatable, Sendable, CustomStringConvertible {
     case tooLong(Int, maximum: Int)
     case malformed(CBORError)
     case invalid(field: String)
     case unknownCriticalField(UInt64)
     case needsReader(version: UInt64)
-    /// The supplied certificate isn't the one that the announcement refers to, or has a different identity or instance.
+    /// The supplied certificate doesn't match the announcement: the announcement refers to another certificate, or names another
+    /// identity or instance.
     case wrongCertificate
     case wrongStaticKey
     /// The announcement's certificate has no right to announce on this topic.

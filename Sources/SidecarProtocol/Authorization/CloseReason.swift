@@ -8,7 +8,7 @@ package enum CloseReason: UInt8, Hashable, Sendable, CaseIterable {
     /// A certificate has expired.
     case expiry = 2
     case revocation = 3
-    /// The flow's lease (its time-limited permission) expired before the peer reported a matching policy version.
+    /// The flow's time-limited permission expired before the peer renewed it by reporting a matching policy version.
     case lease = 4
     /// The workload that serves the port refused the connection.
     case workloadRefused = 5
@@ -30,9 +30,9 @@ package enum CloseReason: UInt8, Hashable, Sendable, CaseIterable {
     case duplicate = 13
     /// The session's keys or certificates can't be verified.
     case untrusted = 14
-    /// A lock in the policy temporarily blocks one of the two workloads.
+    /// The policy temporarily blocks all connections to and from one of the two workloads.
     case lock = 15
-    /// The policy requires recent freshness beacons, and none is recent enough.
+    /// The policy allows connections only while signed heartbeats keep arriving, and none is recent enough.
     case freshness = 16
     /// Flow records can't be written, and the config requires them.
     case unrecorded = 20

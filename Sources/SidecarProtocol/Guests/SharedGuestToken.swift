@@ -1,13 +1,13 @@
-// The public record of a guest token. The record is shared with all hosts, and signed with the root key of the manager that
-// created the token.
+// The public record of a guest token, with which a container joins the domain without being a host. The manager host that created
+// the token signs the record with its root key. The record is shared with all hosts.
 //
 // Theory of operation
 //
-//   A guest derives a signing key from the token's secret. Hosts hold only the public key (the verifier), so any manager can
-//   check a guest's request, but no host can forge a request.
+//   The container derives a signing key from the token's secret. Hosts hold only the public key (the verifier), so any manager
+//   can check the container's request, but no host can forge a request.
 //
-//   The token is valid while the root that signed it is active. When that root is removed, the removal statement keeps the token
-//   valid by listing the token's `termsID`, just as the statement lists the keys of the remaining hosts.
+//   The token is valid while the root key that signed it is active. The signed statement that removes a root key lists the keys
+//   of the remaining hosts. The statement also lists the token's `termsID`, which keeps the token valid.
 //
 // Signed body: `[1, token, verifier, manager, signer's key ID, [[address, is a host's]…]]`.
 
@@ -39,7 +39,7 @@ package struct SharedGuestToken: Hashable, Sendable {
 
     package enum State: String, Sendable {
         case active, expired, cancelled
-        /// The token is no longer valid, because the root that signed it was removed or replaced.
+        /// The token is no longer valid, because the root key that signed the token was removed from the domain or replaced.
         case ended
     }
 
@@ -82,8 +82,8 @@ package struct SharedGuestToken: Hashable, Sendable {
 
     package var encoded: [UInt8] { signed.encoded() }
 
-    /// A hash of the token's rights, lifetime and public key. When a root key is removed, the removal statement lists this ID for
-    /// each token that stays valid. Wider rights would change the hash, so the removed root can't widen the token's rights.
+    /// A hash of the token's rights, lifetime and public key. The signed statement that removes a root key lists this hash for
+    /// each token that stays valid. The removed key can't widen such a token's rights, because that would change the hash.
     package var termsID: [UInt8] { Array(SHA256.hash(terms.item.encoded() + verifier.bytes).prefix(16)) }
 
     package func hasTrustedSignature(in bundle: TrustBundle) -> Bool {
@@ -97,7 +97,7 @@ package struct SharedGuestToken: Hashable, Sendable {
         roster.isRootActive(signer) || roster.isKeyKeptValid(termsID, afterRemovalOfRoot: signer)
     }
 
-    /// Returns whether the token is active, expired, cancelled, or invalid because its signer was removed.
+    /// Returns the token's state: active, expired, cancelled, or ended because the key that signed the token is no longer trusted.
     ///
     /// - Parameter isRevoked: returns whether the policy revokes a key ID or a token ID.
     package func state(in roster: ManagerRoster, isRevoked: ([UInt8]) -> Bool, at now: WallTime) -> State {
@@ -106,7 +106,8 @@ package struct SharedGuestToken: Hashable, Sendable {
         return now < terms.expires ? .active : .expired
     }
 
-    /// Returns the certificate request contained in `request`. Throws unless this token entitles the guest to that certificate.
+    /// Checks a container's request to join the domain with this token, and returns the certificate request inside. Throws unless
+    /// the token entitles the container to that certificate.
     package func validateGuestRequest(
         _ request: GuestJoinRequest, in roster: ManagerRoster, isRevoked: ([UInt8]) -> Bool, at now: WallTime
     ) throws(JoinRefusal) -> IssuerCertificateRequest {
@@ -117,7 +118,8 @@ package struct SharedGuestToken: Hashable, Sendable {
         case .cancelled: throw .guestTokenCancelled
         case .ended: throw .guestTokenEnded
         }
-        // The clock skew check also limits how long a host that has seen the request can replay it.
+        // Reject a request whose time is too far from this host's clock. This also limits how long a host that has seen the
+        // request can replay it.
         if let refusal = JoinRefusal.forClockSkew(request.time, at: now) { throw refusal }
         guard !isRevoked(request.trustRequest.issuerKey.keyID) else { throw .guestRevoked }
         try GuestTokenRegistry.validateWorkloadPatterns(terms.names)

@@ -6,52 +6,61 @@ import Identity
 import Primitives
 
 package enum HostAdminRequest: Hashable, Sendable {
-    /// Creates an invitation for new hosts.
+    /// Creates an invitation with which new hosts can join the domain.
     ///
     /// - Parameters:
-    ///   - proof: the hash of `InvitationSecret.proof`.
+    ///   - proof: the hash of `InvitationSecret.proof`, a value derived from the invitation's secret.
     ///   - names: the workloads that the invited hosts may run.
     ///   - hosts: the number of hosts that may join.
-    ///   - manages: whether the invited hosts become managers, up to the limit on managers.
+    ///   - manages: whether the invited hosts become managers (hosts that may deploy, invite and remove hosts), up to the limit
+    ///     on managers.
     case invite(
         proof: [UInt8], names: [IdentityPattern], for: MonotonicTime.Duration, hosts: Int = 1,
         manages: Bool = false)
     /// Admits a joining host that has proved that it knows the join token.
     case admit(proof: [UInt8], JoinRequest)
-    /// Asks whether this issuer's certificate must be renewed by a root key on another host. The reply is `request` (a
-    /// certificate request) or `done`.
+    /// Asks whether this host's certificate authority needs another host to renew its certificate. The reply is `request`, with a
+    /// certificate request, or `done`.
     case renewal
-    /// Asks whether this host lacks a certificate for operating the domain. The reply is `request` or `done`.
+    /// Obtains this host's certificates for deploying workloads and signing policies, if any is due. The reply is `request` if
+    /// another host must sign one, and otherwise `done`.
     case operating
-    /// Signs a `IssuerCertificateRequest` or `PolicyOrOperatorKeyRequest` from a host that was admitted earlier. The reply is `certificate`.
+    /// Signs an `IssuerCertificateRequest` or `PolicyOrOperatorKeyRequest` from a host that has already joined. The reply is
+    /// `certificate`.
     ///
-    /// - Parameter shown: the requesting host's issuer certificate, from its handshake.
+    /// - Parameter shown: the certificate of the requesting host's certificate authority, from the handshake.
     case renew(request: [UInt8], shown: [UInt8]? = nil)
-    /// Installs a new certificate for this issuer, or for its host's operator key or policy key.
+    /// Installs a new certificate for this host's certificate authority, for its key for deploying, or for its key for signing
+    /// policies.
     case take(certificate: [UInt8])
     /// Removes a host from the domain, for `mesh hosts remove`.
     case remove(host: String)
     /// Invalidates all existing join tokens.
     case endInvitations
-    /// Makes the host a manager as soon as it offers its root key, for `mesh hosts promote`.
+    /// Lets `host` become a manager, which may deploy, invite and remove hosts. Takes effect as soon as `host` offers its own
+    /// root key. Used by `mesh hosts promote`.
     case promote(host: String)
     /// Asks whether this host has a root key to offer in order to become a manager. The reply is `request` or `done`.
     case offer
-    /// Applies the statements about managers that were received from neighboring nodes. `takeovers` lists the IDs of the manager
-    /// takeovers that the node accepts.
+    /// Applies signed changes to the set of manager hosts, as received from neighboring nodes. In some changes a host makes
+    /// itself a manager; `takeovers` lists the IDs of those that the node accepts.
     case learn(statements: [[UInt8]], takeovers: [[UInt8]])
-    /// Retires the root keys whose IDs are in `roots`. The keys in `keeping` remain certified by the retired roots.
+    /// Removes the root keys whose IDs are in `roots` from the domain. Certificates that they issued for the keys in `keeping`
+    /// stay valid.
     case end(roots: [[UInt8]], host: String, keeping: [[UInt8]])
-    /// Makes this host a manager on its own authority, unless it already is one. Also certifies the keys that this host lacks.
+    /// Makes this host a manager without another host's approval, unless it already is one. Also obtains this host's missing
+    /// certificates for deploying and for signing policies.
     case takeOver
     /// Confirms the code given to `mesh hosts accept`.
     case confirm(code: String)
-    /// Creates a guest token; `proof` is the hash of `InvitationSecret.proof`.
+    /// Creates a token with which containers join the domain without being hosts. `proof` is the hash of `InvitationSecret.proof`.
     case inviteGuests(proof: [UInt8], names: [IdentityPattern], for: MonotonicTime.Duration)
     case cancelGuests(tokenID: [UInt8])
-    /// Signs the public record of one of this manager's guest tokens, for sharing with other hosts. The reply is `guestToken`.
+    /// Signs the public record of a token that this host created for containers to join with. The record is for sharing with
+    /// other hosts. The reply is `guestToken`.
     case shareGuestToken(tokenID: [UInt8], verifier: SigningPublicKey, addresses: [SharedGuestToken.Address])
-    /// Signs a certificate for a `GuestJoinRequest` that uses any manager's `SharedGuestToken`. The reply is `certificate`.
+    /// Signs a certificate for a container that joins without being a host. `request` is a `GuestJoinRequest`, and `token` is a
+    /// `SharedGuestToken` that any manager host may have created. The reply is `certificate`.
     case certifyGuest(token: [UInt8], request: [UInt8])
 
     package func encoded() -> [UInt8] {

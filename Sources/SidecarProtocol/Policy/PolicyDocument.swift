@@ -27,11 +27,12 @@ package struct PolicyDocument: Hashable, Sendable {
         package var name: String { self == .audit ? "audit" : "enforce" }
     }
 
-    /// The verdict for a flow that no rule matches.
+    /// How the policy treats a connection that none of its rules matches.
     package enum UnmatchedFlowAction: UInt64, Hashable, Sendable, CaseIterable {
         /// The flow is denied. It needs an allow rule in the policy, in addition to both workloads' configurations.
         case deny = 0
-        /// The workloads' configurations decide, and the policy only adds denials.
+        /// The configurations of the two workloads decide whether the connection is allowed. The policy can only deny further
+        /// connections.
         case configs = 1
 
         package var name: String { self == .deny ? "deny" : "configs" }
@@ -58,7 +59,8 @@ package struct PolicyDocument: Hashable, Sendable {
     package var requestRules: [PolicyRule] = []
     package var revocations: [PolicyRevocation] = []
     package var locks: [PolicyLock] = []
-    /// The keys that may sign freshness beacons. If there are any, flows also require a beacon that is no older than the lease.
+    /// The keys that may sign policy heartbeats. If there are any keys, connections are allowed only while the latest heartbeat
+    /// is younger than `Limits.lease`.
     package var freshnessKeys: [SigningPublicKey] = []
     /// The epoch and hash of each earlier policy that this document replaces, including policies that conflicted with each other.
     package var settles: [PolicyEpochAndHash] = []
@@ -66,7 +68,7 @@ package struct PolicyDocument: Hashable, Sendable {
     package var splits: [TrafficSplit] = []
     /// Whether hosts also search for each other on the internet. Added in a later schema.
     package var discovery = HostDiscoveryMode.configs
-    /// The history with which concurrently signed policies are merged. Added in a later schema.
+    /// A history of changes, used to merge policies that different hosts signed concurrently. Added in a later schema.
     package var ledger: ConcurrentPolicyMergeLedger?
     package internal(set) var version = WireFormatVersion()
     /// The fields of a later format version, preserved unchanged.
@@ -104,12 +106,13 @@ extension PolicyDocument {
     }
 }
 
-/// A withdrawal of all of a certificate's rights. Unlike a lock, a revocation doesn't expire.
+/// A policy entry that withdraws all rights of the matching certificates. Unlike the temporary `PolicyLock`, it doesn't expire.
 package struct PolicyRevocation: Hashable, Sendable {
     package enum Subject: Hashable, Sendable, CustomStringConvertible {
         case identity(WorkloadName)
         case instance(InstanceID)
-        /// The key id (16 bytes) of an issuer or a policy key, or the ID of a guest token.
+        /// The key id (16 bytes) of a host's certificate authority or of a key that signs policies. May also be the ID of a token
+        /// with which containers join the domain.
         case issuer(keyID: [UInt8])
         /// A single certificate, by its serial number.
         case serial(UInt64)

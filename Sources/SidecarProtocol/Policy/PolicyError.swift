@@ -1,9 +1,9 @@
 import Identity
 import Primitives
 
-/// The reason why a policy or beacon is rejected. A rejection leaves the policy in force unchanged.
+/// The reason why a policy or a signed policy heartbeat is rejected. A rejection leaves the policy in force unchanged.
 package enum PolicyError: VersionedFieldsDecodingError, Equatable, Sendable, CustomStringConvertible {
-    /// The policy or beacon exceeds its size limit.
+    /// The policy or the signed policy heartbeat exceeds its size limit.
     case tooLarge(bytes: Int)
     case malformed(CBORError)
     /// A field is missing, has the wrong type or an invalid value, or exceeds its limit.
@@ -27,12 +27,12 @@ package enum PolicyError: VersionedFieldsDecodingError, Equatable, Sendable, Cus
     /// Two different policies have the same epoch (version number). Until a policy replaces both, no other is accepted.
     case frozen(epoch: UInt64)
     case revokedKey(keyID: [UInt8])
-    /// The received policy doesn't match the head (epoch and hash) that was requested.
+    /// The received policy doesn't have the version number and hash that were requested.
     case wrongHead(PolicyEpochAndHash, expected: PolicyEpochAndHash)
     case unknownFreshnessKey(keyID: [UInt8])
-    /// The beacon is older than the lease period, by this much.
+    /// The signed policy heartbeat is too old. The value is the amount by which its age exceeds `Limits.lease`.
     case staleBeacon(milliseconds: Int64)
-    /// The beacon is no newer than the last one from the same key.
+    /// The signed policy heartbeat is no newer than the last heartbeat signed with the same key.
     case repeatedBeacon
 
     package var description: String {

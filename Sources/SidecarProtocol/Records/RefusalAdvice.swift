@@ -116,8 +116,8 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
         return "add \(flags) to \(callee.name), or \(keys) to the file of \(callee.name)"
     }
 
-    /// Returns advice for a port that the callee doesn't serve. A callee without `serves` serves all ports on which it listens,
-    /// so adding an entry would close its other ports.
+    /// Returns advice for a port that the callee doesn't serve. Without a `serves` setting, a callee serves all ports on which it
+    /// listens. The advice must allow for that, because adding a first entry to `serves` would close the other ports.
     private static func unservedPortAdvice(
         _ refusal: RefusedAttempt, for source: WorkloadName, at name: WorkloadName
     ) -> String {
@@ -142,16 +142,16 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
         let lines = (isFound || callee.serves.contains(port) ? [] : [serve]) + (isAccepted ? [] : [accept])
         guard lines.isEmpty else { return adviceToAddCalleeSettings(lines, to: name) }
         guard isFound, !callee.serves.contains(port) else { return "\(name.name) now serves this port" }
-        // Mention the other ports, because once `serves` has an entry, the callee no longer automatically serves the ports on
-        // which it listens.
+        // Mention the callee's other ports if `serves` is empty. Adding a first entry would stop them from being served automatically.
         let others = callee.serves.isEmpty ? " and its other ports" : ""
         return "\(name.name) serves the ports it listens on, but wasn't listening on \(port) at the time; a"
             + " port bound only to 127.0.0.1 needs --serve \(refusal.portSpecifier)\(others)"
     }
 
-    /// Returns advice for a denial by the policy, or nil if there is none.
+    /// Returns advice for a connection that the policy denied, or nil if there is no advice.
     ///
-    /// - Parameter rule: the rule's text, such as `policy 3 locks[0] shop/web: a reason` or `policy 3 deny[1] "a name"`.
+    /// - Parameter rule: the description of the denying rule, such as `policy 3 locks[0] shop/web: a reason` or `policy 3 deny[1]
+    ///   "a name"`.
     private static func adviceForPolicyDenial(
         byRule rule: String, from: WorkloadName, to: WorkloadName, port: UInt16
     )

@@ -8,7 +8,7 @@ package struct SessionPeer: Sendable {
     package var issuer: Certificate
     /// The earliest expiry among the leaf, issuer and root certificates, without any allowance for clock skew.
     package var validUntil: WallTime
-    /// The sequence number of the trust bundle against which the chain was last verified.
+    /// The version of the trust bundle (the list of root certificates) against which the peer's certificate chain was last verified.
     package var bundle: UInt64
     /// The hash of the session's first handshake; flow ids derive from it.
     package var handshakeHash: [UInt8]

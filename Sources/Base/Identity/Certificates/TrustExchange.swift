@@ -25,7 +25,7 @@ package struct IssuerCertificateRequest: Hashable, Sendable {
         static let issuerKey: UInt64 = 3
     }
 
-    /// Returns the encoded request, signed with the issuer's key to prove that the host holds it.
+    /// Returns the encoded request, signed with `key`. The signature proves that the host has the private key to be certified.
     package func signed(by key: SigningKeyPair) -> [UInt8] {
         var written = VersionedCBORFields()
         written.known[FieldKey.host] = .text(host)

@@ -117,8 +117,8 @@ package struct FlowRecordCleanupPlanner {
                     && (own != nil || host + series.bytes <= Limits.recordHostBytesMaximum)
             guard isKept else {
                 over.append(series)
-                // Mark the workload's quota as used up. Otherwise an older instance with smaller records would still fit, and be
-                // retained although this newer instance is removed.
+                // If this instance's records don't fit, treat the workload's size limit as reached. Otherwise an older instance
+                // with smaller records would still fit, and would outlast this newer one.
                 if bytes + series.bytes > bound.bytes { used[series.workload] = bound.bytes }
                 continue
             }
@@ -130,7 +130,7 @@ package struct FlowRecordCleanupPlanner {
     }
 }
 
-/// A summary of the removed records of one workload's exited instances, which is itself written to the records.
+/// A summary of the flow records that were deleted for one workload's exited instances. The summary is written to a records file.
 package struct RemovedFlowRecordsSummary: Hashable, Sendable {
     package var workload: String
     package var instances: Int

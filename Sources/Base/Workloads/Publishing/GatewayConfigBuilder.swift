@@ -1,15 +1,17 @@
-// Builds the configuration of a host's gateway from the specs of all current deployment orders.
+// Builds the configuration of a host's gateway from the deployed workloads. The gateway is the sidecar that opens the host's
+// published ports to outside clients.
 
 import Identity
 import Primitives
 
 package enum GatewayConfigBuilder {
-    /// Returns the gateway's configuration, or nil if no port is published.
+    /// Returns the configuration of the sidecar that opens the host's published ports, or nil if no port is published.
     ///
     /// - Parameters:
-    ///   - specs: the workloads' specs. If two specs claim the same port, the older claim wins. In a tie, the first spec wins.
-    ///   - sites: the settings of workloads that may have HTTPS sites. A site keeps its port if its claim is older than a spec's.
-    ///   - current: the gateway's current configuration. Among equally old claims, the workload that already has the port wins.
+    ///   - specs: the workloads. If two publish the same port, the one that asked for the port earlier gets it.
+    ///   - sites: the settings of workloads that may have HTTPS sites. A site keeps a port that it asked for before a spec did.
+    ///   - current: the gateway's current configuration. If workloads asked for a port at the same time, the one that already has
+    ///     the port gets it, or else the first in `specs`.
     package static func gatewayConfiguration(
         for specs: [WorkloadSpec], sites: [PlacementSettings] = [],
         current: WorkloadConfiguration?
@@ -34,7 +36,7 @@ package enum GatewayConfigBuilder {
         {
             gateway.publish.append(line)
         }
-        // Sort the ports, so that repeating a deployment order doesn't change the configuration.
+        // Sort the ports, so that deploying an unchanged workload again doesn't change the gateway's configuration.
         gateway.publish.sort { ($0.port, $0.spelling) < ($1.port, $1.spelling) }
         for line in gateway.publish {
             guard
@@ -77,8 +79,8 @@ extension WorkloadSpec {
 }
 
 extension WorkloadConfiguration {
-    /// Allows the workload `opener` to connect to the target ports of `published`. `opener` is the workload that opens the host
-    /// ports for this workload. Uses only config keys that earlier releases know.
+    /// Changes this configuration to accept connections to the target ports of `published`. The connections come from `opener`,
+    /// the workload that opens the ports on the host. Uses only config keys that earlier releases know.
     package mutating func allowCallsToPublishedPorts(
         from opener: WorkloadName, publications published: [PortPublication]
     ) {

@@ -1,19 +1,21 @@
-// The target of a published port that is forwarded to another workload. Policy checks apply to that callee.
+// The workload and port to which a published host port is forwarded. Policy checks apply to that target workload.
 //
-// Earlier releases open such ports with a port relay: a workload `mesh/NAMESPACE-NAME` whose program relays the bytes, and whose
-// command names the callee of each port. This release runs a port relay's config without that program.
+// Earlier releases open such ports with a port relay: a separate workload `mesh/NAMESPACE-NAME`, whose program forwards the
+// bytes. The relay's command line names the target of each port. This release runs a relay's config without starting that
+// program.
 
 import Identity
 import Primitives
 
 package struct PortForwardingTarget: Hashable, Sendable {
-    /// The port on which the port relay's program listens, inside its own network.
+    /// The port on which the forwarding program of earlier releases (the port relay) listens, inside the relay's own network.
     package var port: ServicePort
     package var callee: WorkloadName
     /// The callee's port.
     package var target: UInt16
 
-    /// The command that starts a port relay's program. One argument per port follows it.
+    /// The command that starts a port relay, the program that forwards published ports in earlier releases. The command is
+    /// followed by one argument per port.
     package static let command = ["mesh-runner", "door"]
 
     package init(port: ServicePort, callee: WorkloadName, target: UInt16) {
@@ -22,7 +24,8 @@ package struct PortForwardingTarget: Hashable, Sendable {
         self.target = target
     }
 
-    /// Parses a port relay's argument: `10001=web.shop.mesh:8080`, or `10001/udp=…`.
+    /// Parses one argument of the program that forwards published ports in earlier releases: `10001=web.shop.mesh:8080`, or
+    /// `10001/udp=…`.
     package init?(_ word: String) {
         let parts = word.split(whereSeparator: { $0 == "=" || $0 == ":" }).map(String.init)
         guard parts.count == 3, let port = try? ServicePort(parsing: parts[0]), let target = UInt16(parts[2]),
@@ -59,8 +62,8 @@ extension WorkloadConfiguration {
         workload.isSystemWorkload && command.starts(with: PortForwardingTarget.command)
     }
 
-    /// For a port relay (the workload that opens published ports in earlier releases), the equivalent config that forwards the
-    /// ports without a program. For any other workload, this config unchanged.
+    /// This config without its forwarding program, if it belongs to a port relay: the workload that opens published ports in
+    /// earlier releases. The result forwards the ports directly. Any other workload's config is returned unchanged.
     package var withoutRelayProgram: WorkloadConfiguration {
         guard isPortRelay else { return self }
         var direct = self
@@ -80,7 +83,8 @@ extension WorkloadName {
     /// Whether this is one of mesh's own system workloads.
     package var isSystemWorkload: Bool { IdentityPattern.meshOwn.matches(self) }
 
-    /// The name of the port relay: the workload that opens this workload's published ports on hosts of earlier releases.
+    /// The name of this workload's port relay. On hosts of earlier releases, the relay is a separate workload that opens the
+    /// published ports.
     package var portRelay: WorkloadName {
         let text = "\(namespace)-\(name)"
         if let portRelay = try? WorkloadName(namespace: "mesh", name: text) { return portRelay }

@@ -45,7 +45,8 @@ package struct TransferStallTimeout: Sendable {
 }
 
 extension Limits {
-    /// How long the data that precedes a reset may stall before the reset is sent anyway. `resetTimeout` is the overall limit.
+    /// Before a connection is reset, its remaining data is delivered. If delivery stalls for this long, the reset is sent anyway.
+    /// `resetTimeout` limits the total time.
     package static let resetStallTimeout = MonotonicTime.Duration.seconds(1)
     package static let resetTimeout = MonotonicTime.Duration.seconds(30)
     /// How long to wait for the message that says how a connection ended. The sidecar and user-space stack send it before closing
@@ -55,6 +56,6 @@ extension Limits {
     package static let orphanStallTimeout = MonotonicTime.Duration.seconds(300)
     /// How long delivery may stall after the program's exit before its sidecar gives up.
     package static let drainStallTimeout = MonotonicTime.Duration.seconds(60)
-    /// The overall time limit for a drain, and for delivering a stream whose sender has exited.
+    /// The total time allowed for delivering the remaining data after a program has exited, at both the sending and receiving end.
     package static let drainTimeout = MonotonicTime.Duration.seconds(900)
 }

@@ -74,7 +74,8 @@ extension SidecarCore {
                     versions: announcement.versions)))
     }
 
-    /// Builds the callback request for the `askForCall` effect, or returns nil if the request is no longer needed.
+    /// Builds the request that asks a callee to connect back to this sidecar, for the `askForCall` effect. Returns nil if the
+    /// request is no longer needed or can't be built.
     ///
     /// - Parameter number: a random ID. Both this ID and the `ephemeral` key must be unique to this request.
     package func makeCallbackRequest(
@@ -103,7 +104,7 @@ extension SidecarCore {
         links[id]?.session?.certificate.instance == instance && links[id]?.path != .relayed
     }
 
-    /// Returns the instance whose callback this link waits for.
+    /// If the connection `id` is waiting for an instance to connect back to this sidecar, returns that instance.
     func instanceExpectedToCallBack(on id: LinkID) -> (name: WorkloadName, instance: InstanceID)? {
         if case .awaitingCallback(let name, let instance)? = links[id]?.phase { return (name, instance) }
         return nil
@@ -169,7 +170,8 @@ extension SidecarCore {
         path != .relayed && links[old]?.path == .relayed
     }
 
-    /// Puts a superseded (retired) session back into use after `link`, the session that replaced it, has closed.
+    /// Called after the session `link` has closed. If `link` had replaced another session with the same instance, puts that other
+    /// session back into use.
     mutating func reactivateReplacedSession(afterClosing link: PeerConnectionState) {
         guard !link.isRetired, let instance = link.session?.certificate.instance else { return }
         let old = links.keys.sorted().first {
@@ -262,8 +264,8 @@ extension Limits {
     /// How long a dial may take before a callback is requested. Quadruples with each request.
     static let callTimeout = MonotonicTime.Duration.milliseconds(250)
     static let callPauseMaximum = MonotonicTime.Duration.seconds(60)
-    /// How long a dial waits for the callee's callback before trying relays. If no callback can be requested, the dial waits for
-    /// `callTimeout` instead.
+    /// How long a connection attempt waits for the callee to connect back, before it tries relaying through other hosts. If the
+    /// callee can't be asked to connect back, the wait is `callTimeout` instead.
     static let relayTimeout = MonotonicTime.Duration.milliseconds(1_000)
     /// The delay before a relayed session retries the direct path. Doubles with each attempt.
     static let directPathRetryDelay = MonotonicTime.Duration.seconds(5)

@@ -31,7 +31,7 @@ extension SidecarCore {
         /// Whether the workload's program has looked up the subset's name or connected to its address.
         var isWanted: Bool
         var listeners: Set<ServicePort> = []
-        /// The ports on which flows wait while an instance of this subset is being replaced. See `Callee.awaited`.
+        /// The ports on which new connections wait while one of these instances is being replaced. See `Callee.awaited`.
         var awaited: Set<ServicePort> = []
     }
 
@@ -63,8 +63,8 @@ extension SidecarCore {
         }
     }
 
-    /// Returns the callee's sessions in `subset`, or all of them if it is nil. Sessions of instances that share a label are
-    /// sorted by instance ID.
+    /// Returns the sessions with the callee's instances in `subset`, or with all its instances if `subset` is nil. If `subset`
+    /// names a single instance and several sessions match, they are sorted by instance ID.
     func calleeSessionIDs(of name: WorkloadName, in subset: InstanceSubset?) -> [LinkID] {
         let all: [LinkID] = callees[name]?.sessions ?? []
         guard let subset else { return all }
@@ -83,7 +83,8 @@ extension SidecarCore {
             || callee.providers.values.contains { subsetContains(subset, announcedInstance: $0) }
     }
 
-    /// Returns the instances to dial beyond the session limit, so that each subset in use has a session.
+    /// Returns the extra instances to connect to, beyond the session limit. Each subset of the callee's instances that is in use,
+    /// such as one version, needs a session.
     func instancesNeededForSubsets(
         among others: ArraySlice<InstanceID>, of name: WorkloadName, alreadyDialled dialled: [InstanceID]
     )
@@ -111,7 +112,8 @@ extension SidecarCore {
         return Array(coming[known...])
     }
 
-    /// Marks a subset of the callee's instances as in use, updates the callee's listeners, and connects to the callee.
+    /// Records that `subset`, such as one version of the callee, is now in use. The first time, also updates the listening
+    /// sockets for the callee and connects to its instances.
     mutating func markSubsetInUseAndConnect(_ subset: InstanceSubset, of name: WorkloadName) {
         guard callees[name]?.routes.subsets[subset]?.isWanted == false else { return }
         callees[name]?.routes.subsets[subset]?.isWanted = true
@@ -121,7 +123,8 @@ extension SidecarCore {
 
     // MARK: Listeners
 
-    /// Opens and closes the listeners of each instance subset to match its instances' verdicts (which ports they allow).
+    /// Opens and closes listening sockets at the address of each subset of the callee's instances, such as one version. The
+    /// sockets follow the ports that the subset's instances allow.
     mutating func syncSubsetListenersWithVerdicts(of name: WorkloadName) {
         guard let callee = callees[name], !callee.routes.subsets.isEmpty else { return }
         for (subset, route) in callee.routes.subsets.sorted(by: { $0.key < $1.key }) {
@@ -144,7 +147,7 @@ extension SidecarCore {
 }
 
 extension Limits {
-    /// The maximum number of listeners opened for a subset before its first use. They are opened early because programs may learn
-    /// instance addresses from peers instead of DNS.
+    /// The maximum number of ports to listen on at the address of one instance or version, before the program has used that
+    /// address. Listening starts early because programs may learn instance addresses from peers instead of DNS.
     static let eagerListenersMaximum = 16
 }

@@ -13,12 +13,12 @@ package struct BusyPollingHeuristic {
     /// been faster.
     private static let stall = MonotonicTime.Duration.milliseconds(1)
     private static let pauseMaximum = MonotonicTime.Duration.seconds(5)
-    /// The nanoseconds of tolerated stall time that each quick poll adds to `credit`. Some stalls are tolerated, because even a
-    /// quiet host has them.
+    /// How many nanoseconds each quick poll adds to `credit`, the time that polls may lose to other programs before polling
+    /// pauses. Some loss is tolerated, because it happens even on a quiet host.
     private static let creditPerPoll: UInt64 = 2_000
     private static let creditMaximum: UInt64 = 10_000_000
-    /// The mask that selects every second wait among the last eight. Waits alternate between the program and the peer, so the
-    /// four selected waits were for the same side as the next wait.
+    /// Selects every second bit of `shortWaits`, the history of the last eight waits. The sidecar waits for its program and its
+    /// peer in turn, so the four selected waits were for the same party as the next wait.
     private static let sameSide: UInt8 = 0b1010_1010
 
     /// A history of recent waits, one bit each with the latest lowest. A set bit marks a short wait.
@@ -40,8 +40,8 @@ package struct BusyPollingHeuristic {
         if polled >= Self.stall {
             let paid = min(credit, polled.nanoseconds)
             credit -= paid
-            // Pause polling for 200 times the part of the stall that `credit` didn't cover, so that such stalls take half a
-            // percent of the time.
+            // This poll lost time to another program. Pause polling for 200 times the loss that `credit` didn't cover, so that
+            // such losses take half a percent of the time.
             let unpaid = MonotonicTime.Duration(nanoseconds: polled.nanoseconds - paid)
             pauseEnd = now + min(unpaid * 200, Self.pauseMaximum)
         } else if polled.nanoseconds > 0, polled < Self.duration {

@@ -42,7 +42,7 @@ final class DHTHostDiscovery {
     private var process: DHTProcessHandle?
     private var plan = DHTSearchSchedule(at: MonotonicTime.current())
     private var isMissing = false
-    /// The DHT keys whose lookups in the current search haven't finished.
+    /// The DHT keys that the current search is still looking up.
     private var open: [DHTKey: Bool] = [:]
     private var outcome = DHTNode.SearchOutcome()
     /// The known DHT nodes with which the next search starts. If empty, the search starts with the bootstrap nodes.

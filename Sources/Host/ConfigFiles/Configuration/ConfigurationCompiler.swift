@@ -125,9 +125,9 @@ package struct ConfigurationCompiler {
         return configuration
     }
 
-    /// Converts a contradiction into a problem at the line of the offending entry.
+    /// Converts a validation error into a `ConfigurationProblem` with the line number of the offending entry.
     ///
-    /// - Parameter line: the line of the file's first key, used if the contradiction belongs to no entry.
+    /// - Parameter line: the line of the file's first key, used if the error belongs to no entry.
     private func problem(
         for contradiction: WorkloadConfiguration.ValidationIssue, fallbackLine line: Int
     ) -> ConfigurationProblem {

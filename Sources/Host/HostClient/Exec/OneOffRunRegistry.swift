@@ -1,4 +1,5 @@
-// The one-off runs of this host. Each has a record beside its config in `STATE/runs`, named after the launcher's process id.
+// Tracks the programs that `mesh run` has started on this host. Each program is described by a JSON file beside its config in
+// `STATE/runs`. The files are named after the launcher's process id.
 
 import AgentLogic
 import CLinuxShims
@@ -16,7 +17,7 @@ package struct OneOffRunRegistry {
 
     package var directory: String { paths.state + "/runs" }
 
-    /// Returns the path of the run record that belongs to a launcher's config file.
+    /// Returns the path of the JSON file that describes a `mesh run` program, given the path of the program's config file.
     package static func recordPath(forConfigFile configuration: String) -> String {
         configuration.dropLast(".yaml".count) + ".json"
     }
@@ -28,7 +29,8 @@ package struct OneOffRunRegistry {
             $0.hasPrefix(namespace + ".") && $0.hasSuffix(".yaml")
         }
         .compactMap { name in
-            // Check that the process's arguments name the config, because the process ID may have been reused.
+            // The process ID in the file's name may have been reused, so check that the process has this config file among its
+            // arguments.
             guard let process = name.split(separator: ".").dropLast().last.flatMap({ pid_t($0) }),
                 FileBytes.read("/proc/\(process)/cmdline")?.contains("/runs/\(name)\0".utf8) == true,
                 let bytes = FileBytes.read(
@@ -80,9 +82,10 @@ package struct OneOffRunRegistry {
             details: .object(["end": .list(ended.map(JSON.text)), "timeout": .number(timeoutMilliseconds)]))
     }
 
-    /// Stops the runs that the query names, and returns the remaining runs that the caller may operate.
+    /// Stops the `mesh run` programs that the query names, and returns those that still run. Both steps cover only workloads that
+    /// the caller is authorized to control.
     ///
-    /// - Parameter covers: returns whether the caller may operate a workload.
+    /// - Parameter covers: returns whether the caller is authorized to control a workload.
     package func handleQuery(_ query: HostToHostQuery, mayOperate covers: (String) -> Bool)
         throws(CommandError)
         -> JSON

@@ -74,8 +74,8 @@ package enum KeyFiles {
         }
     }
 
-    /// Returns the owner for a new file. That is the current user, unless root writes into the system-wide node's domain
-    /// directory, whose owner is then used.
+    /// Returns the owner for a new file, normally the current user. A file that root writes below `MeshPaths.systemDomain` gets
+    /// the owner of that directory instead.
     private static func ownerForNewFile(at path: String) -> uid_t {
         guard geteuid() == 0, path.hasPrefix(MeshPaths.systemDomain + "/") else { return geteuid() }
         return FileStatus(MeshPaths.systemDomain)?.owner ?? 0

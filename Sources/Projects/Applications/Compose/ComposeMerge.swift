@@ -7,8 +7,8 @@
 // another service also overrides its own definition in earlier files.
 
 enum ComposeMerge {
-    /// The keys that accept either a list of `NAME=value` or a mapping, with their separators. Paths are relative to a service or
-    /// another section's entry.
+    /// The keys that accept either a list of `NAME=value` or a mapping. Each key is mapped to the characters that may separate a
+    /// name from its value. A dotted key, such as `build.args`, is a path inside a service or another section's entry.
     private static let pairs: [String: String] = [
         "annotations": "=", "environment": "=", "labels": "=", "sysctls": "=",
         "depends_on": "", "networks": "", "models": "", "build.args": "=", "build.labels": "=",

@@ -77,8 +77,8 @@ package struct LoadedComposeProject {
         SecretAndConfigChangeTracker.addSecretAndConfigHashes(to: &workloads, in: directories)
     }
 
-    /// Returns an error for each missing host path that mesh won't create. mesh never creates devices. In a domain, devices
-    /// aren't checked, because they may be on another host.
+    /// Returns an error for each host path that the workload needs, that is missing, and that mesh won't create, such as a
+    /// device. Devices aren't checked if this host is in a domain, because they may be on another host.
     private static func missingPathFindings(of workload: ComposeWorkload, in file: String, _ paths: MeshPaths)
         -> [ComposeFinding]
     {
@@ -97,8 +97,8 @@ package struct LoadedComposeProject {
         }
     }
 
-    /// Returns whether the domain already stores the data of the bind mount `path` in a volume. If so, the path needn't exist in
-    /// this copy of the project's directory.
+    /// Returns whether an earlier deployment already keeps the data of the bind mount `path` in a volume on some host. If so,
+    /// `path` needn't exist in the local project directory.
     private static func domainAlreadyStoresMountData(
         _ path: String, of workload: ComposeWorkload, in file: String, _ paths: MeshPaths
     ) -> Bool {
@@ -117,8 +117,8 @@ package struct LoadedComposeProject {
         } == true
     }
 
-    /// Returns `path` as the absolute path under which another machine reads the same project. Symbolic links are resolved only
-    /// if the project's identity has `followsLinks` set.
+    /// Returns the absolute form of `path` for use by another machine that reads the same project. Symbolic links are resolved
+    /// only if the project was created by a release that resolved them (`followsLinks`).
     package func absolutePathForOtherMachines(_ path: String) -> String {
         known.identity.followsLinks
             ? FilePath.resolvingSymlinks(SymlinkPreservingPath.absolute(path))
@@ -150,15 +150,16 @@ package struct LoadedComposeProject {
         }
     }
 
-    /// Records the project's identity. Call this before creating the project's deployment orders or volumes.
+    /// Saves the project's identity in this host's list of known projects. Call this before deploying the project or creating its
+    /// volumes.
     package func saveToKnownProjects(in paths: MeshPaths, isEjected: Bool = false) throws(CommandError) {
         let projects = KnownProjects(paths)
         var notes: KnownProjects.LocalMetadata = projects.localMetadata(ofNamespace: plan.namespace)
         (notes.typedDirectory, notes.isEjected) = (typedDirectory, isEjected)
         for volume in plan.project.namedVolumes { notes.volumeNames[volume.meshName] = volume.dockerName }
         let names: [String] = workloads.map(\.spec.workload.name)
-        // Also update the recorded directory of each service that was removed from the compose file. Otherwise such a service
-        // would still claim the previous checkout's data.
+        // Update the recorded project directory for services that were removed from the compose file too. Otherwise such a
+        // service would still claim the data in the project's previous directory.
         let former = Set(names.compactMap { notes.serviceDirectories[$0] })
         for name in names + notes.serviceDirectories.filter({ former.contains($0.value) }).keys {
             notes.serviceDirectories[name] = received?.origin ?? plan.project.directory
@@ -175,8 +176,8 @@ package struct LoadedComposeProject {
         for (name, spec) in deployedSpecs(in: paths) where spec.source != source {
             let directory: String = FilePath.directory(of: spec.source)
             let ownName: String = directory.split(separator: "/").last.map(String.init) ?? ""
-            // Skip a deployed workload that can't collide: its project has an explicit name, or its project directory was renamed
-            // or is on another host.
+            // Skip a deployed workload whose project name can't collide with this one. For example, its project was named
+            // explicitly, or its project directory was renamed or is on another host.
             guard spec.isFromCompose,
                 ProgramName.sanitized(ownName) == ProgramName.sanitized(plan.project.name),
                 FileStatus(spec.source) != nil,
@@ -187,8 +188,8 @@ package struct LoadedComposeProject {
             let isOwn =
                 DeploymentOrderDiskReader.readDeploymentOrder(
                     forKey: PlacementOrder.storeKey(of: name), scope: .domain, in: paths)?.spec == nil
-            // For a project received from another machine, the directory on this host is expected to differ from the directory
-            // where the project was first applied.
+            // If another machine sent this project, its files are stored in a different directory here than where it was first
+            // applied. So a different directory alone isn't a name collision.
             if let received, !isOwn || !hasWritableProjectBindMounts(spec) || directory == received.directory
             {
                 continue
@@ -251,9 +252,9 @@ package struct LoadedComposeProject {
                 return FileStatus(spec.source) != nil
                     && FilePath.resolvingSymlinks(spec.source) != FilePath.resolvingSymlinks(source)
             }
-            // A service from another directory of the sending machine counts as coming from another file only if it has no
-            // writable bind mounts in that directory. All of that machine's directories map to one directory on this host, so
-            // their mounts would be mixed.
+            // The machine that sent this project may have applied the service from another directory. That counts as another
+            // compose file only if the service has no writable bind mounts in that directory. All of the sender's directories map
+            // to one directory on this host, so such mounts would be mixed up.
             let sender: String = senders[name.name] ?? received.origin
             return !isFromThisComposeFile(spec)
                 || sender != received.origin && !hasWritableProjectBindMounts(spec)
@@ -286,8 +287,8 @@ package struct LoadedComposeProject {
     /// A note line for each setting that mesh applies differently from how the compose file specifies it.
     package var notes: [String] {
         let others = plan.findings.compactMap { finding -> String? in
-            // Skip findings that are about a whole service instead of one of its settings. A service with a disabled profile
-            // isn't expected to run, and so needs no note.
+            // Write notes only about individual settings, not about a whole service. For example, a service with a disabled
+            // profile isn't expected to run, and so needs no note.
             guard case .otherwise(let how) = finding.fate, finding.key.count(where: { $0 == "." }) > 1 else {
                 return nil
             }

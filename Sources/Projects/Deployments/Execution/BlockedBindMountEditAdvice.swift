@@ -21,8 +21,8 @@ package struct BlockedBindMountEditAdvice {
         "mesh volume edits \(bind.volume) \(ShellWord.quoted(bind.directory))"
     }
 
-    /// The command that moves the data back to the user's directory. Nil on a standalone host. Also nil unless the mount's origin
-    /// (the directory in which its data started) is on this host and isn't optional.
+    /// The command that moves the data back to the user's directory, or nil on a standalone host. Also nil unless the data
+    /// started in a directory on this host, and the mount requires that directory (`isOptional` is false).
     private var moveBackCommand: String? {
         guard !bind.home.isEmpty, let origin = mount?.origin, origin.host == here, !origin.isOptional else {
             return nil

@@ -1,5 +1,5 @@
-// Collects the planner's input (deployment orders and host statuses) from this host's runner, and answers the planner's follow-up
-// queries.
+// Collects the input for planning a deployment from this host's runner: the deployed workloads and the hosts' status reports.
+// Also answers the planner's follow-up queries.
 
 import AgentLogic
 import Applications
@@ -39,8 +39,9 @@ struct PlannerFactGatherer {
     func gatherPlannerInput(for intent: PlannerRequest) throws -> PlannerInputFacts {
         let trust: StoredTrustState? = try StoredTrustState(paths)
         let issued: [IdentityPattern]? = trust?.issuer?.contents.names
-        // Only a host that joined by invitation is limited to the workload names that its issuer certificate permits. A host with
-        // the root key may deploy anything. Only invited hosts know of other hosts' workloads.
+        // A host that joined by invitation may deploy only the workload names that its certificate permits. A host with the
+        // domain's root key may deploy anything. `invited` holds the permitted names, and is nil for a host that wasn't invited.
+        // Only invited hosts know of other hosts' workloads.
         let invited: [IdentityPattern]? =
             trust?.hasRootKey == false && issued?.contains(.meshOwn) == true ? issued : nil
         try waitForDomainDeploymentOrders(for: intent, isInvited: invited != nil)
@@ -51,8 +52,8 @@ struct PlannerFactGatherer {
             entropy: try KeyFiles.randomKey().withUnsafeBytes { Array($0) })
         facts.couldJoin = domain == nil && DomainHosts.isEligibleForDomainScheduling(paths)
         facts.operatorNames = domain?.key?.certificate.contents.names
-        // If this host has yet to join the domain's scheduling, don't check yet which workload names it may run. That check waits
-        // until the host knows the domain's workloads.
+        // If this host could take part in scheduling across hosts but doesn't yet, skip the check of which workload names it may
+        // run. The check is made once the host knows the other hosts' workloads.
         facts.invitedNames = facts.couldJoin && (try? OperatorKey.loadOrCreate(paths)) != nil ? nil : invited
         facts.isRoot = geteuid() == 0
         facts.mayRunGateway =
@@ -61,8 +62,8 @@ struct PlannerFactGatherer {
         return facts
     }
 
-    /// Waits until the runner has received the domain's deployment orders; a runner that has just started doesn't have them yet.
-    /// Doesn't wait if the command affects only workloads that are deployed locally on this host.
+    /// Waits until this host's runner knows which workloads are deployed across the hosts. A runner that has just started doesn't
+    /// know yet. Doesn't wait if the command affects only workloads that are deployed locally on this host.
     private func waitForDomainDeploymentOrders(for intent: PlannerRequest, isInvited: Bool) throws {
         guard let domain else { return }
         switch intent {
@@ -131,8 +132,8 @@ struct PlannerFactGatherer {
         case .pathOwners(let asked):
             return .pathOwners(try domain.map { try HostsByPath(of: asked, $0) } ?? HostsByPath())
         case .file(let path, let confinement):
-            // Don't apply `confinement` to a file that was received but isn't installed yet, because such a file can't escape a
-            // bind mount of this host.
+            // `confinement` keeps symbolic links from leading outside a directory. Skip that check for a file that another
+            // machine has sent but that isn't installed yet, because such a file can't escape a bind mount of this host.
             let place: String = locallyReadablePath(for: path)
             let file: EmbeddedFile? = EmbeddedFile(
                 at: place, confinement: place == path ? confinement : nil, paths)
@@ -180,7 +181,7 @@ struct PlannerFactGatherer {
                     && FileStatus(parent)?.isDirectory == true
                     && access(parent, W_OK | X_OK) == 0)
         }
-        // Don't treat an unreadable directory as empty, because it may hold files that belong to the user that a container runs as.
+        // Don't treat an unreadable directory as empty. A container that runs as another user may have stored files there.
         let isClosed: Bool = status.permissions & 0o005 == 0 && status.owner != geteuid()
         return status.isDirectory && !isClosed && FileBytes.entryNames(inDirectory: path).isEmpty
             ? .emptyDirectory : .filled

@@ -1,5 +1,7 @@
-// Detects two alert conditions: a volume's home host fails to update the volume's copies, or this host has set aside (kept under
-// another name) a volume from another host. Does no I/O.
+// Detects two conditions for alerts. Does no I/O.
+//
+// - The host that stores a volume fails to update the volume's copies on other hosts.
+// - This host keeps another host's version of a volume under a different name, because it may have writes that the service lacks.
 
 import Identity
 import Orders
@@ -14,8 +16,8 @@ struct VolumeCopyFailureDetector {
 
     private var failingSince: [WorkloadName: MonotonicTime] = [:]
 
-    /// Returns this host's current problems with volume copies. The alerts omit the copy's error message, because that message
-    /// may name a user's files.
+    /// Returns this host's current problems with volume copies. The alerts don't say why copying failed, because the error
+    /// message may name a user's files.
     ///
     /// - Parameter known: the problems reported so far. This list survives a restart of the runner.
     mutating func detectCopyProblems(

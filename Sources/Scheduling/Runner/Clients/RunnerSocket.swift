@@ -32,7 +32,7 @@ enum RunnerSocket {
 /// A client's connection to the runner. Requests may arrive in fragments; responses are small compared with the socket buffer.
 struct RunnerClientConnection {
     let socket: Int32
-    /// The requests of a batch that isn't committed yet.
+    /// The deployment requests that the client has sent, which take effect when it sends `commit`.
     var staged: [RunnerRequest] = []
     private var incoming: [UInt8] = []
 

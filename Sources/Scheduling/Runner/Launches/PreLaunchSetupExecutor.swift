@@ -1,4 +1,4 @@
-// Runs a spec's preparation before mesh-launch starts: creates directories, sets limits, and runs pre-start commands to completion.
+// Prepares a workload's start before mesh-launch runs: creates directories, sets limits, and runs pre-start commands to completion.
 
 import CLinuxShims
 import Glibc
@@ -45,7 +45,8 @@ struct PreLaunchSetupExecutor {
         if !preparation.laterSteps.isEmpty { forkPostStartCommands(account: account) }
     }
 
-    /// Runs the post-start steps in a detached process. The steps wait for the program, which this process has yet to launch.
+    /// Forks a detached process that waits until the workload's program has started, and then runs the post-start commands. The
+    /// calling process launches the program afterwards.
     private func forkPostStartCommands(account: (user: uid_t, group: gid_t)?) {
         let launcher = getpid()
         ChildProcess.forkDetached {

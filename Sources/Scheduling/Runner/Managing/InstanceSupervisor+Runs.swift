@@ -14,8 +14,8 @@ extension InstanceSupervisor {
         var tryEndsAt: MonotonicTime?
         /// Whether the launcher is being stopped because its deadline has passed.
         var isLate = false
-        /// Whether this host has yet to begin an attempt. While true, the domain's record of the job's run decides whether an
-        /// attempt starts.
+        /// Whether this host has yet to make an attempt to run the job. While true, the `JobRunRecord` that all hosts share
+        /// decides whether an attempt starts.
         var followsDomain = true
         var wasEndedByShutdown = false
 
@@ -45,7 +45,7 @@ extension InstanceSupervisor {
         return orders
     }
 
-    /// Applies the domain's record of a job's run to an instance that hasn't started on this host.
+    /// Updates a job's instance that hasn't started on this host from `record`, which all hosts share for this run of the job.
     ///
     /// - Parameter age: the time since the run's first attempt.
     /// - Returns: the run's final result if this call copied that result from the record to the instance, and otherwise nil.
@@ -122,7 +122,7 @@ extension InstanceSupervisor.SupervisedInstance {
         return now + WorkloadSpec.RestartPolicy.restartDelay(afterFailures: UInt64(run.failures) + 3)
     }
 
-    /// The state to store in the domain's shared record of this job run, or nil if there is nothing to store.
+    /// The state of this job run to share with the other hosts in a `JobRunRecord`, or nil if there is nothing to share.
     var runState: JobRunRecord.State? {
         guard !run.followsDomain || lastEnd == .expired, !isExtraInstance, !spec.schedule.isSet else {
             return nil
@@ -131,8 +131,8 @@ extension InstanceSupervisor.SupervisedInstance {
             return spec.job.isDeclared && !spec.runsAtMostOnce && starts > 0 ? .open : nil
         }
         if case .exited(0, _) = lastEnd { return .exited(code: 0) }
-        // Record a final result only for jobs. A long-running server that crashed or was signalled from outside may start again
-        // on another host.
+        // A failure counts as the final result only if the workload is declared as a job. A long-running server that crashed or
+        // was signalled from outside may start again on another host.
         guard spec.job.isDeclared, lastEnd.isProgramResult, spec.restart == .never || !lastEnd.isClean else {
             return nil
         }

@@ -12,7 +12,7 @@ enum HeartbeatUsageCoding {
             })
     }
 
-    /// Decodes the usages, and skips unreadable entries.
+    /// Decodes the CPU and memory usage of each instance, and skips unreadable entries.
     static func decode(_ item: CBOR?) -> [Slot: WorkloadAutoscaler.Usage] {
         guard let items = item?.asArray else { return [:] }
         var usages: [Slot: WorkloadAutoscaler.Usage] = [:]

@@ -119,8 +119,8 @@ package struct UpgradeRequestHandler {
 }
 
 extension HostQueryServer {
-    /// Serves an upgrade request. The peer's operator key must cover all workloads, because new executables can do anything in
-    /// this host's name.
+    /// Serves an upgrade request. The requesting host must be authorized to control all workloads, because new executables can do
+    /// anything in this host's name.
     func serveUpgradeRequest(_ query: HostToHostQuery) throws {
         guard link.peer.operates.contains(.everything) else { throw unauthorizedError(of: "*/*") }
         try UpgradeRequestHandler(paths: paths).handleRequest(

@@ -99,7 +99,7 @@ struct LogTailFilter {
         let left =
             before - counts[directory, default: CompletedLineCounter()].countCompletedLines(after: line)
         skipped[workload] = left > 0 ? left : nil
-        // If mesh's notice of the program's exit ended the last skipped line, retain the notice itself.
+        // mesh's notice that the program has exited can end an unterminated line. If that was the last line to skip, keep the notice.
         return line.stream == .mesh && left <= 0
     }
 }

@@ -49,13 +49,13 @@ package struct RecordSignatureVerifier {
     private let instance: String
     private let mayLackBeginning: Bool
     private var isFirstLine = true
-    /// The identities that reported the flow records that no signature covers yet.
+    /// The workloads that reported flows since the last signature line.
     private var tellers: Set<String> = []
     private var lastTeller: [UInt8] = []
     private var certificates: [[String]: Result<CertificateChain, CertificateError>] = [:]
 
-    /// - Parameter instance: the instance id in the file's name. The signatures are checked against this value only if it has the
-    ///   length of an id.
+    /// - Parameter instance: the instance id from the name of the records file. If it has the length of a full id, each signature
+    ///   must name this instance.
     package init(bundles: [TrustBundle], instance: String, mayLackBeginning: Bool) {
         self.bundles = bundles
         self.instance = instance
@@ -101,8 +101,8 @@ package struct RecordSignatureVerifier {
 
     // MARK: Records
 
-    /// Collects the identity that reported a record. Compares its raw bytes with the previous record's first, because they nearly
-    /// always match.
+    /// Adds the workload that reported this flow record to `tellers`. Consecutive records nearly always have the same reporter,
+    /// so the name's raw bytes are first compared with the previous name.
     private mutating func collectRecordReporter(_ line: UnsafeRawBufferPointer) {
         guard let record = FlowRecordLine(line) else { return }
         let range =
@@ -167,8 +167,8 @@ package struct RecordSignatureVerifier {
         _ chain: CertificateChain, at time: WallTime, _ file: Int, _ number: Int
     ) -> String? {
         guard hasTrustBundle else { return chain.leaf.identity?.description ?? "nobody" }
-        // Allow extra clock skew. When a certificate expires, its flows are closed, and their records are written and signed up
-        // to one signature interval later.
+        // Accept a signature made up to one signing interval after the certificate expired. The expiry closes the workload's
+        // connections, and their records are written and signed afterwards.
         let skew = Limits.peerClockSkew + Limits.recordSignatureInterval
         var failure: TrustError?
         for bundle in bundles {

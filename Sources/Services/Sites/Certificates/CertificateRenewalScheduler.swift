@@ -1,9 +1,9 @@
-// Decides which host generates the keys and orders the certificates that are due.
+// Decides which host generates the keys and orders the certificates that HTTPS sites need.
 //
 // The hosts that are reachable and capable of the task take turns in name order. The turn advances after each failure, and after
-// five minutes without progress. Before acting, a host exchanges its credential records with all other hosts: they may already
-// have the certificate, and they need the ACME account to answer the challenge. If two hosts act concurrently, the only cost is a
-// redundant certificate.
+// five minutes without progress. Before acting, a host synchronizes its keys and certificates with all other hosts. Another host
+// may already have the certificate, and the others need the ACME account to answer the challenge. If two hosts act concurrently,
+// the only cost is a redundant certificate.
 
 import AgentLogic
 import HostSupport
@@ -31,11 +31,11 @@ package struct CertificateRenewalScheduler {
     private static let jobsMaximum = 2
 
     private var jobs: [String: SiteAgentSubprocess] = [:]
-    /// The combined digest of the sites and credential records, and the time since which a task has been due without that digest
-    /// changing.
+    /// Set while a key or certificate is due. `digest` is a hash of the sites and their stored keys and certificates. `since` is
+    /// when the wait began, and is reset whenever the hash changes.
     private var waiting: (digest: String, since: Int)?
-    /// When this host last started exchanging credential records with the other hosts before a task. `subject` identifies the
-    /// sites and the ACME account that the exchange distributed.
+    /// When this host last started synchronizing keys and certificates with the other hosts, in preparation for a task. `subject`
+    /// identifies the sites and the ACME account at that time.
     private var round: (subject: String, time: Int)?
     private var pausesUntil = 0
     /// The reason why a due task can't be performed.
@@ -45,7 +45,7 @@ package struct CertificateRenewalScheduler {
     var lastRemoval = 0
 
     var isBusy: Bool { !jobs.isEmpty }
-    /// Whether a key or certificate is due to be created, by this host or another.
+    /// Whether a key or certificate needs to be created now, regardless of which host will create it.
     var hasDueTasks: Bool { waiting != nil }
 
     /// Collects the results of finished jobs, and returns whether there were any.
@@ -54,7 +54,8 @@ package struct CertificateRenewalScheduler {
         for (id, job) in jobs {
             guard let result = job.resultIfFinished() else { continue }
             jobs[id] = nil
-            // Pause if the job couldn't even record its failure, as on a full disk. The certificate authority rate-limits attempts.
+            // Pause if the job couldn't even record its failure, as on a full disk, because the certificate authority rate-limits
+            // attempts.
             if case .failure(let error) = result {
                 problem = error
                 pausesUntil = now + CertificateRenewalScheduler.turnMilliseconds
@@ -77,11 +78,11 @@ package struct CertificateRenewalScheduler {
         return tasks
     }
 
-    /// Starts the due tasks for which it is this host's turn.
+    /// Starts creating the keys and certificates that are due, if it is this host's turn to create them.
     ///
     /// - Parameters:
     ///   - host: this host's name and capabilities.
-    ///   - isServing: whether Caddy is answering challenges with the current config.
+    ///   - isServing: whether the Caddy web server is answering ACME challenges with the current config.
     mutating func startDueTasksIfOwnTurn(
         _ plan: SiteServingPlan, _ store: SiteCredentialStore, _ peers: inout SiteCredentialSyncScheduler,
         host: (name: String, status: SiteStatus.PeerStatus),
@@ -104,8 +105,8 @@ package struct CertificateRenewalScheduler {
             var able = hosts
             var turn = waited / CertificateRenewalScheduler.turnMilliseconds
             if case .order(let order) = task {
-                // If a site is deployed only on this host, no other host can order its certificate, because the others don't know
-                // the site.
+                // If a site is deployed only on this host, this host must order its certificate, because the other hosts don't
+                // know the site.
                 let isShared = plan.byName[order.name]?.first?.scope == .domain
                 able = hosts.filter { $1.hasLego && (isShared || $0 == host.name) }
                 turn += order.lastFailedAttempt(in: store)?.failures ?? 0
@@ -120,8 +121,8 @@ package struct CertificateRenewalScheduler {
             return !able.isEmpty && able.keys.sorted()[turn % able.count] == host.name
         }
         if peers.haveAllResponsiveHostsSynced(at: now) { problem = lack }
-        // If it's another host's turn, wait 15 seconds. Then exchange credential records, in case this host has missed that
-        // host's result.
+        // If it's another host's turn, wait 15 seconds. Then synchronize keys and certificates with the other hosts, in case the
+        // new key or certificate hasn't reached this host.
         guard !own.isEmpty || waited > 15_000 && lack == nil else { return }
         let subject = "\(sites) \(store[.account]?.rank ?? 0)"
         if round.map({ $0.subject != subject || now - $0.time > 60_000 && jobs.isEmpty }) ?? true {

@@ -50,10 +50,10 @@ struct BackupRestoreTrial {
         }
     }
 
-    /// Starts the trial instance, and throws if it doesn't become healthy.
+    /// Starts a test instance of the service on the restored volumes, and throws if the instance doesn't become healthy.
     ///
-    /// - Parameter tree: the directory with the restored volumes under their names. They are moved out for the trial and back
-    ///   afterwards.
+    /// - Parameter tree: the directory that contains each restored volume under its name. The volumes are moved out for the test
+    ///   and back afterwards.
     func testRestoredVolumes(in tree: String) throws {
         guard var original = spec.readConfiguration() else {
             throw CommandError("cannot read the config of \(spec.workload)", fix: "apply it again")
@@ -81,8 +81,8 @@ struct BackupRestoreTrial {
         }
         for (volume, place) in zip(volumes, places) {
             try PrivateDirectory.createWithParents(FilePath.directory(of: place), inStateDirectoryOf: paths)
-            // Move a restored volume into place. Any other volume consists of small files embedded in the deployment order, and
-            // is copied instead.
+            // Move a restored volume into place. Any other volume holds small files that were sent with the deployment, so copy
+            // it instead.
             let isRestored = spec.volumes.contains("\(spec.workload.namespace)/\(volume)")
             let source =
                 isRestored ? "\(tree)/\(volume)" : paths.volumeDirectory(volume, of: spec.workload.namespace)
@@ -102,8 +102,8 @@ struct BackupRestoreTrial {
         try launchTrialAndAwaitHealth(configFile: file)
     }
 
-    /// Makes the bind mounts and the volumes that the image declares use the restored data. A mount of a volume's subdirectory
-    /// isn't redirected, and remains a read-only host directory.
+    /// Redirects the service's bind mounts, and the volumes that its image declares, to the restored data. A mount of a volume's
+    /// subdirectory isn't redirected, and remains a read-only host directory.
     private func redirectMountsToRestoredData(in image: inout ImageSettings, of program: String) {
         guard !image.name.isEmpty else { return }
         for mount in spec.mounts

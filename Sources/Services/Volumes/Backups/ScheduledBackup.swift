@@ -17,7 +17,7 @@ package struct ScheduledBackup {
 
     private let group: VolumeGroup
     private let settings: BackupSettings
-    /// The group's volumes that are on this host.
+    /// The volumes to back up: those of `group` that exist on this host.
     let volumes: [String]
     private let paths: MeshPaths
 
@@ -26,7 +26,8 @@ package struct ScheduledBackup {
         volumes = group.volumes.filter {
             FileStatus(ManagedVolume($0, in: paths).directory, followsLink: false) != nil
         }
-        // Wait until a data volume exists, because the volumes with files that mesh generates appear slightly earlier.
+        // Wait until a volume with the user's data exists. Volumes whose files mesh generates don't count, because they appear
+        // slightly earlier.
         let awaited: [String] = group.dataVolumes.isEmpty ? volumes : group.dataVolumes
         guard awaited.contains(where: volumes.contains), let settings = group.backups.first else {
             return nil
@@ -42,8 +43,8 @@ package struct ScheduledBackup {
                 settings)
     }
 
-    /// The job's name. The name changes with the settings and volumes, and with the availability of the key or backup host. A new
-    /// name makes the job run immediately.
+    /// The name of the backup job. The name changes when the settings or volumes change, or when the backup's key or destination
+    /// host becomes available or unavailable. A new name makes the job run immediately.
     package var name: String {
         var hasher = Hasher()
         hasher.combine(group.backups)
@@ -55,8 +56,8 @@ package struct ScheduledBackup {
         return "the backup of \(group.title) (\(UInt16(truncatingIfNeeded: hasher.finalize())))"
     }
 
-    /// Whether the job should run: either a backup is due, or the repository's id isn't recorded, as after an upgrade from an
-    /// earlier release. The job opens the repository, which repairs the repository and records the id.
+    /// Whether the backup job should run: either a backup is due, or the restic repository's id isn't recorded yet. The id may be
+    /// missing after an upgrade from an earlier release. Running the job repairs the repository and records its id.
     package var isDue: Bool { isBackupDue || state.repository.isEmpty }
 
     /// The volumes that have no recorded backup.
@@ -69,8 +70,9 @@ package struct ScheduledBackup {
 
     private var isBackupDue: Bool {
         guard volumesWithoutBackup.isEmpty else { return true }
-        // Back up a newly merged volume group immediately, because the former groups were backed up at different times. The
-        // exception is a backup that this host didn't make, but found in the repository. Such a backup must not be superseded.
+        // If services that were backed up separately now share one backup, make it immediately, because their last backups are
+        // from different times. Skip this if the last backup was found in the repository instead of made by this host. Such a
+        // backup must not be superseded.
         if state.jointKey != multiPartGroupKey, !multiPartGroupKey.isEmpty, state.time > state.foundTime,
             state.trouble.isEmpty
         {
@@ -85,11 +87,11 @@ package struct ScheduledBackup {
         }
     }
 
-    /// Runs the backup, and stores the outcome in the volumes' records.
+    /// Runs the backup, and stores the outcome in each volume's `VolumeRecord`.
     ///
     /// - Parameters:
-    ///   - isForced: whether to back up even if no backup is due, as when another process has just created one.
-    ///   - acceptsNewRepository: whether to accept that the destination's previous repository no longer exists.
+    ///   - isForced: whether to back up even if no backup is due. For example, another process may have just made one.
+    ///   - acceptsNewRepository: whether to proceed although the repository that the destination used to have no longer exists.
     package func run(isForced: Bool, acceptsNewRepository: Bool = false) throws {
         let store = try SnapshotStore(.backup, of: volumes, in: paths)
         guard isForced || isDue else { return }
@@ -103,11 +105,12 @@ package struct ScheduledBackup {
             let restic = try Restic(
                 settings, key: try BackupKey.loadOrFetch(for: group, paths), for: volumes[0], paths)
             let id = try restic.openOrCreateRepository(at: place)
-            // Check that the recorded backup still exists, because a repair may have set aside a backup made by an earlier release.
+            // Check that the repository still lists a backup. Repairing the repository may have moved away a backup that an
+            // earlier release made.
             let isMissing =
                 try !isWanted && restic.listBackups().mostRecentlyCreatedBackup(of: volumes[0]) == nil
-            // Find the volumes already backed up to this repository. A service that joined the volume group may have used another
-            // key for its volumes.
+            // Find the volumes already backed up to this repository. A service that was added to this shared backup may have used
+            // another backup key for its volumes.
             let known: [String] = volumes.filter { volume in
                 VolumeRecordStore(paths: paths).record(of: volume).map {
                     $0.backups.repository == id && $0.backups.time > 0
@@ -135,18 +138,18 @@ package struct ScheduledBackup {
         }
     }
 
-    /// Takes a snapshot and backs it up.
+    /// Takes a snapshot of the volumes and saves it to the restic repository.
     ///
     /// - Parameter new: the volumes that this host has never backed up.
-    /// - Returns: false, without backing up, if the repository already has a backup of any volume in `new`.
+    /// - Returns: false if the repository already has a backup of any volume in `new`. No backup is made in that case.
     private func snapshotAndBackUp(
         _ restic: Restic, using store: SnapshotStore, unlessAlreadyBackedUp new: [String]
     )
         throws -> Bool
     {
         for volume in volumes { try ManagedVolume(volume, in: paths).requireSymlinkNotBroken() }
-        // If a service was redeployed after data loss, a new backup must not supersede the existing backup, which is about to be
-        // restored.
+        // Don't back up if the repository has a backup that this host didn't make. The service may have been redeployed after
+        // data loss, and a new backup must not supersede the one that is about to be restored.
         if !new.isEmpty,
             let found = try new.compactMap(restic.listBackups().mostRecentlyCreatedBackup(of:)).first
         {

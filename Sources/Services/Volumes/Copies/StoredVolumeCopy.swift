@@ -19,8 +19,8 @@ package struct StoredVolumeCopy {
     private let paths: MeshPaths
 
     private var indexFile: String { store.directory + "/index" }
-    /// The file that temporarily stores an incoming snapshot's `VolumeRecord`. The file exists from just before the snapshot is
-    /// committed until the record is published.
+    /// The file that temporarily holds the metadata (`VolumeRecord`) of an incoming snapshot. The file is written just before the
+    /// snapshot is committed, and removed once the metadata is saved in its usual place.
     private var offerFile: String { store.directory + StoredVolumeCopy.offerName }
     private var receiver: SnapshotCopyReceiver { SnapshotCopyReceiver(of: volumes, in: store) }
 
@@ -37,14 +37,15 @@ package struct StoredVolumeCopy {
         VolumeRecordStore(paths: paths).recordsOfCopies(containing: volumes).first { $0.volumes == volumes }
     }
 
-    /// Receives an offered snapshot. Returns once the copy matches `digest` and its record is stored.
+    /// Updates this copy with a snapshot that another host sends over `link`. Returns once the copy matches `digest` and `record`
+    /// is saved.
     package func receive(_ record: VolumeRecord, _ digest: [UInt8], over link: AuthenticatedHostConnection)
         throws
     {
         link.stream.setTimeout(seconds: 3 * AuthenticatedHostConnection.silenceSeconds)
         try finishTransfer()
-        // If this host can't use the copy's file owners, fail only if the offered snapshot is the one already stored. A newer
-        // snapshot may have fewer owners.
+        // The copy may have user or group IDs that this host can't map. Fail here only if the sender offers the same snapshot
+        // again, because a newer snapshot may no longer have those IDs.
         if let failure = try checkAndRecordFileOwnerMapping(), matchesDigest(digest) { throw failure }
         do {
             try receiver.receiveSnapshot(digest: digest, over: link) {
@@ -62,12 +63,13 @@ package struct StoredVolumeCopy {
         FileBytes.read(indexFile, limit: HostMessage.bytesMaximum).map { BLAKE2b.hash($0) } == digest
     }
 
-    /// Checks whether this host can map the copy's file owners, and stores the result in the copy's record, so that other hosts
-    /// don't rely on a copy that can't be unpacked.
+    /// Returns an error if this host can't map the user and group IDs of the copy's files. Also saves the result in the copy's
+    /// `VolumeRecord`, so that other hosts don't rely on a copy that can't be unpacked.
     private func checkAndRecordFileOwnerMapping() throws -> CommandError? {
         guard var held = record else { return nil }
         var failure: CommandError?
-        // Ignore errors that aren't about file owners, because the next transfer repairs a damaged index.
+        // Report only user and group IDs that can't be mapped. Other errors, such as a damaged snapshot index, are ignored
+        // because the next transfer repairs the index.
         do { try receiver.requireUsableFileOwners() } catch {
             failure = (error as? HighestSnapshotOwnerIDs.UnusableOwnersError)?.error
         }
@@ -78,8 +80,9 @@ package struct StoredVolumeCopy {
         return failure
     }
 
-    /// Stores the offered `VolumeRecord` if the copy already matches `digest` and is usable. Returns whether the record was
-    /// stored. The record may name an old version of the data, which is harmless because the copy's content doesn't change.
+    /// Saves `offered` as the copy's metadata without a transfer, if the copy already matches `digest` and is usable. Returns
+    /// whether it was saved. `offered` may name an old version of the data, which is harmless because the copy's content doesn't
+    /// change.
     package func storeRecordIfContentUnchanged(_ offered: VolumeRecord, digest: [UInt8]) throws -> Bool {
         try finishTransfer()
         guard let held = record, VolumeCopyRetentionRules.isSameDataVersion(offered, asStoredCopy: held),
@@ -100,7 +103,7 @@ package struct StoredVolumeCopy {
     }
 
     /// Completes a transfer that a crash interrupted. Otherwise the copy's `VolumeRecord` could name an older version than the
-    /// copy contains. A home host that has the older version could then overwrite the newer content.
+    /// copy contains. If the host that stores the original has that older version, it could then overwrite the newer content.
     private func finishTransfer() throws {
         guard let bytes = FileBytes.read(offerFile) else { return }
         try receiver.replayJournal()
@@ -113,7 +116,8 @@ package struct StoredVolumeCopy {
         unlink(offerFile)
     }
 
-    /// Returns whether a transfer is being committed, or was interrupted during its commit. Opening the copy completes it.
+    /// Returns whether a received snapshot is being committed to the copy, or its commit was interrupted. Opening the copy
+    /// completes an interrupted commit.
     package static func hasUnfinishedTransferCommit(_ record: VolumeRecord, _ paths: MeshPaths) -> Bool {
         FileStatus(SnapshotStore.directoryPath(for: .copy, volumes: record.volumes, in: paths) + offerName)
             != nil
@@ -121,12 +125,13 @@ package struct StoredVolumeCopy {
 
     // MARK: Adopting and removing the copy
 
-    /// Turns the copy into live volumes. An existing local volume of the same name is set aside (kept under another name).
+    /// Turns the copy into volumes that services on this host can use. An existing local volume of the same name is kept under
+    /// another name.
     ///
     /// - Parameters:
-    ///   - wanted: the copy's volumes to turn into live volumes.
-    ///   - departed: the volumes to split off into a separate copy. Volumes in neither list are set aside.
-    ///   - takeover: the failover details to store in each volume's record, if the copy replaces a lost home host.
+    ///   - wanted: the copy's volumes to make usable.
+    ///   - departed: the volumes to split off into a separate copy. Volumes in neither list are kept under other names.
+    ///   - takeover: the failover details to store in each volume's `VolumeRecord`, if the host that stored the originals was lost.
     package func convertToLiveVolumes(
         _ record: VolumeRecord, only wanted: [String], splittingOff departed: [String] = [],
         takeover: VolumeRecord.TakeoverRecord? = nil
@@ -138,8 +143,8 @@ package struct StoredVolumeCopy {
                 fix: "stop the program first")
         }
         for volume in kept { try volume.requireNoMounts() }
-        // Continue if `departed` can't be split off into a separate copy. The services must start even if the disk has no space
-        // for that copy's index.
+        // Try to split the volumes in `departed` off into a separate copy, but ignore a failure. The services must start even if
+        // the disk has no space for the separate copy's index.
         let isSplit: Bool =
             !departed.isEmpty && (try? createSeparateCopy(ofVolumes: departed, from: record)) != nil
         let needed: [String] = wanted + (isSplit ? departed : [])
@@ -150,8 +155,8 @@ package struct StoredVolumeCopy {
                 try volume.replaceContent(
                     with: "\(tree)/\(volume.name)", lineage: record.lineages[volume.qualifiedName], paths)
             }
-            // Write the new volumes' records before the copy's record is removed. A request that is repeated after a crash then
-            // finds the volumes' records, the copy's record, or both.
+            // Save a `VolumeRecord` for each new volume before the copy's `VolumeRecord` is removed. If the request is repeated
+            // after a crash, at least one of the two kinds is then on disk.
             for volume in kept {
                 var own = VolumeRecord(volumes: [volume.qualifiedName], epoch: record.epoch)
                 (own.backups, own.takeover) = (record.backups, takeover)
@@ -160,8 +165,8 @@ package struct StoredVolumeCopy {
         }
     }
 
-    /// Deletes a copy that its home host no longer updates. If deleting the copy could lose writes, sets it aside (keeps it under
-    /// another name) instead.
+    /// Deletes a copy that the host with the original volumes no longer updates. If the deletion could lose writes, keeps the
+    /// copy's volumes under other names instead.
     ///
     /// - Parameter departed: the volumes to split off into a separate copy before the deletion.
     package func removeOrSetAsideObsoleteCopy(
@@ -174,14 +179,15 @@ package struct StoredVolumeCopy {
         ) {
             try HostVolumeInventory.fetchUnblockedVolumeLineages(on: home, paths)
         }
-        // `mayDeleteSupersededCopy` is nil if the home host didn't respond. Keep the copy until the next attempt.
+        // `mayDelete` is nil if the host with the original volumes didn't respond. Keep the copy until the next attempt.
         guard let mayDelete else { return }
         guard mayDelete else { return try unpackAsSetAsideVolumes(record) }
         if !departed.isEmpty { try createSeparateCopy(ofVolumes: departed, from: record) }
         try removeCopyAndRecord(record)
     }
 
-    /// Creates a separate copy of some volumes. It is hard-linked to this copy's files, so this copy must be removed next.
+    /// Creates a new copy that contains only the volumes `titles`. The new copy's files are hard links to this copy's files, so
+    /// this copy must be removed next.
     private func createSeparateCopy(ofVolumes titles: [String], from record: VolumeRecord) throws {
         try receiver.replayJournal()
         let names: [[UInt8]] = titles.map { Array(ManagedVolume($0, in: paths).name.utf8) }
@@ -204,7 +210,7 @@ package struct StoredVolumeCopy {
         try VolumeRecordStore(paths: paths).saveRecord(part)
     }
 
-    /// Unpacks the copy into set-aside volumes (volumes kept under other names), to preserve writes that the home host lacks.
+    /// Unpacks the copy's volumes under different names, to preserve writes that the original volumes lack. The copy is then removed.
     package func unpackAsSetAsideVolumes(_ record: VolumeRecord) throws {
         try unpackAndRemoveCopy(record, requiresSinglePointInTime: false) { tree in
             try moveToSetAsidePaths(volumes: volumes, in: tree, writtenBy: record.source)
@@ -225,17 +231,17 @@ package struct StoredVolumeCopy {
         }
     }
 
-    /// Unpacks the copy into plain directories, passes them to `take`, and removes the copy.
+    /// Unpacks the copy into plain directories, calls `take` to move them away, and removes the copy.
     ///
     /// - Parameters:
-    ///   - keepsOnePoint: whether all volumes must be from a single point in time. That is required if services will start on them.
+    ///   - keepsOnePoint: whether all volumes must be from the same moment, as is required if services will start on them.
     ///   - take: receives the path of a directory that contains each volume under its name.
     private func unpackAndRemoveCopy(
         _ record: VolumeRecord, requiresSinglePointInTime keepsOnePoint: Bool, _ take: (String) throws -> Void
     ) throws {
         try receiver.replayJournal()
-        // Rename the snapshot store's directory first. The new volumes will share the store's files, so later updates of the copy
-        // must not touch those files. An interrupted attempt may have renamed the directory already.
+        // Rename the copy's directory first, unless an interrupted attempt has already done so. The new volumes will share the
+        // files in that directory, so later updates of the copy must not touch those files.
         let taken = try SnapshotStore(.taken, of: volumes, in: paths)
         if FileStatus(indexFile) != nil {
             taken.deleteStoreDirectory()
@@ -244,8 +250,8 @@ package struct StoredVolumeCopy {
             }
         }
         if record.hasSeveralParts, keepsOnePoint {
-            // Set aside the database's writes that are newer than the snapshot. Only log a failure, because the services must
-            // start even if the disk has no space for a second version of the database.
+            // The PostgreSQL log may hold writes that are newer than the snapshot. Save them in a volume with another name. Only
+            // log a failure, because the services must start even if the disk has no space for a second version of the database.
             do {
                 try StoredPostgresLog(of: volumes, paths).setAsideVolumeWithNewerWrites(
                     snapshotDirectory: taken.directory, sourceHost: record.source)

@@ -1,5 +1,5 @@
-// Checks whether the volumes on their home host hold the expected data; `VolumeDirectoryVerifier` makes the decision. The results are
-// stored in each volume's marker (an extended attribute of its directory) and in its record.
+// Checks whether the volumes that this host stores hold the expected data; `VolumeDirectoryVerifier` makes the decision. The
+// results are saved in an extended attribute of each volume's directory, and in the volume's `VolumeIdentityRecord`.
 
 import AgentLogic
 import Glibc
@@ -46,7 +46,8 @@ package struct VolumeDataVerifier {
         exit(runVolumeCheck(request, trigger: occasion, paths: .current()))
     }
 
-    /// Performs the requested examination, and returns the subcommand's exit code.
+    /// Checks or updates a workload's volumes, as `occasion` requires: before a start, during or after use, or on removal.
+    /// Returns the exit code for the subcommand.
     package static func runVolumeCheck(
         _ request: VolumeCheckRequest, trigger occasion: VolumeCheckRequest.Trigger, paths: MeshPaths
     ) -> Int32 {
@@ -69,8 +70,8 @@ package struct VolumeDataVerifier {
 
     private func verifyVolumesForStart(isFirstStart isFirst: Bool) -> Bool {
         let heard: [HostStatus]? = isStandaloneHost ? [] : otherHostStatuses()
-        // If the other hosts' statuses are unavailable, accept only volumes with a recorded lineage (version history). Only such
-        // volumes are known to belong on this host.
+        // Without status reports from the other hosts, start only if this host has recorded a version history for every volume.
+        // Only such volumes are known to belong on this host.
         guard heard != nil || volumes.allSatisfy({ records.record(of: $0)?.lineage != nil }) else {
             return false
         }
@@ -78,19 +79,19 @@ package struct VolumeDataVerifier {
         var hosts: [HostStatus] = heard ?? []
         let settled: [VolumeLineage] = volumes.compactMap(lineageNeedingConfirmation)
         let holders = Set(settled.flatMap(\.history.keys))
-        // On the first start, ask the other hosts directly which volumes they have, because their stored statuses may be as
-        // outdated as this host's disk.
+        // On the first start since the runner started, ask the other hosts directly which volumes they have. This host may have
+        // booted from an older disk, so the status reports that it has stored may be outdated too.
         if isFirst, !isStandaloneHost, !settled.isEmpty, requests[0].isCopied || !holders.isEmpty {
             let answers: [String: HostStatus] = HostVolumeInventory.fetchInventoriesWithCache(
                 of: hosts, retrying: holders, localHost: own, paths)
-            // Read the host statuses again, because newer ones may have arrived during the query above.
+            // Read the other hosts' status reports again, because newer reports may have arrived while those hosts were being queried.
             hosts = (otherHostStatuses() ?? hosts).map { answers[$0.host] ?? $0 }
         }
         guard examineVolumes(hostStatuses: hosts, epoch: epoch, isAboutToStart: true).isEmpty else {
             return false
         }
-        // Refuse to start if the volumes were handed over to another host. Each service has its own deployment order, so this
-        // service's order may be stale although the rest of its volume group has moved.
+        // Refuse to start if the volumes were handed over to another host. Each service's deployment is stored separately, so
+        // this service's may still name this host after the services that share its data have moved.
         return isStandaloneHost
             || (try? DomainHosts.connectIfDomainStateReceived(paths)?.fetchDomainVolumeView())?
                 .hasAnyVolumeMovedToAnotherHost(
@@ -98,8 +99,8 @@ package struct VolumeDataVerifier {
                 != true
     }
 
-    /// Returns the volume's lineage (version history) if other hosts must confirm that lineage. Returns nil if the volume has no
-    /// lineage, is already in use, or holds data that was explicitly adopted, restored or accepted.
+    /// Returns the volume's version history if other hosts must confirm it. Returns nil if the volume has no history, is already
+    /// in use, or holds data that was explicitly adopted, restored or accepted.
     private func lineageNeedingConfirmation(of volume: String) -> VolumeLineage? {
         guard let record = records.record(of: volume), record.chosenOver == nil,
             !HostVolumeInventory.wasRestoredVolumeJustStarted(volume, paths), !isInUse(volume)
@@ -119,12 +120,12 @@ package struct VolumeDataVerifier {
         return new.allSatisfy { view.mayCreateVolume($0, atEpoch: epoch) }
     }
 
-    /// Updates the records of volumes that a program is using or has used. Ignores the epoch (home host counter) in the
-    /// deployment order, because the deployment may name another home host by now.
+    /// Updates the `VolumeIdentityRecord` of each volume that a program is using or has used. Ignores the deployment's `epoch`,
+    /// which counts changes of the host that stores the volumes, because the deployment may name another host by now.
     private func updateRecordsOfUsedVolumes() {
         for volume in volumes {
-            // If no program is using the volume, skip it in three cases: it was removed (no record), its data was explicitly
-            // replaced, or it is blocked.
+            // If no program is using the volume, skip it in three cases: the volume was removed, its data was explicitly
+            // replaced, or an earlier check has forbidden programs to start on it.
             guard
                 isInUse(volume)
                     || records.record(of: volume).map({ $0.chosenOver == nil && $0.hold == nil }) == true
@@ -135,8 +136,8 @@ package struct VolumeDataVerifier {
 
     // MARK: Checks requested by the volume agent
 
-    /// Verifies before a snapshot that the volumes' directories hold the expected data. Then raises each volume's recorded epoch
-    /// (home host counter) to the epoch in the deployment order.
+    /// Verifies before a snapshot that the volumes' directories hold the expected data. In a domain, then raises each volume's
+    /// `epoch` to the deployment's value. That counter increases each time the volume gets a new host.
     package func verifyDataBeforeSnapshot(of group: VolumeGroup) throws {
         let holds = examineVolumes(
             hostStatuses: isStandaloneHost ? [] : otherHostStatuses() ?? [], epoch: epoch,
@@ -177,8 +178,8 @@ package struct VolumeDataVerifier {
         }
     }
 
-    /// Returns the highest known epoch (home host counter) of `volume`. Searches this host's records, the deployment orders and
-    /// the other hosts' statuses.
+    /// Returns the highest known epoch of `volume`, a counter that increases each time the volume gets a new host. Searches this
+    /// host's records, the deployed workloads and the other hosts' status reports.
     static func highestKnownEpoch(ofVolume volume: String, paths: MeshPaths) -> UInt64 {
         let stored: UInt64 = VolumeGroup.highestVolumeEpoch(
             of: [volume], among: [HostVolumeInventory.localInventory(paths)])
@@ -219,7 +220,8 @@ package struct VolumeDataVerifier {
         return holds
     }
 
-    /// Examines a volume and updates its record. Returns the reason why the volume is blocked, or nil if it may be used.
+    /// Checks that a volume holds the expected data, and updates its `VolumeIdentityRecord`. Returns the reason why no program
+    /// may start on the volume, or nil if the volume may be used.
     ///
     /// - Parameter prepares: whether the program is about to start, so that a bind mount's directory must be set up.
     private func examineVolume(
@@ -258,8 +260,8 @@ package struct VolumeDataVerifier {
                     record = held
                 }
                 if record.hold == nil, gate.sighting == nil, !prepares { return nil }
-                // Delete the saved file listing, which detects the user's edits to the directory, before the program starts. The
-                // program's writes are then never mistaken for such edits.
+                // mesh detects the user's edits to the directory by comparing it with a saved file listing. Delete the listing
+                // before the program starts, so that the program's writes aren't mistaken for such edits.
                 if record.hold == nil, origin != nil, prepares { BindMountListing.remove(for: volume, paths) }
                 if record.hold == nil {
                     try setUpDirectoryLinkAndMarker(
@@ -270,7 +272,8 @@ package struct VolumeDataVerifier {
                 record = stored ?? VolumeIdentityRecord()
                 record.hold = VolumeIdentityRecord.StartBlocker(.unreadable)
             }
-            // Don't mark the volume as blocked while a program is using the directory. The check at the program's next start decides.
+            // If the check failed while a program is using the directory, report the failure without saving it. The check at the
+            // program's next start decides whether the volume may be used.
             if let hold = record.hold, isInUse, !prepares { return hold }
             if stored?.chosenOver != nil, record.chosenOver == nil {
                 HostVolumeInventory.markRestoredVolumeAsStarted(volume, paths)
@@ -281,8 +284,8 @@ package struct VolumeDataVerifier {
         }
     }
 
-    /// Returns whether a bind mount's directory was missing, and a new directory has now appeared in its place. Applies to a
-    /// volume without a recorded lineage (version history), as on a restored host.
+    /// Returns whether a bind mount's directory was missing, and a new directory has now appeared in its place. Applies only to a
+    /// volume with no recorded version history, as on a host that was restored from a backup.
     private func didMissingBindDirectoryAppear(
         at origin: String, record stored: VolumeIdentityRecord, startCheck gate: VolumeDirectoryVerifier
     )
@@ -292,8 +295,8 @@ package struct VolumeDataVerifier {
             && FileStatus(origin)?.isDirectory == true
     }
 
-    /// Returns whether a bind mount is blocked only because of a deliberate change: the user moved its path, or replaced its
-    /// directory with `git checkout`.
+    /// Returns whether a bind mount failed the data check only because of a deliberate change: the user moved its path, or
+    /// replaced its directory with `git checkout`.
     private func isBlockedByDeliberateChange(
         record: VolumeIdentityRecord, volume: ManagedVolume, bindSource origin: String,
         startCheck gate: VolumeDirectoryVerifier,
@@ -359,8 +362,8 @@ package struct VolumeDataVerifier {
         }
     }
 
-    /// Prepares a volume that has passed the check: links it to the user's directory, creates a missing directory, and writes its
-    /// marker (an identifying extended attribute), as needed.
+    /// Prepares a volume whose data has passed the check. As needed, symlinks the volume to the bind mount's source, creates a
+    /// missing directory, and writes the extended attribute that identifies the volume.
     private func setUpDirectoryLinkAndMarker(
         of volume: ManagedVolume, record: inout VolumeIdentityRecord, bindSource origin: String?,
         exists isThere: Bool
@@ -370,7 +373,8 @@ package struct VolumeDataVerifier {
             record.location = origin
             BindMountMoveDetector(volume, paths).recordResolvedParentDirectory(of: origin)
         }
-        // Create a missing directory only for a bind mount. The launcher populates any other new volume from the image.
+        // Create a missing directory only for a bind mount. For any other new volume, the launcher creates the directory from the
+        // image's files.
         if !isThere, firstMount(using: volume)?.path != nil {
             try BindMountSourceDirectory.createDirectory(origin ?? volume.directory, paths)
             record.isMade = true

@@ -1,8 +1,8 @@
-// Pins a service to its current host if an earlier release wrote its deployment order. Such an order lets the service start on
-// any host, even if the service writes to a bind mount or an image's volume.
+// Pins a service to its current host if an earlier release deployed it. Such a deployment lets the service start on any host,
+// even if the service writes to a bind mount or an image's volume.
 //
-// A manager's agent signs the order again, with the current host as the service's home host. Earlier releases obey the new order
-// too, and nothing restarts. The next `mesh apply` converts the mounts to data volumes.
+// A manager host signs the deployment again, naming the current host as the one that stores the service's data. Earlier releases
+// obey the new deployment too, and nothing restarts. The next `mesh apply` converts the mounts to data volumes.
 
 import AgentLogic
 import Applications
@@ -14,7 +14,8 @@ import Placement
 import Workloads
 
 package enum LegacyServiceHostPinning {
-    /// Returns `spec` pinned to its host, or unchanged if it needs no pinning or no single host is known to have its data.
+    /// Returns `spec` pinned to the host that has its data. Returns `spec` unchanged if it needs no pinning, or if no single such
+    /// host is known.
     ///
     /// - Parameter declared: returns the paths of an image's `VOLUME` instructions.
     static func specPinnedToCurrentHost(
@@ -22,8 +23,8 @@ package enum LegacyServiceHostPinning {
         context surroundings: MountRoleAssigner.HostAndDeploymentFacts,
         imageVolumePaths declared: (String) -> [String]?
     ) -> WorkloadSpec {
-        // Skip a deployment order from which an earlier release has stripped the mount roles (`spec.mounts`). Such an order still
-        // names the volumes of those mounts, and the runner rejects it.
+        // Skip a deployment from which an earlier release has stripped `spec.mounts`. Such a deployment still lists the volumes
+        // of the stripped mounts, and the runner rejects it.
         guard spec.mounts.isEmpty, !IdentityPattern.meshOwn.matches(spec.workload),
             let configuration = spec.decodedConfiguration,
             spec.volumes.allSatisfy(configuration.namedVolumes().contains),
@@ -47,8 +48,8 @@ package enum LegacyServiceHostPinning {
         var found: [HostStatusAndLiveness] = hosts.filter {
             $0.isAlive && $0.hostStatus.assignments.keys.contains { $0.workload == spec.workload }
         }
-        // If no host was found, search the instance lists in the host statuses, because a stopped instance remains listed on its
-        // last host.
+        // If no live host runs the workload, look for a host that still lists one of its instances. A stopped instance remains
+        // listed on its last host.
         if found.isEmpty {
             found = hosts.filter {
                 $0.hostStatus.details.instances?.contains { $0.slot.workload == spec.workload } == true
@@ -57,8 +58,8 @@ package enum LegacyServiceHostPinning {
         return found.count == 1 ? found[0].hostStatus.host : nil
     }
 
-    /// Returns a function that pins a spec to its current host. The domain's state is read only once, and the function reuses it
-    /// for all deployment orders.
+    /// Returns a function that pins a workload to its current host. The hosts' status reports are read once, here, and every call
+    /// of the function reuses them.
     static func makeSpecToHostPinner(for domain: DomainHosts) throws -> (WorkloadSpec) -> WorkloadSpec {
         let hosts: [HostStatusAndLiveness] = try domain.allHosts()
         let paths: MeshPaths = domain.runner.paths

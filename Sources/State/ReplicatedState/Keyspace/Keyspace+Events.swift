@@ -68,8 +68,8 @@ extension KeyspaceNotificationFlags {
 
     var text: ByteString {
         var text = ""
-        // When Redis prints `A` in place of the individual class letters, it omits `n` (new keys) too, although `A` doesn't
-        // include that class.
+        // Redis prints `A` as shorthand for most event letters. When it does, it also omits `n` (new keys), although `A` doesn't
+        // cover `n`.
         let isMost = isSuperset(of: .most)
         if isMost { text = "A" }
         for (letter, one) in KeyspaceNotificationFlags.letters where contains(one) {

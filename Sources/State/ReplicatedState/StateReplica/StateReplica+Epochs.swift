@@ -1,4 +1,5 @@
-// Chooses epochs safely for a replica whose disk may have been rolled back to an older image.
+// Chooses a replica's epoch safely, even if its disk was rolled back to an older image. The epoch is a restart counter that is
+// part of the replica's ID.
 //
 // Theory of operation
 //
@@ -18,8 +19,8 @@ extension StateReplica {
         return UInt32(min(steps * 16, Limits.clockEpochMaximum)) + UInt32(seed % 16)
     }
 
-    /// Called when a peer rejects this replica. If the clock has jumped forward since the current epoch was derived from the
-    /// clock, that epoch may be too low. In that case, schedules a restart with a new epoch.
+    /// Called when a peer rejects this replica. The replica's restart counter (epoch) may be too low if it was derived from the
+    /// clock and the clock has since jumped forward. In that case, schedules a restart with a new counter value.
     mutating func restartIfClockJumped(at now: Now) {
         guard settings.takesEpochsFromClock, let begun = epochBegin,
             now.wall > begun.wall + (now.monotonic - begun.monotonic) + Limits.epochClockStep
@@ -27,8 +28,8 @@ extension StateReplica {
         persistUsedEpochBeforeRestart(store.replica.epoch)
     }
 
-    /// Writes a log record that marks the epoch `used` as taken. Once that record is durable, the process exits, so that the
-    /// replica restarts with a later epoch.
+    /// Writes to the log that the value `used` of the replica's restart counter (epoch) is taken. Once that write is durable, the
+    /// process exits, so that the replica restarts with a higher value.
     mutating func persistUsedEpochBeforeRestart(_ used: UInt32) {
         guard restartRecord == nil, persistEpoch(used) else { return }
         restartRecord = lastRecord

@@ -41,9 +41,10 @@ struct RaftHelloMessage: Hashable {
     var node: RaftNodeID
     /// The sender's incarnation, a number that increases each time it starts.
     var incarnation: UInt64
-    /// The receiver's latest incarnation that the sender knows of, or 0.
+    /// The receiver's latest incarnation (a number that increases with each start), as far as the sender knows. 0 if unknown.
     var known: UInt64
-    /// Whether the sender may exit soon, because it was started in addition to running replicas, for example by a short-lived command.
+    /// Whether the sender may exit soon. Such a replica was started while others were already running, for example by a
+    /// short-lived command.
     var isGuest = false
     /// Whether the sender is a witness, which votes but stores no data.
     var isWitness = false
@@ -165,7 +166,8 @@ extension StrongReplica {
             return ignoreReplica(
                 atPeerIndex: peerIndex, reason: "its directory is older than its earlier messages")
         }
-        // Detect a restart by the incarnation, because the peer may have restarted without its session being seen to close.
+        // The peer has restarted if its `incarnation` number has changed. A restart may happen without this replica seeing the
+        // connection close.
         let isRestarted =
             incarnations.updateValue(hello.incarnation, forKey: hello.node) != hello.incarnation
         if hello.isGuest {
@@ -222,8 +224,8 @@ extension StrongReplica {
         facts.refused += 1
     }
 
-    /// On the Raft leader, adds the connected replicas that aren't members yet as learners. If a witness (a voter without data)
-    /// has to be added or removed, does only that.
+    /// On the Raft leader, adds newly connected replicas to the group as non-voting members. Skips that if it has just added or
+    /// removed a witness (a voter without data).
     mutating func addNewLearners(at now: Now) {
         guard let core, core.isLeader else { return }
         if updateWitnessMembership(core.members, at: now) { return }
@@ -235,8 +237,8 @@ extension StrongReplica {
             voters: members.voters, learners: members.learners + new, at: now.monotonic)
     }
 
-    /// Adds a connected witness to a group of two voters, or removes an absent witness so that another can replace it. Returns
-    /// whether the membership changed.
+    /// In a group of two voters, adds a connected witness (a voter without data). If the current witness is absent and another is
+    /// connected, removes the absent one first. Returns whether the membership changed.
     private mutating func updateWitnessMembership(_ members: RaftMembership, at now: Now) -> Bool {
         guard members.voters.count == 2 else { return false }
         let present = peers.filter { $0.isWitness && !$0.isLeaving }.compactMap(\.node)

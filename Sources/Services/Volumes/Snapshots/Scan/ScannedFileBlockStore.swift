@@ -30,7 +30,7 @@ final class ScannedFileBlockStore {
         kept.deallocate()
     }
 
-    /// Resizes the node's list of block hashes to fit its size, starting from the hashes of `former`.
+    /// Gives the file `node` the block hashes of its previous version `former`, and resizes that list to fit the file's new size.
     func resizeBlockHashList(
         ofNode id: UInt64, _ node: inout SnapshotIndex.SnapshotInode,
         startingFrom former: SnapshotIndex.SnapshotInode?
@@ -133,7 +133,7 @@ final class ScannedFileBlockStore {
             ? status.st_dev : nil
     }()
 
-    /// Clones `file` now, so that its blocks can be copied after the pause.
+    /// Clones `file` with a reflink now, so that its blocks can be copied after the paused programs have resumed.
     ///
     /// - Returns: false if the file can't be cloned.
     func reflinkToCopyAfterPause(_ file: Int32, size: Int, nodeID id: UInt64) -> Bool {

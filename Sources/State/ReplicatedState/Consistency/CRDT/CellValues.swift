@@ -59,8 +59,8 @@ struct KeyExpiry: CRDTCellValue {
 // MARK: - Values visible to clients
 
 extension CRDTCell<ByteString> {
-    /// Returns the value that clients see. The base is the value that wins among concurrent writes. If the base is an integer or
-    /// absent, the replicas' increments are added, and the total saturates at 64 bits.
+    /// Returns the value that clients see: the winner among concurrent writes, plus all replicas' increments. The increments are
+    /// ignored if the winner isn't an integer, and start from 0 if there is no winner. The total saturates at 64 bits.
     func visibleValue(_ replicas: ReplicaIndexTable) -> ByteString? {
         let winner = winningValue(replicas: replicas)
         let sums = sumsContributingToValue(replicas: replicas)
@@ -76,8 +76,8 @@ extension CRDTCell<ByteString> {
 }
 
 extension CRDTCell<SortedSetScore> {
-    /// Returns the score that clients see: the winning score plus each sum of increments. The sums are added in the order of each
-    /// sum's first change.
+    /// Returns the score that clients see: the winner among concurrent writes, plus the replicas' increments. The increments are
+    /// stored as sums per replica, which are added in the order of the IDs of their first changes.
     func visibleValue(_ replicas: ReplicaIndexTable) -> Double? {
         let winner = winningValue(replicas: replicas)
         var sums = sumsContributingToValue(replicas: replicas)

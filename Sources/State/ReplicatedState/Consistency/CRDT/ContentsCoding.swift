@@ -1,4 +1,5 @@
-// The binary encoding of a key's contents. Dots (change ids) refer to replicas by their index in the table in the stream's header.
+// The binary encoding of a key's contents. Each change ID (a "dot") names its replica by an index into the table of replicas in
+// the stream's header.
 
 import Primitives
 
@@ -62,7 +63,7 @@ extension CRDTKeyEntry.Contents {
     }
 }
 
-/// The decoders for each type of cell value.
+/// The decoders for the values that a `CRDTCell` can hold: strings, set membership, scores and expiry times.
 private enum CellValueDecoders {
     static func decodeString(_ reader: inout CompactReader) throws(CompactDecodingError) -> ByteString {
         try reader.readString()
@@ -99,7 +100,7 @@ extension CompactReader {
 extension CRDTCell {
     fileprivate func encode(into out: inout CompactWriter, _ value: (Value, inout CompactWriter) -> Void) {
         let parts = parts
-        // Encode the common case, one value and no sums, as a header of zero.
+        // A header of zero stands for the common case: a single value and no increments.
         let head = parts.registers.count == 1 && parts.sums.isEmpty ? 0 : parts.registers.count + 1
         out.writeVarint(UInt64(head))
         for register in parts.registers {

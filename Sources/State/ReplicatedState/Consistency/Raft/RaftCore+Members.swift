@@ -7,8 +7,8 @@ extension RaftCore {
         return commitIndex >= leaderState.first && log.membersIndex <= commitIndex && !log.members.isJoint
     }
 
-    /// Starts a membership change, using joint consensus if the voters change. If the group has a witness (a voter without data),
-    /// only the learners can change.
+    /// Starts a change of the Raft group's members, using joint consensus if the voters change. While the group has a witness (a
+    /// voter without data), only the non-voting members can change.
     ///
     /// - Returns: false if the change is invalid, or can't begin now.
     package mutating func changeMembership(
@@ -27,8 +27,8 @@ extension RaftCore {
         return true
     }
 
-    /// Adds a witness (a voter without data) to a group of two voters, or removes it. No joint consensus is needed, because a
-    /// commit requires both voters before and after the change.
+    /// Adds a witness (a voter without data) to a Raft group of two other voters, or removes the witness. No joint consensus is
+    /// needed, because a commit requires those two voters both before and after the change.
     ///
     /// - Returns: false if the change is invalid, or can't begin now.
     package mutating func changeWitness(to witness: RaftNodeID?, at now: MonotonicTime) -> Bool {
@@ -44,7 +44,7 @@ extension RaftCore {
         return true
     }
 
-    /// Delays a learner's promotion to voter until `time`, because it may leave soon.
+    /// Keeps the non-voting member `id` from becoming a voter until `time`, because that member may leave soon.
     package mutating func delayLearnerPromotion(_ id: RaftNodeID, until time: MonotonicTime) {
         learnersUntil[id] = time
     }
@@ -61,9 +61,9 @@ extension RaftCore {
         }
     }
 
-    /// Adjusts the membership on the leader: promotes learners that have caught up, replaces unresponsive voters, and removes an
-    /// unresponsive witness. In a pair with a witness, demotes an unresponsive voter to learner. A leader that is no longer a
-    /// voter steps down.
+    /// Adjusts the Raft group's members, on the leader. Non-voting members that have caught up become voters, and unresponsive
+    /// voters are replaced. A witness (a voter without data) is removed if it is unresponsive. With two voters and a witness, an
+    /// unresponsive voter loses its vote. A leader that is no longer a voter steps down.
     mutating func promoteOrDemoteMembersAsLeader(at now: MonotonicTime) {
         guard let leaderState else { return }
         var members = log.members
@@ -75,7 +75,8 @@ extension RaftCore {
         let present = { (id: RaftNodeID) -> Bool in
             leaderState.peer(id).map { !gone.contains(id) && now < $0.heardAt + timeout } ?? false
         }
-        // Demote an unresponsive voter only while the witness is reachable, because otherwise nothing could be committed afterwards.
+        // Take the vote from an unresponsive member only while the witness (the voter without data) is reachable. Without the
+        // witness, nothing could be committed afterwards.
         let witness = members.witness.flatMap { leaderState.peer($0) }
         if let witness, now < witness.heardAt + configuration.heartbeatInterval * 3,
             members.voters.count == 2,

@@ -102,7 +102,8 @@ package struct RaftStorage: Sendable {
         beginWritingSnapshot(persistentState, .own(through: persistentState.snapshot.lastIncluded.index))
     }
 
-    /// Replaces everything on disk except the hard state with `snapshot`. The `installed` effect reports completion.
+    /// Schedules `snapshot` to replace everything on disk except Raft's hard state, such as the current term. The `installed`
+    /// effect reports completion.
     package mutating func scheduleSnapshotInstallation(_ snapshot: RaftSnapshot) { awaiting = snapshot }
 
     private mutating func beginWritingSnapshot(
@@ -162,7 +163,7 @@ package struct RaftStorage: Sendable {
                 effects.append(.installed)
             }
             purpose = nil
-        // Leave `awaiting` set, so that writing the leader's snapshot is retried after a failure.
+        // Leave any snapshot from the leader in `awaiting`, so that the failed write is retried.
         case .snapshotFailed:
             purpose = nil
             stream = []

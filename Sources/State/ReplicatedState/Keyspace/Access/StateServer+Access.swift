@@ -55,7 +55,7 @@ extension StateServer {
         current.hasSignedIn = name != ACLUser.defaultName || !isDefaultUserPasswordless
     }
 
-    /// Keeps `client` authenticated if its successful call `words` was an ACL SETUSER of its own user.
+    /// Keeps `client` authenticated after it has changed its own user with ACL SETUSER. `words` is the command that has just succeeded.
     func keepAuthenticatedAfterOwnSETUSER(_ client: StateClient, command words: ContiguousArray<ByteString>) {
         guard words.count > 2, words[0].equalsKeyword("acl"), words[1].equalsKeyword("setuser"),
             words[2] == client.user
@@ -116,9 +116,10 @@ extension StateServer {
             ([entry] + administration.denials).prefix(integerSetting("acllog-max-len")))
     }
 
-    // MARK: Catalog changes
+    // MARK: Changes to users and function libraries
 
-    /// Reloads the users and function libraries whose catalog entries have changed, and applies changed users to their connections.
+    /// Reloads the ACL users and function libraries whose stored definitions have changed. If a user has changed, rechecks the
+    /// access of the open connections.
     mutating func reloadChangedUsersAndLibraries() {
         var hasUsers = false
         var hasLibraries = false

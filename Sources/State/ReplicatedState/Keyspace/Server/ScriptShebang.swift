@@ -49,6 +49,6 @@ struct RunningScriptRestrictions {
     var isReadOnly: Bool
     /// Whether memory was exhausted when the script began, and the script hasn't declared that it can run anyway.
     var isShortOfMemory: Bool
-    /// The keyspace's change count when the script began.
+    /// The value of `keyspace.changes` when the script began. A different value later means that the script has written.
     let changesBefore: Int
 }

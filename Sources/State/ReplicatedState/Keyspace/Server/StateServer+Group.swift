@@ -23,7 +23,7 @@ struct PostponedCall {
     enum ExecutionMode {
         /// The request is forwarded to the leader, which runs it.
         case leader
-        /// The request runs locally, once this replica has all acknowledged writes.
+        /// The request runs on this replica, once the replica has applied all writes that were already acknowledged to clients.
         case here
         /// The request runs locally, after the client's earlier requests have been answered.
         case behind
@@ -40,7 +40,7 @@ struct PostponedCall {
 /// The progress of a client's postponed requests.
 enum PostponedCallsProgress {
     case nothing
-    /// The requests are queued, and will be collected at the end of the event loop turn.
+    /// The client's requests are queued. They will be collected for the Raft group at the end of this event loop iteration.
     case listed
     /// The first requests in the queue have been sent to the Raft group. The value is their count.
     case sent(Int)
@@ -246,7 +246,8 @@ extension StateServer {
         client.replies = replies
     }
 
-    /// Runs the requests that were queued behind the answered ones, and queues the next batch for the Raft group.
+    /// Continues with the client's queued requests after earlier ones have been answered. Runs them locally until one needs the
+    /// Raft group, and then queues the client for submission to the group.
     mutating func continuePostponedCalls(_ client: StateClient) {
         while let next = client.postponed.first, !client.isClosing, client.blocked == nil {
             guard next.way == .behind else { return enqueueClientForRaftSubmission(client) }
@@ -286,8 +287,8 @@ extension StateServer {
             keys: waiting.keys, purpose: .ask(waiting.kind, group: group), timeout: 0)
         blockCurrentClient()
         if let timeout = client.waitDeadline { timeouts.set(client.id, at: timeout) }
-        // Retry now if data has arrived since the leader answered. XREAD is always retried immediately, and then blocks on this
-        // replica.
+        // Retry the blocked command now if one of its keys has received data since the Raft leader answered. XREAD is always
+        // retried immediately, and then blocks on this replica.
         let isRead = waiting.kind == .stream && group == nil
         if isRead
             || waiting.keys.contains(where: {
