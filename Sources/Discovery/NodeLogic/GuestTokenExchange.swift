@@ -1,7 +1,8 @@
-// Spreads guest tokens between hosts.
+// Shares between hosts the tokens with which containers join the domain (guest tokens).
 //
-// A host offers the IDs of its unexpired tokens when a neighbour connects or changes its trust bundle, and the ID of each
-// token that it learns later. The neighbour fetches the tokens that it lacks. A domain without tokens sends nothing.
+// A host offers the IDs of its unexpired tokens to a neighbouring host when that host connects, or changes its list of trusted
+// root keys. Tokens that the host learns of later are offered too. The neighbour fetches the tokens that it lacks. A domain
+// without tokens sends nothing.
 
 import Identity
 import Primitives

@@ -1,8 +1,9 @@
 // The file system of a program that has its own image, in a workload with several programs.
 //
-// The init process builds the program's mount tree in the outer user namespace A (`WorkloadMounts`). Init retains that tree, and
-// a locked copy of the tree in the inner user namespace B, for all runs of the program. A program that runs as PID 1 creates its
-// own copy for each run (`ProgramPIDNamespace`). The program shares the workload's network and hostname.
+// The init process builds the program's mount tree in the outer user namespace A (`WorkloadMounts`). Init then copies the tree
+// into the inner user namespace B, where the mounts are locked. Init keeps both trees for all runs of the program. A program that
+// runs as PID 1 creates its own copy for each run (`ProgramPIDNamespace`). The program shares the workload's network and
+// hostname.
 
 import CLinuxShims
 import Glibc
@@ -10,7 +11,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// The launch settings of a program that has its own image: the image's plan, the command and the environment.
+/// The settings for launching a program that has its own container image: how to set up the image, the command and the environment.
 struct ProgramImagePlan {
     let name: String
     @Boxed private(set) var image: ImageLaunchPlan
@@ -46,8 +47,8 @@ struct SharedMemoryDirectory: Equatable {
 }
 
 extension ProgramImagePlan {
-    /// Copies the mount namespace `unlocked` from the outer user namespace into the workload's, which locks its mounts. This runs
-    /// in a child process, because a process can't return to the outer namespace.
+    /// Copies the mount namespace `unlocked` from the outer user namespace into the workload's user namespace. The kernel locks
+    /// the mounts of such a copy. A child process does the work, because a process can't return to the outer user namespace.
     func makeLockedMountNamespace(copying unlocked: Int32, inUserNamespace user: Int32) throws(LaunchFailure)
         -> Int32
     {

@@ -26,7 +26,7 @@ extension PathMaskPlan {
             [session, "/run/user/\(account.userID)"].compactMap { $0.flatMap(realPathAndKind)?.path }
         )
         .sorted()
-        // Mesh's `images-*` workload serves the host's images to other hosts, so it gets read-only access to the blobs.
+        // Mesh's internal `images-*` workload sends this host's container images to other hosts, so let it read the image blobs.
         if IdentityPattern.meshOwn.matches(configuration.workload),
             configuration.workload.name.hasPrefix("images-"),
             let (path, _) = realPathAndKind(paths.imageBlobsDirectory + "/sha256")
@@ -37,8 +37,9 @@ extension PathMaskPlan {
         return plan
     }
 
-    /// Returns the paths to mask so that the program can't read a guest's join token. Kubernetes updates a Secret by replacing
-    /// the directory behind `..data`, so in that case the whole volume is hidden.
+    /// Returns the paths to hide from the program, so that it can't read the token with which this container joined the domain.
+    /// If the token is in a Kubernetes Secret, the whole volume is hidden, because Kubernetes updates it by replacing the
+    /// directory behind `..data`.
     private static func joinTokenPaths() -> [String] {
         guard let file = GuestCertificateRenewer.tokenFileFromEnvironment else { return [] }
         let parent: String = Directory.parent(of: file)

@@ -23,17 +23,17 @@ extension RunDirectoryView {
             journalsDueAt = MonotonicTime.current() + SQLiteCompanionFile.recheckInterval
             return
         }
-        // Defer this entry if too many mounts are pending. Attaching the pending mounts triggers another update, which handles
-        // the deferred entries.
+        // Skip this entry for now if too many mounts are waiting to be attached. Attaching those mounts triggers another update,
+        // which handles the skipped entries.
         if action == .show, isAttached, pending.count >= RunDirectoryView.pendingMaximum, !isHidden { return }
-        // A nil result means that the entry has changed again. Its old inode numbers then stay in `entries`, and the new change
-        // triggers another update.
+        // The result is nil if the entry has changed again in the meantime. In that case, leave its old inode numbers in
+        // `entries`. The new change triggers another update.
         let result: RunDirectoryEntryInodes? =
             switch action {
             case .none: current
             case .show: importFromHost(name, current, since: last, from: update.host, isHidden: isHidden)
-            // Don't delete a hidden directory: the workload may be using it by now, or it may contain sockets that the workload
-            // was granted.
+            // Don't delete the placeholder that hides a host directory. The workload may be using the placeholder by now, or it
+            // may contain sockets that the workload is allowed to use.
             case .remove: isHidden ? current : removeFromView(name, current)
             case .export: exportToHost(name, current, to: update.host)
             case .withdraw: removeFromHost(name, current, from: update.host, lastWritten: written)
@@ -52,10 +52,10 @@ extension RunDirectoryView {
             || RunDirectoryEntryStatus(name.cString, in: side)?.inode != inode
     }
 
-    /// Handles a host file whose link count may serve as a lock (`LinkCountLockProtector`). If a hard link into the view would
-    /// break that lock, the file is delayed or bind-mounted instead.
+    /// Handles a host file that a program may be using as a lock, by counting its hard links (`LinkCountLockProtector`). If
+    /// another hard link in the workload's private /run would break the lock, the file is added later or bind-mounted instead.
     ///
-    /// - Returns: false if the entry should be reconciled as usual.
+    /// - Returns: false if the entry should be synchronized as usual.
     func handleMultiplyLinkedFile(
         _ name: OSString, _ current: RunDirectoryEntryInodes, _ update: SyncPassContext, at now: MonotonicTime
     ) -> Bool {
@@ -92,7 +92,7 @@ extension RunDirectoryView {
         entries[name] = entry == RunDirectoryEntryInodes() ? nil : entry
     }
 
-    /// Whether the host's file has to stay, although the workload has removed or replaced it.
+    /// Whether the file must stay in the host's /run, although the workload has removed or replaced it in its private /run.
     private func mustKeepHostEntry(
         _ name: OSString, _ current: RunDirectoryEntryInodes, _ update: SyncPassContext
     )
@@ -108,7 +108,8 @@ extension RunDirectoryView {
             modified: file.modified, changed: file.changed, viewModified: update.viewModified,
             ownWrite: gate.writes[file.inode], knowsOwnWrites: isGated)
         if removal.isFollowedByWrite { return true }
-        // Keep a file that another process has locked, because waiting processes still find it and treat the lock as valid.
+        // Keep a file that another process has locked. Processes that are waiting for the lock still find the file, and treat the
+        // lock as valid.
         guard
             current.view == nil
                 || RunDirectoryEntryStatus(word, in: directory).map(isAwaitingFirstOpen) == true,
@@ -118,7 +119,8 @@ extension RunDirectoryView {
         return true
     }
 
-    /// Returns whether `file` was just created in the view and its first open is still blocked by `gate`.
+    /// Returns whether `file` was just created in the workload's private /run, and the open interceptor (`gate`) is still
+    /// blocking its first open.
     private func isAwaitingFirstOpen(_ file: RunDirectoryEntryStatus) -> Bool {
         isGated && file.isRegular && file.isEmpty && file.linkCount == 1
             && gate.writes[file.inode] != file.modified
@@ -171,8 +173,8 @@ extension RunDirectoryView {
         else {
             return RunDirectoryEntryStatus(word, in: host) == nil ? RunDirectoryEntryInodes() : nil
         }
-        // Keep the file if another process has opened it since the workload deleted it. In a shared /run, that process would have
-        // created a new file.
+        // Keep the host's file if another process has opened it since the workload deleted it. If the two shared one /run, the
+        // other process would have created a new file.
         var isInUse: Bool = file.hasOtherWriter(word, in: host)
         let isRemoved: Bool =
             !isInUse
@@ -268,8 +270,8 @@ extension RunDirectoryView {
             if displaced.count >= RunDirectoryView.displacedMaximum { displaced = [:] }
             displaced[file.inode] = name
         } else if isNewName {
-            // Report a conflict only for a new name. When two processes replace an existing entry, either one may win even in a
-            // shared /run.
+            // Warn of a conflict only if the name is new. If two processes replace an existing entry, either may win even when
+            // both use the same /run.
             notices.warnOnce(.conflict, about: name, in: path)
         }
     }
@@ -279,11 +281,12 @@ extension RunDirectoryView {
         let word: [CChar] = name.cString
         let kind: mode_t = mode & S_IFMT
         if kind == S_IFLNK { return RunDirectoryOperations.copySymbolicLink(word, from: host, to: directory) }
-        // Keep the existing stand-in for a hidden entry, along with any socket that is mounted there.
+        // If the hidden entry already has a placeholder, keep the placeholder and any socket that is mounted there.
         if isHidden, RunDirectoryEntryStatus(word, in: directory)?.isLink == false { return }
         unlinkat(directory, word, 0)
         if kind == S_IFDIR {
-            // Deleting the old mount point detaches its mounts. A directory that contains the workload's own files is left in place.
+            // Remove the old directory, which detaches anything mounted on it. If it contains the workload's own files, leave it
+            // in place.
             guard isHidden || unlinkat(directory, word, AT_REMOVEDIR) == 0 || errno == ENOENT,
                 mkdirat(directory, word, 0o700) == 0
             else { return }

@@ -7,7 +7,8 @@ import SystemIO
 import Workloads
 
 enum WorkloadIPRangeSelector {
-    /// Returns the workload's virtual IP ranges. If `keeps` is true (false in a dry run), the choice is stored for a named workload.
+    /// Returns the workload's virtual IP ranges. If `keeps` is true and the workload was given a name, the choice is saved for
+    /// later launches. A dry run passes false.
     static func chooseRanges(
         _ configuration: WorkloadConfiguration, in paths: MeshPaths, storesChoice keeps: Bool
     ) throws(LaunchFailure) -> InstanceAddressRanges {
@@ -15,8 +16,8 @@ enum WorkloadIPRangeSelector {
         let directory = "\(paths.state)/addresses/\(workload.namespace)"
         let file = "\(directory)/\(workload.name)"
         var choice = AddressRangeSelector(configuration)
-        // Check whether the workload's records or state data directory exists before reading the range file. A concurrent launch
-        // writes the range file first, and creates the two directories later.
+        // Look for the workload's flow log directory and state data directory before reading the file with its IP range. The
+        // order matters, because a concurrent launch writes that file first, and creates the two directories later.
         choice.isEarlier = [paths.flowRecordsDirectory(of: workload), paths.stateDataDirectory(workload)]
             .contains(
                 where: MeshDirectorySetup.exists)
@@ -43,8 +44,8 @@ enum WorkloadIPRangeSelector {
         }
         // Errors are ignored, so that a full disk doesn't prevent a launch.
         try? Directory.createDurably(directory)
-        // Save the range. A later launch that found the workload's records directory but no range file would assume that an
-        // earlier release created the workload.
+        // Save the IP range. Otherwise a later launch would find the workload's flow log directory but no saved range, and would
+        // assume that an earlier release created the workload.
         try? FileBytes.replace(file, with: Array("\(ranges.own)\n".utf8))
         return ranges
     }

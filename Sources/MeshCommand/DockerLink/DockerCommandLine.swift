@@ -133,7 +133,8 @@ struct DockerCommandLine {
         let text: String = ["--filter=", "-f=", "-f"].lazy.compactMap(word.value).first ?? word
         if let project = text.value(after: "label=com.docker.compose.project=") { return .project(project) }
         if let service = text.value(after: "label=com.docker.compose.service=") {
-            // Ignore a service filter if there is also a project filter, which alone determines the match.
+            // If the command filters by both compose project and service, ignore the service. The project filter alone determines
+            // what the command refers to.
             return arguments.contains { $0.contains("label=com.docker.compose.project=") }
                 ? nil : .service(service)
         }

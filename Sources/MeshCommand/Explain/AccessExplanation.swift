@@ -32,7 +32,8 @@ struct AccessExplanation {
     private(set) var unknown: [String] = []
     private var notes: [String] = []
     var request: ExplainRequestArgument?
-    /// The flow's ends that run in guests (containers that joined the domain), whose rules hosts can't read.
+    /// The callers or callees that run in containers that joined the domain without being hosts. Hosts can't read the rules of
+    /// such containers.
     var guests: [GuestInstance] = []
 
     /// Explains a flow inside the mesh. An empty instance list means that the workload isn't running, or can't be queried from here.
@@ -62,7 +63,7 @@ struct AccessExplanation {
         if callees.isEmpty { unknown.append(callee.description) }
     }
 
-    /// Starts an explanation for outside clients. Call `add(entry:of:at:)` to add the decision of each published port that
+    /// Starts an explanation for clients outside the mesh. Then call `addOutsideClientDecision` for each published port that
     /// forwards to the callee.
     init(from clients: WorkloadName, to callee: WorkloadName, port: ServicePort) {
         caller = clients.description
@@ -79,8 +80,8 @@ struct AccessExplanation {
                     inputs: own.end, publishEntryIndex: index, at: now)))
     }
 
-    /// Adds the decision for a site. Its clients must be allowed at the site server's published port, and the server must be
-    /// allowed to call the workload.
+    /// Adds the access decision for an HTTPS site that leads to `callee`. The site's server must allow the clients at its
+    /// published port, and must itself be allowed to call `callee`.
     mutating func addSiteAccessDecision(
         _ site: WebsiteConfiguration, portIndex index: Int, siteServer own: FlowParticipant,
         callee: WorkloadName,
@@ -149,9 +150,10 @@ struct AccessExplanation {
         }
     }
 
-    /// Adds the callee's decision on `request`. Without a request, adds notes on the rules that restrict the caller.
+    /// Adds each callee instance's decision on the HTTP request being explained. If there is no such request, adds notes on the
+    /// rules that restrict the caller's requests.
     ///
-    /// - Parameter peers: the identities with which the caller appears to the callee.
+    /// - Parameter peers: the identities under which the callee sees the caller.
     mutating func addHTTPRequestDecisions(
         of callees: [FlowParticipant], callerIdentities peers: [PolicySubject], isOutside: Bool = false,
         at port: ServicePort
@@ -198,7 +200,8 @@ struct AccessExplanation {
     /// Adds running instances that didn't answer.
     mutating func addUnresponsiveInstances(_ silent: [String]) { unknown += silent }
 
-    /// Adds a note with the policy's verdict based on workload names alone, for use when one end can't be queried.
+    /// Adds a note on whether the policy allows the connection, judging by the workloads' names alone. Used when the caller or
+    /// callee can't be queried.
     mutating func addNameBasedPolicyVerdictNote(
         _ policy: CompiledPolicy, from caller: WorkloadName, to callee: WorkloadName,
         _ port: ServicePort = ServicePort(6379, .tcp), channel: String? = nil
@@ -213,7 +216,8 @@ struct AccessExplanation {
         notes.append("the policy, based on names only, \(word) \(rule)\(audit)")
     }
 
-    /// The overall verdict. A side denies only if all its instances deny, because a flow is routed to a callee that accepts it.
+    /// Whether the connection is allowed overall. A workload denies it only if all its instances do, because connections are
+    /// routed to an instance that accepts them.
     var verdict: Verdict {
         let ends = Dictionary(grouping: findings, by: \.side).values
         if ends.contains(where: { $0.allSatisfy { !$0.decision.isAllowed } }) { return .denied }

@@ -5,7 +5,8 @@ import Primitives
 import SidecarProtocol
 import Workloads
 
-/// The guest token checks of `mesh check` on a host: reports tokens that will stop working, or that depend on a single host.
+/// The part of `mesh check` that examines the tokens with which containers join the domain. Reports tokens that will stop
+/// working, or that depend on a single host.
 struct GuestTokenChecks {
     let bundle: TrustBundle
     let hosts: [KnownHost]
@@ -148,6 +149,7 @@ struct GuestTokenChecks {
 }
 
 extension KnownGuest {
-    /// Whether the guest is known to run an earlier release of mesh. False if the guest's host runs a release too old to report this.
+    /// Whether this container is known to run an earlier release of mesh. False if the host that serves the container is itself
+    /// too old to report that.
     fileprivate var isOfEarlierRelease: Bool { !rootKeyID.isEmpty && !renewsAnywhere }
 }

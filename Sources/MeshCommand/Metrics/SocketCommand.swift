@@ -42,7 +42,8 @@ struct SocketCommand: Command {
             return CommandOutput(text: "\(JSON.object(["instances": .list(list)]))\n")
         }
         guard instances.count == 1 else {
-            // During a rollout, an old and a new instance can have the same number. If the numbered names collide, list labels instead.
+            // During a rollout, an old and a new instance can have the same number, and so the same name. In that case, list the
+            // instances by their short IDs.
             let titles: Set<String> = Set(instances.map(\.uniqueName))
             let names: [String] = titles.count == instances.count ? Array(titles) : instances.map(\.label)
             throw CommandError(

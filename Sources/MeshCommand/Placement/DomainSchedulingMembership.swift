@@ -30,8 +30,8 @@ enum DomainSchedulingMembership {
         if takesPart || isDismissed { try terminateHostAgentHelperWorkloads(runner.paths) }
     }
 
-    /// Terminates the internal workloads that carry the host agent's traffic, and waits up to 20 seconds for them to exit. The
-    /// agent process exits with them, because a host outside a domain doesn't need an agent.
+    /// Terminates the internal workloads that carry the traffic of this host's agent process, and waits up to 20 seconds for them
+    /// to exit. The agent exits with them. A host that has left its domain doesn't need the agent.
     private static func terminateHostAgentHelperWorkloads(_ paths: MeshPaths) throws(CommandError) {
         for _ in 0..<200 {
             let carriers = try Instance.allRunning(in: paths).filter {
@@ -45,8 +45,8 @@ enum DomainSchedulingMembership {
         }
     }
 
-    /// After a certificate renewal, restarts the instances that are waiting to be retried. Those instances failed for lack of a
-    /// certificate, and would otherwise wait for up to a minute.
+    /// Restarts the failed instances that are waiting for a retry, after this host's certificate was renewed. They failed for
+    /// lack of a certificate, and would otherwise wait for up to a minute.
     static func resumeAfterCertificateRenewal(_ directories: DirectoryOptions) throws(CommandError) {
         if let runner = try RunnerClient.connectOrStartIfWorkloadsExist(directories.value) {
             for row in try runner.listInstances()
@@ -57,8 +57,8 @@ enum DomainSchedulingMembership {
         joinSchedulingIfPermitted(directories)
     }
 
-    /// Starts participating in the domain, if this host may run other hosts' workloads. A failure is only a warning, because the
-    /// host can join without participating.
+    /// Starts accepting workloads from the domain's other hosts, if this host is allowed to. A failure is only a warning, because
+    /// the host can join the domain without accepting workloads.
     static func joinSchedulingIfPermitted(_ directories: DirectoryOptions) {
         guard DomainHosts.isEligibleForDomainScheduling(directories.paths) else { return }
         do {

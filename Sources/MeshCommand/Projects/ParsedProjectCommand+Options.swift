@@ -95,8 +95,8 @@ extension ParsedProjectCommand {
         return request
     }
 
-    /// Throws if `text` is a writable bind mount with a relative path. The command runs on a remote host, which keeps its own
-    /// copy of such a mount. So the command would read outdated files, and write its output on the remote host.
+    /// Throws if `text` is a writable bind mount with a relative path. The command runs on a remote host, which would mount its
+    /// own copy of the path. So the command would read outdated files, and its output would stay on the remote host.
     private static func rejectWritableBind(_ text: String) throws {
         let options: [Substring] = text.split(separator: ":").dropFirst(2).flatMap {
             $0.split(separator: ",")

@@ -113,7 +113,8 @@ struct SidecarRecordLineCounts {
         }
     }
 
-    /// Returns the number of lines that the series' sidecar has written, or nil if no running sidecar reports it.
+    /// Returns the number of lines that the sidecar has written to the log files in `series`, or nil if no running sidecar
+    /// reports the number.
     func linesWritten(to series: RotatedFlowRecordFiles) -> Int? {
         counts[String(series.instance.prefix(16))]
     }
@@ -129,9 +130,10 @@ struct RecordSeriesVerification {
     private let chain: RecordChainVerifier
     private let signatures: RecordSignatureVerifier
     private let missingAtEnd: Int
-    /// A note for each time that the sidecar which wrote these files deleted the flow records of other instances.
+    /// A sidecar may delete the flow logs of other instances. This lists a note for each such deletion by the sidecar that wrote
+    /// these files.
     private let removals: [String]
-    /// Whether the series must end with a closing signature, but doesn't.
+    /// Whether the log files lack the sidecar's closing signature, although one is required.
     private let lacksEnd: Bool
 
     /// Verifies the hash chain and the signatures of the open record files.
@@ -168,7 +170,8 @@ struct RecordSeriesVerification {
             }
         }
         self.chain = chain
-        // Don't compare line counts if the oldest files may have been deleted, because they held some of the lines.
+        // Skip the comparison with the sidecar's line count if the oldest log files may have been deleted, because that count
+        // includes their lines.
         missingAtEnd = series.mayLackBeginning ? 0 : max(0, (written ?? 0) - chain.lines)
     }
 

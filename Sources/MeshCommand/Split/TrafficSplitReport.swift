@@ -15,7 +15,7 @@ import Workloads
 struct TrafficSplitReport {
     private let name: WorkloadName
     private let split: TrafficSplit?
-    /// The workload's running versions, as known from this host's instances and callers.
+    /// The versions of the workload that are running on this host, or that callers on this host know of.
     private var running: Set<String> = []
     private var isHTTP: Bool = false
     private var leftOut: [String: String] = [:]
@@ -37,7 +37,8 @@ struct TrafficSplitReport {
                 }
             }
         }
-        // Drop the timestamp's final `Z`, so that the string comparison includes flows opened within the same second.
+        // Timestamps are compared as strings. Drop the final `Z` from the split's start time, so that flows opened within that
+        // same second are counted.
         if let split {
             countOpenedFlows(
                 since: String(WallTime.rfc3339(seconds: Int(split.since.seconds)).dropLast()), paths)

@@ -14,10 +14,10 @@ import SystemIO
 import Workloads
 
 enum OrderAndPolicyResigner {
-    /// Uses this host's operator key to sign again each deployment order whose signing certificate satisfies `isEnding`.
+    /// Signs deployment orders again with this host's key, if the certificate that signed them is about to become invalid.
     ///
     /// - Parameter isEnding: returns whether a certificate's signatures will no longer be accepted.
-    /// - Returns: the names of the workloads whose orders this host's operator key couldn't sign.
+    /// - Returns: the names of the workloads whose orders this host's key couldn't sign.
     @discardableResult
     static func signDeploymentOrdersAgain(
         _ paths: MeshPaths, where isEnding: (Certificate) -> Bool
@@ -35,7 +35,7 @@ enum OrderAndPolicyResigner {
                 let order = try? PlacementOrder(canonical: bytes, verifiedBy: bundle)
             else { continue }
             let isFormer = !place.hasPrefix(PlacementOrder.keyPrefix)
-            // Don't renew the signed order that removes a host if that host has since rejoined.
+            // If this order removed a host from the domain and that host has since rejoined, don't sign the order again.
             if case .host(let name, PlacementOrder.removedDuty, _) = order.subject,
                 try isHostAlive(name, runner)
             {
@@ -55,8 +55,8 @@ enum OrderAndPolicyResigner {
         return left
     }
 
-    /// Makes this host take part in the domain's deployments, so that it receives the deployment orders even if it has applied
-    /// nothing yet. If this host can't take part, returns without the orders.
+    /// Makes this host join the domain's scheduling, so that it receives the stored deployments even if it has never deployed
+    /// anything. If this host can't join, returns without receiving them.
     static func syncDeploymentOrders(_ directories: DirectoryOptions) {
         guard FileStatus(directories.paths.managedWorkloadDirectory(OrderAndPolicyResigner.state)) == nil,
             DomainHosts.isEligibleForDomainScheduling(directories.paths),
@@ -67,8 +67,8 @@ enum OrderAndPolicyResigner {
         runner.wait(deadline: deadline) { (try? hosts.allHosts().count) ?? 0 >= 2 }
     }
 
-    /// Returns the ids of the operator keys that have signed deployment orders, but that can't be traced to a host. The
-    /// certificate of such a key names no host, and none of `hosts` lists the key as its own.
+    /// Returns the IDs of the keys that have signed deployments, but that can't be traced to a host. The certificate of such a
+    /// key names no host, and none of `hosts` lists the key as its own.
     static func operatorKeyIDsWithUnknownHost(_ paths: MeshPaths, besides hosts: [KnownHost]) throws
         -> [[UInt8]]
     {

@@ -4,10 +4,11 @@ import Identity
 import Workloads
 
 extension HostPlacer {
-    /// Predicts where the instances of the host `lost` would run. This placer's view of the domain must exclude `lost`. Instances
-    /// that don't move are omitted: per-host instances, and instances bound to a home host.
+    /// Predicts where the instances on the host `lost` would move. The caller must already have removed `lost` from this placer's
+    /// hosts. Omits instances that don't move: those that run once per host, and those tied to the host that stores their
+    /// volumes.
     ///
-    /// - Returns: each instance slot with its next host, which is nil if no host would accept the instance.
+    /// - Returns: each instance's workload and number, with its next host. The host is nil if none would accept the instance.
     package func predictPlacements(afterLosing lost: HostStatus) -> [(slot: Slot, host: String?)] {
         var loads: HostLoads?
         return lost.assignments.filter { !$0.value.hasFinishedRun }.keys.sorted().compactMap { slot in

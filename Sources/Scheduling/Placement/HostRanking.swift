@@ -1,11 +1,12 @@
-// Ranks hosts for an instance slot by rendezvous hashing, so that all hosts with the same membership agree on the order.
+// Ranks the hosts that could run an instance, by rendezvous hashing. All hosts that know the same list of hosts compute the same order.
 
 import Identity
 import Primitives
 import Workloads
 
 enum HostRanking {
-    /// Returns the host's rank for the slot, which is the same on every host. The lowest rank comes first.
+    /// Returns the rank of `host` as a candidate to run the instance `slot`; the lowest rank comes first. Every host computes the
+    /// same value.
     static func rendezvousHash(ofHost host: String, for slot: Slot) -> UInt64 {
         let workload = hash(slot.workload.name, hash(slot.workload.namespace, 0xCBF2_9CE4_8422_2325))
         return hash(host, workload &+ UInt64(slot.number))

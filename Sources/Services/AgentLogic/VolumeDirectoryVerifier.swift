@@ -17,33 +17,32 @@ package struct VolumeDirectoryVerifier {
         }
     }
 
-    /// The maximum number of mounted disks that a volume's `VolumeIdentityRecord` lists. The limit is needed because that record
-    /// is part of every host status report.
+    /// The maximum number of disks mounted inside a volume that its `VolumeIdentityRecord` lists. The list is limited because the
+    /// host includes the whole record in every status report.
     package static let disksMaximum = 16
 
     /// The state of the volume's directory; nil if the directory is missing.
     package var sighting: DirectoryState?
     /// The other places that hold the volume's data: its copies, and its directories on other hosts.
     package var others: [VolumeReplica] = []
-    /// Whether a program is using the directory, or has just exited. If so, the check doesn't block the volume when the directory
-    /// is empty, or when it lacks writes that other hosts have.
+    /// Whether a program is using the directory, or has just exited. If so, the directory passes verification even if it is
+    /// empty, or lacks writes that other hosts have.
     package var isInUse = false
-    /// Whether there is evidence that this host has had the volume before, apart from the stored record of the volume's lineage
-    /// (version history).
+    /// Whether anything other than the volume's stored version history shows that this host has had the volume before.
     package var wasHere = false
-    /// Whether the deployment order was written for another machine that has the same host name.
+    /// Whether the service was deployed to a different machine that has the same host name as this one.
     package var isOtherMachine = false
-    /// The epoch (a counter of home host changes) of the deployment order that makes this host the volume's home. Nil if no such
-    /// order is known.
+    /// A volume's epoch increases each time that a new host is chosen to store it. This is the epoch in the deployment that
+    /// chooses this host, or nil if no such deployment is known.
     package var epoch: UInt64?
 
     package init(sighting: DirectoryState?) { self.sighting = sighting }
 
-    /// Checks the directory against the stored record of its lineage (version history).
+    /// Checks the directory against `stored`, this host's record of the volume's identity and version history.
     ///
-    /// - Parameter nonce: a random number, used for a new lineage ID or version.
-    /// - Returns: the record to store, with `hold` set if the volume must not be used. If the record has a `markerToWrite`, write
-    ///   that marker to the directory before storing the record.
+    /// - Parameter nonce: a random number, used as the ID of a new history or version.
+    /// - Returns: the updated record to store, with `hold` set if the volume must not be used. If the record has a
+    ///   `markerToWrite`, write that marker to the directory before storing the record.
     package func verifyDirectory(against stored: VolumeIdentityRecord?, nonce: UInt64) -> VolumeIdentityRecord
     {
         var record: VolumeIdentityRecord = stored ?? VolumeIdentityRecord()
@@ -73,8 +72,8 @@ package struct VolumeDirectoryVerifier {
         return record
     }
 
-    /// Assigns a lineage (version history) to a volume that has none: a new volume, one from an earlier release, or one whose
-    /// lineage record was lost. Returns a reason to block the start if the volume's data seems to be missing.
+    /// Gives a version history to a volume that has none. The volume is new, is from an earlier release, or has lost its stored
+    /// history. Returns a reason not to start the service if the volume's data seems to be missing.
     private func assignInitialLineage(_ record: inout VolumeIdentityRecord, nonce: UInt64)
         -> VolumeIdentityRecord.StartBlocker?
     {
@@ -105,8 +104,9 @@ package struct VolumeDirectoryVerifier {
             guard marker.point == marked || marked.isOlder(than: marker.point) else {
                 return .init(.older, host: holder)
             }
-            // If the directory's marker has a later version than the record, use the marker's version. The marker is written
-            // before the record, and the disk with the record may have been rolled back separately.
+            // If the version marked on the directory is later than the one in `record`, use the directory's. That can happen
+            // because the directory is marked first, and because the disk that stores `record` may have been rolled back
+            // separately.
             if lineage.point.isOlder(than: marker.point) { record.lineage?.point = marker.point }
             record.marked = marker.point
         }
@@ -115,8 +115,8 @@ package struct VolumeDirectoryVerifier {
         return isEmptied ? .init(.emptied, host: holder) : nil
     }
 
-    /// Returns a reason to block the start if another copy of the volume has writes that this directory lacks. A copy is ignored
-    /// if this directory's data was explicitly chosen over it (`chosenOver`).
+    /// Returns a reason not to start the service if another copy of the volume has writes that this directory lacks. Ignores
+    /// copies that were superseded when this directory's data was explicitly chosen (`chosenOver`).
     private func startBlockerIfNewerCopyExists(than record: VolumeIdentityRecord)
         -> VolumeIdentityRecord.StartBlocker?
     {
@@ -131,31 +131,34 @@ package struct VolumeDirectoryVerifier {
             } else if other.isCopy ? lineage.point.epoch >= own.point.epoch : other.supersedes(own) {
                 return .init(.foreign, host: other.host)
             } else if other.isChosen, own.point.isOlder(than: lineage.point) {
-                // A copy that a user has restored gets a new lineage ID, but retains its version (`point`).
+                // A user has restored the other copy. Restoring gives a copy a new history ID but keeps its version (`point`), so
+                // the versions are comparable.
                 return .init(.behind, host: other.host)
             }
         }
         return nil
     }
 
-    /// Returns whether this host has won a conflict over the volume: both sides of a network partition chose a home host for the
-    /// same epoch, and the deployment order names this host. See `HomeConflictResolver`.
+    /// During a network partition, each side may choose a different host to store the volume, with the same epoch (the count of
+    /// such choices). Returns whether that happened and this host won, because the current deployment names it. See
+    /// `HomeConflictResolver`.
     private func hasWonConflictingHomeChoice(_ record: VolumeIdentityRecord, against other: VolumeLineage)
         -> Bool
     {
         guard let epoch, let own = record.lineage, !other.descends(from: own) else { return false }
-        // A volume that was created from a copy with the same lineage (version history) can't win the conflict before it is used.
-        // Until then, the volume is only an older state of the other home host's data.
+        // If this volume was created from a copy and hasn't been used yet, it can't win against data with the same history ID.
+        // Such a volume is only an older state of the other host's data.
         if let over = record.chosenOver {
             return own.id != other.id && [epoch, over + 1].allSatisfy { $0 == other.point.epoch }
         }
         return record.wasChosen && own.point.epoch == other.point.epoch && own.point.epoch <= epoch
     }
 
-    /// Returns a record that accepts the directory as the volume, whatever it contains. The record has a new lineage (version
-    /// history) ID, which makes every other host set its copy aside under another name.
+    /// Returns an identity record that accepts the directory as the volume, whatever it contains. The record starts a new version
+    /// history, which makes every other host move its copy to another name.
     ///
-    /// - Parameter highest: the highest epoch among the deployment order and all the volume's copies and directories.
+    /// - Parameter highest: the highest epoch (count of changes of the volume's host) in the deployment, or in any copy or
+    ///   directory of the volume.
     package func makeRecordAcceptingDirectoryAsIs(
         _ stored: VolumeIdentityRecord?, highestEpoch highest: UInt64, nonce: UInt64
     )
@@ -173,11 +176,12 @@ package struct VolumeDirectoryVerifier {
 }
 
 extension VolumeIdentityRecord {
-    /// Creates the record of a volume that was created from a copy.
+    /// Creates the identity record for a volume that was created from a copy.
     ///
     /// - Parameters:
     ///   - lineage: the copy's version history; nil if an earlier release sent the copy.
-    ///   - highest: the highest epoch among the deployment order and all the volume's copies and directories.
+    ///   - highest: the highest epoch (count of changes of the volume's host) in the deployment, or in any copy or directory of
+    ///     the volume.
     package init(adopting lineage: VolumeLineage?, over highest: UInt64, nonce: UInt64) {
         self.init()
         self.lineage =
@@ -186,7 +190,8 @@ extension VolumeIdentityRecord {
         isMade = true
     }
 
-    /// The identity marker that must be written to the volume's directory before this record is stored; nil if none is needed.
+    /// The volume's ID and version, to be written to an extended attribute of its directory before this record is stored; nil if
+    /// no write is needed.
     package var markerToWrite: VolumeIdentityMarker? {
         guard hold == nil, isMade, let lineage, marked?.epoch != lineage.point.epoch else { return nil }
         return lineage.marker

@@ -21,7 +21,8 @@ struct DockerEventStream {
             guard stream.sleepWhileConnected(milliseconds: 1_000) else { return }
             if watch.waitForChange(milliseconds: 0) { isStale = true }
             if !watch.isOpen { watch = RunnerStateWatcher(project.paths) }
-            // Skip this round if the runner is restarting, because its missing data doesn't mean that containers have exited.
+            // Skip this poll if nothing has changed, or if the containers can't be listed. Listing fails while the runner process
+            // restarts, and that doesn't mean that containers have exited.
             guard isStale, let current = try? project.listContainers() else { continue }
             isStale = false
             for (container, action) in DockerEventStream.changes(from: known, to: current)
@@ -49,7 +50,7 @@ struct DockerEventStream {
             let ran = former?.state == .running
             let runs = container.state == .running
             let goesOn = ran && runs && former.map(container.isSameProgramRun) == true
-            // Detect a run that started and exited between two polls.
+            // Detect a container that both started and exited between two polls.
             let wasBrief =
                 !ran && !runs && container.state != .created
                 && (container.restarts > former?.restarts ?? 0 || former?.state ?? .created == .created)

@@ -14,7 +14,7 @@ import Identity
 import Primitives
 
 package struct StatusPageAuthenticator {
-    /// The secret first component of every URL path except the login link's.
+    /// A secret that every URL path of the status page has as its first component. Only the login link omits it.
     let directory: String
     private let cookie: String
     private let word = LockedSharedBuffer()

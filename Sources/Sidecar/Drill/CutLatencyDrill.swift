@@ -1,11 +1,13 @@
-// Runs a drill, which measures how quickly revoked flows are closed. Synthetic (canary) flows use sessions, permits and TCP like
-// real ones, on this sidecar's event loop and alongside its real traffic.
+// Runs a drill: a self-test that measures how quickly connections are closed once their permission is revoked. The test
+// connections use the same sessions, permission checks and TCP as real ones. They run on this sidecar's event loop, alongside its
+// real traffic.
 //
 // Theory of operation
 //
-//   Two canaries (`DrillWorkloadPair`) connect over loopback TCP. Each has its own core, permits and decision epoch, so withdrawing a
-//   canary's permission reevaluates only canary flows. They share the code, the event loop and the kernel with real flows, and
-//   those are what the drill measures. Both ends of each flow write 256 bytes every millisecond.
+//   Two synthetic sidecars, called canaries (`DrillWorkloadPair`), connect over loopback TCP. Each has its own state machine,
+//   permissions and decision counter, so revoking a canary's permission rechecks only test connections. These connections share
+//   the code, the event loop and the kernel with real ones, and the drill measures those shared parts. Both ends of each test
+//   connection write 256 bytes every millisecond.
 
 import Identity
 import NIOCore
@@ -55,8 +57,8 @@ final class CutLatencyDrill {
             side.onEvent = { [unowned self, unowned side] in handleCanaryEvent($0, $1, at: side.side) }
         }
         callee.handleInput(.listening(listener?.endpoints ?? []))
-        // Open one flow, so that the caller canary (a synthetic sidecar) looks up its callee. Then answer that lookup with the
-        // callee's announcement.
+        // Open one test connection, which makes the synthetic caller look up the synthetic callee. Then answer the lookup with
+        // the callee's announcement.
         caller.openFlow(DrillWorkloadPair.port)
         deliverCalleeAnnouncements()
         runStepAndScheduleNext()

@@ -181,10 +181,11 @@ final class DatagramRouter: UDPAssociationOwner {
         link.attachStream(stream, permit: permit, handler: association)
     }
 
-    /// Routes the association's datagrams through the TAP device if a socket can't deliver them. Returns whether the TAP is used.
+    /// Sends a caller's datagrams to the program through the TAP device if a socket can't deliver them. Returns whether the TAP
+    /// is used.
     ///
-    /// With the `slirp` datapath, a socket in the workload's namespace can't send from an address that the program also connects
-    /// to, or from a port that the program has bound. The TAP isn't used if the program listens only on 127.0.0.1.
+    /// With the `slirp` datapath, a socket in the workload's namespace can't use two kinds of source: an address that the program
+    /// also connects to, and a port that the program has bound. The TAP isn't used if the program listens only on 127.0.0.1.
     private func routeThroughTAPIfNeeded(_ association: InboundUDPAssociation, routes: WorkloadDialRoutes)
         -> Bool
     {

@@ -33,7 +33,7 @@ final class SidecarDriver {
     let launch: SidecarStartParameters
     let paths: MeshPaths
     let workload: WorkloadName
-    /// Whether this sidecar is a gateway, which has no program.
+    /// Whether this sidecar is a gateway: it opens the host's published ports to outside clients, and runs without a program.
     let isGateway: Bool
     /// Whether the sidecar runs with `--beside`, sharing its network namespace with a program that mesh didn't start.
     let isBeside: Bool
@@ -160,7 +160,8 @@ final class SidecarDriver {
         case .frame(_, .reset): isReset = true
         default: break
         }
-        // The latency of closing revoked flows is measured from `since`: the due time for a deadline input, and now for other inputs.
+        // `since` is the start time for measuring how quickly revoked flows are closed. If the input is an expired timer, use the
+        // time at which the timer was due. Otherwise use the current time.
         var since = now.monotonic
         if case .deadline = input, let due = core.nextDeadline { since = min(due, now.monotonic) }
         cuts.recordEventStart(at: since, isPeerReset: isReset)
@@ -312,8 +313,8 @@ final class SidecarDriver {
         idleMemory.recordActivity()
         tap.setUpUserSpaceStack()
         startLANDiscoveryRelayIfEnabled()
-        // A gateway opens its admin socket before reporting ready, because `mesh forward` queries it immediately. Other sidecars
-        // open it afterwards, so that the program starts sooner.
+        // A gateway (a sidecar without a program) opens its admin socket before reporting ready, because `mesh forward` queries
+        // the socket immediately. Other sidecars report ready first, so that their program starts sooner.
         if isGateway { admin.open() }
         launcher.send(.ready)
         if !isGateway { admin.open() }
@@ -343,7 +344,8 @@ final class SidecarDriver {
         }
     }
 
-    /// Repopulates a recreated instance directory. The socket for local peers isn't recreated, so they fall back to TCP.
+    /// Restores this instance's files after its directory was deleted and recreated. The socket for other sidecars on this host
+    /// isn't restored, so those sidecars fall back to TCP.
     private func repopulateInstanceDirectory() {
         guard stage == .ready else { return }
         if !launch.logsToStandardError {

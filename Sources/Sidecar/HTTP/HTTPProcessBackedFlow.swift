@@ -1,7 +1,7 @@
-// A flow whose local end is the HTTP process instead of a socket.
+// A flow (a connection between workloads) whose local end is the sidecar's HTTP proxy process instead of a socket.
 //
-// The peer and the HTTP process each get flow-control credit only when the other has room for more data. As in `FlowSocket`, a
-// reset is delivered after the data that preceded the reset.
+// Data passes between that process and the peer sidecar. Each gets flow-control credit only when the other has room for more
+// data. As in `FlowSocket`, a reset is delivered after the data that preceded the reset.
 
 import Identity
 import NIOCore
@@ -103,8 +103,8 @@ final class HTTPProcessBackedFlow: TCPFlowHandler {
     private func resetAfterPendingData() {
         guard !isOver else { return }
         let (left, now): (Int, MonotonicTime) = (undeliveredByteCount, .current())
-        // While the flow has no connection to a peer, keep waiting past the deadline. `SidecarCore` has its own timeout for
-        // finding a callee.
+        // If the flow isn't connected to a peer yet, ignore the reset's deadline and keep waiting. `SidecarCore` limits that wait
+        // with its own timeout for finding a callee.
         if left > 0, link == nil || resetDeadline?.checkExpiry(remainingWork: left, at: now) == nil,
             let pause = resetDeadline?.nextCheckDelay(at: now)
         {

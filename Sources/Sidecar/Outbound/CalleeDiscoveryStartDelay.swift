@@ -12,8 +12,9 @@ final class CalleeDiscoveryStartDelay {
 
     init(_ driver: SidecarDriver) { self.driver = driver }
 
-    /// Returns whether the program's start must still be delayed, and arms the timeout if so. A program may connect immediately
-    /// to an address saved by an earlier run, but a running callee needs a few milliseconds to report its ports.
+    /// Returns whether the program's start must still be delayed, and sets a timer if so. The program may connect to a callee
+    /// immediately, at an address saved by an earlier run. The delay gives running callees the few milliseconds that they need to
+    /// report their ports.
     func shouldDelayStart() -> Bool {
         guard driver.launch.incarnation == 1 else { return false }
         let since = waitingSince ?? .now()
@@ -45,8 +46,8 @@ final class CalleeDiscoveryStartDelay {
 }
 
 extension Limits {
-    /// How long a program's start waits for its callees to be announced. `calleeMeetingTimeout` is the wait for sessions with
-    /// announced callees.
+    /// How long a program's start is delayed until the workloads that it calls have announced themselves. Once they have,
+    /// `calleeMeetingTimeout` limits the wait for connections to their sidecars.
     static let calleeAnnouncementTimeout = MonotonicTime.Duration.milliseconds(20)
     static let calleeMeetingTimeout = MonotonicTime.Duration.milliseconds(500)
 }

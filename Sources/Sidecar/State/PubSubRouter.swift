@@ -37,7 +37,7 @@ final class PubSubRouter: LoopIterationEndHandler {
     private(set) var publishers: [FlowHandle: PublisherStream] = [:]
     /// The accumulated counts of streams that have closed.
     private var past = MessageCounts()
-    /// For each stream, the policy rules whose denial has already been recorded.
+    /// For each stream, the policy rules that have already been logged as denying a message.
     private var denials: [FlowHandle: Set<String>] = [:]
     /// The messages published during this event loop iteration, which are sent to all subscribers at its end.
     private var published: [Message] = []
@@ -115,8 +115,8 @@ final class PubSubRouter: LoopIterationEndHandler {
 
     // MARK: Reconfiguring and closing
 
-    /// Applies the new configuration's channel lists to the open streams. The core has already closed the streams that the
-    /// configuration forbids entirely.
+    /// Updates which pub/sub channels each open stream may carry, after a configuration change. `SidecarCore` has already closed
+    /// the streams that the new configuration forbids entirely.
     func updateStreamChannelPatterns() {
         let configuration = driver.core.configuration
         for stream in subscribers.values {
@@ -149,8 +149,8 @@ final class PubSubRouter: LoopIterationEndHandler {
         return true
     }
 
-    /// Returns whether the policy allows a message on `channel`. The first denial by each rule on each stream is recorded, even
-    /// if the denial isn't enforced.
+    /// Returns whether the policy allows a message on `channel`. Logs the first time that each rule denies a message on each
+    /// stream, even if the denial isn't enforced.
     func authorizeMessage(channel: [UInt8], flow id: FlowHandle, cache verdicts: inout ChannelVerdictCache)
         -> Bool
     {

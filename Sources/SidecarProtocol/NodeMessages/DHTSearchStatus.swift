@@ -16,7 +16,7 @@ package struct DHTSearchStatus: Hashable, Sendable {
     package var kept: UInt64 = 0
     /// The number of addresses that were found in the DHT and are still remembered. Anyone could have published these addresses.
     package var found: UInt64 = 0
-    /// The number of addresses found in the DHT at which a host of the domain is connected.
+    /// The number of addresses from the DHT at which this host has connected to another host of its domain.
     package var met: UInt64 = 0
 
     package init() {}

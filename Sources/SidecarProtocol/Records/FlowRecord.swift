@@ -14,7 +14,7 @@ package struct FlowRecord: Hashable, Sendable {
     package struct Attempt: Hashable, Sendable {
         /// The target of the attempt, such as `web.mesh`, `web.mesh:81` or `example.com`.
         package var name: String
-        /// The number of occurrences, including this one.
+        /// How many times this attempt has been refused, including this time.
         package var count: UInt64
         /// The method and path, if an HTTP request was refused.
         package var request: String?

@@ -77,7 +77,8 @@ package final class StateDirectory {
                 if let refusal, ![EACCES, EROFS].contains(refusal.code) { throw refusal }
             }
         }
-        // The loop tolerates access errors for parent directories. Throw if such an error occurred for the requested directory itself.
+        // The loop ignores access errors, so that an unwritable parent directory isn't fatal. Throw if the error was for the last
+        // path component.
         if let refusal { throw refusal }
     }
 

@@ -30,19 +30,21 @@ package struct IssuerRequest: Hashable, Sendable {
     package var configurationHash: [UInt8]
     /// Whether the instance may run alongside instances of the same name that have a different configuration (`--join`).
     package var joins: Bool
-    /// Whether a runner manages the workload. If so, `joins` is set only during a rolling update to another version.
+    /// Whether the host's runner process keeps the workload running. If so, the request allows instances with different
+    /// configurations (`joins`) only during a rolling update to another version.
     package var isKept = false
-    /// Whether the instance's program has exited. Such an instance no longer conflicts with instances of the same workload that
-    /// have a different configuration.
+    /// Whether the instance's program has exited. If so, the instance no longer prevents the same workload from running with a
+    /// different configuration.
     package var isDraining = false
-    /// Whether the workload requests the right to announce itself on its service topic.
+    /// Whether the workload asks for the right to announce itself as a server, so that callers can discover it.
     package var serves: Bool
     /// The SHA-256 digest of the workload's executable.
     package var executableDigest: [UInt8]?
     /// The interpreter, if the executable is a script.
     package var interpreter: ScriptInterpreter?
     package var labels: [String: String]
-    /// The number of the replica slot whose data directory the requester has locked; nil for a workload without state.
+    /// Each local replica of a workload's state store locks a numbered data directory. This is the number of the requester's
+    /// directory; nil for a workload without a state store.
     package var replicaSlot: UInt32?
 
     package init(

@@ -1,4 +1,4 @@
-// Grants: a launcher running as root uses the issuer's socket to allow another user to run as a given workload.
+// The message with which a launcher that runs as root tells the host's certificate issuer to let another user run as a given workload.
 
 import Primitives
 
@@ -7,8 +7,8 @@ import Primitives
 package struct RunAsWorkloadGrant: Hashable, Sendable {
     package var userID: UInt32
     package var workload: WorkloadName
-    /// The executable that the launcher, running as root, is about to execute. The hash is computed from the launcher's open
-    /// descriptor, and the issuer attests to it.
+    /// The executable that the launcher, running as root, is about to execute. The launcher hashes the file through its open
+    /// descriptor, and the certificate issuer vouches for that hash.
     package var executable: GrantedExecutable?
 
     package init(userID: UInt32, workload: WorkloadName, executable: GrantedExecutable? = nil) {

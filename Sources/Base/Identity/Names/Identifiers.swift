@@ -39,8 +39,8 @@ package struct DNSQueryID: Hashable, Sendable {
     package init(number: UInt64) { self.number = number }
 }
 
-/// Identifies a held connection attempt or datagram: the workload sent it, it found no listener, and it now waits for the core
-/// logic's decision. The I/O layer assigns the number.
+/// Identifies a connection attempt or datagram from the workload that found no listener, and is paused until the sidecar's core
+/// logic decides what to do with it. The I/O layer assigns the number.
 package struct HeldConnectionAttemptID: Hashable, Sendable {
     package let number: UInt64
     package init(number: UInt64) { self.number = number }

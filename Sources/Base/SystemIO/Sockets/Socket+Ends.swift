@@ -26,9 +26,9 @@ extension Socket {
         shutdown(socket, Int32(SHUT_WR))
     }
 
-    /// Whether another owner of this TCP socket has reset it with `mesh_reset`.
+    /// Whether this TCP socket was reset locally, by a call to `mesh_reset` on another descriptor of the same socket.
     ///
-    /// That call clears the remote port, while a reset from the network leaves it in place.
+    /// `mesh_reset` clears the socket's remote port, while a reset from the network leaves the port in place.
     package static func wasResetLocally(_ socket: Int32) -> Bool {
         var family: sa_family_t = 0
         var size = socklen_t(MemoryLayout<sa_family_t>.size)

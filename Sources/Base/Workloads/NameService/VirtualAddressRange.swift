@@ -15,8 +15,8 @@ package struct VirtualAddressRange: Hashable, Sendable, CustomStringConvertible 
     package static let mask: UInt32 = 0xFFFE_0000
     /// 198.18.0.0/15, which is reserved for benchmarks (RFC 2544), and is the only range that earlier releases use.
     package static let original = VirtualAddressRange(containing: 0xC612_0000)
-    /// 10.198.0.0/15. All hosts try this range first, so that an address that one program sends to another usually means the same
-    /// to both.
+    /// 10.198.0.0/15, the range that all hosts try first. Most workloads therefore use the same range, so programs can usually
+    /// pass addresses to each other.
     package static let usual = VirtualAddressRange(containing: 0x0AC6_0000)
 
     package init(containing address: UInt32) { first = address & VirtualAddressRange.mask }
@@ -87,13 +87,13 @@ package struct VirtualAddressRange: Hashable, Sendable, CustomStringConvertible 
 /// The address ranges of one launch, which its launcher writes to the instance's directory.
 package struct InstanceAddressRanges: Hashable, Sendable {
     package var own: VirtualAddressRange
-    /// A second address range through which this workload also reaches peers on the `veth` datapath. A peer that uses this range
-    /// may send addresses from it to this workload's program.
+    /// A second range of virtual addresses that also lead to peers, on the `veth` datapath. This range lets the program use
+    /// addresses that it receives from a peer whose own range it is.
     package var alias: VirtualAddressRange?
 
     package static let fileName = "ranges"
-    /// The environment variable that holds the address range for workloads that have no range yet. The variable may instead hold
-    /// the value `earlier`.
+    /// The environment variable that sets the address range for a workload that has none yet. The value `earlier` instead marks a
+    /// workload that an earlier release created.
     package static let variable = "MESH_ADDRESSES"
     /// The value of `MESH_ADDRESSES` for a workload that an earlier release created. Those releases used only the range 198.18.0.0/15.
     package static let earlier = "earlier"

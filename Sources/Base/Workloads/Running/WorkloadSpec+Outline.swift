@@ -1,5 +1,6 @@
-// The outline and the salt of a workload's spec. The outline is the unencrypted part, which every host of a domain may read. The
-// salt is a random value that keeps the spec's version hash from revealing the encrypted parts.
+// Two aids for encrypting a workload's spec. The outline is the part that stays unencrypted, which every host of a domain may
+// read. The salt is a random value that is hashed into the spec's version, so that the version doesn't reveal the encrypted
+// parts.
 
 import Primitives
 
@@ -48,9 +49,9 @@ extension WorkloadSpec {
         return open
     }
 
-    /// The config's last line if it is a salt; otherwise empty. Every host sees the spec's version, which is a hash. Without a
-    /// salt, a host could test password guesses against that hash. The salt is part of the config's text, because earlier
-    /// releases hash the text too.
+    /// The config's last line if it holds a random salt; otherwise empty. The spec's version is a hash that every host sees, so
+    /// without a salt a host could use it to test password guesses. The salt is stored in the config's text, so that earlier
+    /// releases hash it too.
     package var saltLine: [UInt8] {
         let start = configuration.dropLast().lastIndex(of: UInt8(ascii: "\n")).map { $0 + 1 } ?? 0
         return configuration[start...].starts(with: WorkloadSpec.saltPrefix)

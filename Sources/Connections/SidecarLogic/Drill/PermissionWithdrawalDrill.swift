@@ -22,9 +22,10 @@ package struct PermissionWithdrawalDrill: Sendable {
 
     package enum DrillAction: Hashable, Sendable {
         case wait
-        /// Open this number of canary flows.
+        /// Open this many test connections.
         case open(Int)
-        /// Withdraw the caller's or the callee's permission for the flows. Call `recordPermissionWithdrawalTime` immediately beforehand.
+        /// Revoke the permission for the test connections on one side: the caller or the callee. Call
+        /// `recordPermissionWithdrawalTime` immediately beforehand.
         case withdraw(Side)
         /// Restore the permission.
         case restore(Side)
@@ -102,7 +103,8 @@ package struct PermissionWithdrawalDrill: Sendable {
             return .open(min(Limits.drillFlowsMaximum, wanted - samples.count))
         case .opening:
             guard !canaries.values.contains(where: { $0.cutAt != [nil, nil] }) else {
-                // Start over, because the caller opened the flows while its knowledge of its permission was out of date.
+                // Start over, because some test connections are already closed. The caller opened them based on outdated
+                // knowledge of its permission.
                 enterPhase(.preparing, at: now)
                 return .wait
             }

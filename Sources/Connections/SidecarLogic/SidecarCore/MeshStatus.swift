@@ -24,7 +24,7 @@ package struct MeshStatus {
         package var host: String?
         package var zone: Zone?
         package var locality: InstanceProximity
-        /// The time to accept and respond, or nil before the first response.
+        /// How long the instance takes to accept a connection and respond, or nil before its first response.
         package var latency: MonotonicTime.Duration?
         package var open: Int
         package var taken: UInt64
@@ -49,10 +49,11 @@ package struct MeshStatus {
         /// The policy's mode, or nil before the first policy has arrived.
         package var mode: PolicyDocument.EnforcementMode?
         package var ruleCount: Int
-        /// Whether two policies with the same epoch (version counter) conflict. The sidecar then accepts only a policy that
+        /// Whether the sidecar has seen two different policies with the same version number. If so, it accepts only a policy that
         /// supersedes both.
         package var isFrozen: Bool
-        /// Whether flows are blocked because this sidecar hasn't yet received the policy that its certificate requires.
+        /// Whether connections are blocked because this sidecar's certificate requires a policy version that the sidecar hasn't
+        /// received yet.
         package var isBehind: Bool
         package var isOwnRevoked: Bool
         /// Whether the policy requires beacons (periodic signed messages that keep the policy fresh). `freshUntil` is when the
@@ -90,7 +91,7 @@ extension SidecarCore {
             freshUntil: authorizer.policy?.freshUntil)
     }
 
-    /// The epoch of the policy in force; 0 before the first.
+    /// The version number of the policy in force; 0 before the first policy arrives.
     package var policyEpoch: UInt64 { policyHead?.epoch ?? 0 }
 
     /// The signed policy in force, for `mesh explain`.

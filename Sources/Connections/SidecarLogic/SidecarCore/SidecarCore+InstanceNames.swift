@@ -1,8 +1,9 @@
 // The addresses and DNS names of a workload's individual instances: `tasks.web`, `shop-web-2`, `web-2` and `web.i--2.mesh`.
 //
-// Each instance sends its identifying tag (`InstanceAddressHashInput`) in its announcements and at the start of each session. The
-// instance's address is a hash of that tag. If the hash collides, no other address is tried: the instance appears at its
-// workload's shared address, and is omitted from lists of instances.
+// An instance's address is a hash of its tag (`InstanceAddressHashInput`): its number or host name, plus a salt. The instance
+// sends the tag when it announces itself, and at the start of each session with another sidecar. If the hash collides, no other
+// address is tried: the instance appears at the address that all instances of its workload share, and is omitted from lists of
+// instances.
 
 import Identity
 import Primitives
@@ -17,13 +18,14 @@ extension SidecarCore {
         ownInstanceAddress = VirtualAddressTable.preferredAddress(
             name, instance: tag, domain: domain, in: ranges.own)
         _ = addresses?.assignAddress(to: name, instance: tag)
-        // Stop reserving the workload's shared address for this instance, so that the address can refer to the workload's other
-        // instances.
+        // This instance now has its own address. Release the address that belongs to the whole workload, so that it can refer to
+        // the other instances.
         addresses?.own = nil
     }
 
-    /// Assigns a virtual IP to another instance, and returns that address. Returns nil if `tag` is nil, or if the address is
-    /// taken. The instance that this one replaced has the same tag as this one, so the result for that instance is nil too.
+    /// Assigns a virtual IP to another instance by hashing its `tag`, and returns that address. Returns nil if `tag` is nil, or
+    /// if the address is taken. For example, the result is nil for this instance's predecessor, which has the same tag as this
+    /// instance.
     @discardableResult
     mutating func assignVIPToPeerInstance(tag: InstanceAddressHashInput?, workload name: WorkloadName)
         -> UInt32?
@@ -38,15 +40,15 @@ extension SidecarCore {
         return address
     }
 
-    /// Stores the addressing information of the peer's instance. The peer sends this once per session, before any flows and
-    /// access decisions.
+    /// Stores the information from which the peer instance's address and DNS names are derived. The peer sends it once per
+    /// session, before any connections or access decisions.
     mutating func handleInstanceAddressInfo(_ statement: InstanceAddressAndDNSInfo, on id: LinkID) {
         guard let name = links[id]?.peer?.workload, links[id]?.route.statement == nil else { return }
         links[id]?.route.statement = statement
         assignVIPToPeerInstance(tag: statement.tag, workload: name)
     }
 
-    /// Returns the tags of the callee's instances that accept flows or are expected to.
+    /// Returns the tags (the inputs of the address hash) of those instances of `name` that accept connections, or are expected to.
     private func liveInstanceTags(of name: WorkloadName) -> [InstanceAddressHashInput] {
         guard let callee = callees[name] else { return [] }
         var providers: [InstanceID: DiscoveredInstance] = callee.providers
@@ -78,8 +80,8 @@ extension SidecarCore {
 
     // MARK: Names
 
-    /// Parses a DNS name as an instance name or an instance list, after it has matched no workload and no `egress` entry. Returns
-    /// nil for an external name.
+    /// Parses a DNS name that refers to one instance, or to a list of a workload's instances. Returns nil for an external name.
+    /// Called after the name has matched no workload and no `egress` entry.
     func parseInstanceDNSName(_ asked: String, _ query: DNSQueryID) -> (
         name: WorkloadName, subject: PendingNameQuery.QueriedName
     )? {
@@ -97,9 +99,9 @@ extension SidecarCore {
         for (name, label, hasProject) in MeshDNSNames.candidateInstances(
             forHostName: asked, namespace: namespace)
         where isKnownWorkload(name) {
-            // Treat the name as an instance name only if its suffix is a known instance label, or is a number and the name has a
-            // project prefix. A name like `db-backup` may be a machine on the local network, and its lookup must not wait for the
-            // workload `db`.
+            // Accept the name only if it ends with a known instance's number or host name, or if it has a project prefix and ends
+            // with a number. Any other name, such as `db-backup`, may be a machine on the local network. Its lookup must not wait
+            // for the workload `db`.
             let isKnown: Bool =
                 addresses?.latestInstanceTag(of: name, label: label) != nil
                 || hasProject && UInt16(label) != nil
@@ -118,8 +120,9 @@ extension SidecarCore {
         return (own.map { [$0] } ?? []) + others[first...] + others[..<first]
     }
 
-    /// Returns whether the name `asked` resolves to all instances of the workload, as declared by those instances. For the
-    /// sidecar's own workload, that is the case if this instance has its own address. Names ending in `.mesh` never do.
+    /// Returns whether the DNS name `asked` resolves to a list of all instances of the workload `name`. Another workload's
+    /// instances declare which names do so. For this sidecar's own workload, names do so if this instance has its own address.
+    /// Names ending in `.mesh` never do.
     func resolvesToAllInstances(_ asked: String, of name: WorkloadName) -> Bool {
         guard !asked.hasSuffix(".mesh") else { return false }
         if name == configuration.workload { return statement != nil }
@@ -136,8 +139,8 @@ extension SidecarCore {
         let live: InstanceAddressHashInput? = liveInstanceTags(of: name).first { $0.label == label }
         if let tag = live ?? addresses?.latestInstanceTag(of: name, label: label) {
             guard let address = assignVIPAndStartUsingInstance(tag, of: name) else { return nil }
-            // If the workload's inbound connections appeared to come from a loopback address, return the instance's loopback
-            // address. Programs often follow a reverse DNS lookup with a forward lookup, and compare the two addresses.
+            // If the program saw connections from that workload arrive from a loopback address, return the instance's loopback
+            // address too. The two must match, because programs often check a reverse DNS lookup with a forward lookup.
             let isLocal: Bool =
                 callees[name] == nil && callers[name].map(VirtualAddressTable.isLoopbackSourceAddress) == true
             return isLocal ? VirtualAddressTable.sourceAddressForLoopbackDelivery(from: address) : address
@@ -149,15 +152,15 @@ extension SidecarCore {
         return callee.address
     }
 
-    // MARK: Dials to instances without a session
+    // MARK: Connecting to instances that have no session with this sidecar yet
 
     /// Pauses a connection attempt while the target instance is discovered and dialled. Returns false if neither is in progress,
     /// or if too many attempts are paused.
     mutating func pauseDialUntilInstanceConnects(_ id: HeldConnectionAttemptID, at address: UInt32) -> Bool {
         guard instanceDials.count < Limits.heldDialsMaximum else { return false }
         if addresses?.workload(at: address) == nil {
-            // The address is unknown, but may belong to an instance of a callee that hasn't been looked up yet. So start
-            // discovery for all such callees.
+            // The address is unknown, but may belong to an instance of a workload that this sidecar hasn't looked up yet. So look
+            // up all such workloads that the program may call.
             let unasked: [WorkloadName] = callees.filter { !$0.value.isWanted }.keys.sorted()
             guard addresses?.isAssignable(address) == true, !unasked.isEmpty else { return false }
             for name in unasked { subscribeAndConnectToCallee(name) }
@@ -180,7 +183,8 @@ extension SidecarCore {
             && calleeSessionIDs(of: name, in: subset).allSatisfy { links[$0]?.verdicts == nil }
     }
 
-    /// Resumes the paused connection attempts that no longer need to wait. Called after an announcement or verdicts arrive.
+    /// Resumes the paused connection attempts that no longer need to wait. Called when an instance announces itself, or reports
+    /// which of its ports this caller may use.
     mutating func resumeDialsToReadyInstances() {
         for (id, address) in instanceDials.sorted(by: { $0.key.number < $1.key.number })
         where addresses?.workload(at: address) != nil && !startConnectingToInstance(at: address) {

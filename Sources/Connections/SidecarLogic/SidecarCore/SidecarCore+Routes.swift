@@ -1,8 +1,10 @@
-// Load balancing across a callee's instances.
+// Load balancing across the instances of a called workload.
 //
-// `InstanceSelector` implements the algorithm. Its inputs come from the policy (traffic splits), from the
-// instance (version in its certificate, host from its issuer, zone in its announcement, load in its verdicts)
-// and from local flows (latency and failures).
+// `InstanceSelector` implements the algorithm, with these inputs:
+// - From the policy: how traffic is split between versions.
+// - From each instance: its version (in its certificate), its host (in its issuer's certificate), its zone (in its announcement)
+//   and its load (sent with its access decisions).
+// - From this sidecar's own connections: latency and failures.
 
 import Identity
 import Primitives
@@ -27,25 +29,26 @@ extension SidecarCore {
 
     struct SessionRoutingInfo {
         var version: VersionPrefix?
-        /// The peer's description of its instance, or nil if the instance has no address of its own.
+        /// The information from which the peer instance's address and DNS names are derived, or nil if it has no address of its own.
         var statement: InstanceAddressAndDNSInfo?
-        /// The zone announced when the session was established.
+        /// The peer's zone (its group of nearby hosts), as announced when the session was established.
         var zone: Zone?
-        /// The sequence number that this sidecar has assigned to the calling peer. The number is sent with each load report.
+        /// This sidecar numbers the peers that call it. This is the peer's number, which is sent to the peer with each report of
+        /// this instance's load.
         var number: UInt32?
-        /// The load that the instance last reported; `others` excludes this sidecar's flows.
+        /// The load that the peer instance last reported. `others` is the number of its connections, minus those from this sidecar.
         var reportedLoad: (load: InstanceLoad, others: Int, at: MonotonicTime)?
     }
 
     struct FlowRoutingInfo {
         /// The subset of the callee's instances to which the flow is restricted, or nil for all instances.
         var subset: InstanceSubset?
-        /// For an upstream flow of the HTTP process: `connection` is the load-balanced connection that the flow serves, and
-        /// `preferred` is the instance that the process has chosen. Both are nil for other flows.
+        /// Set if the HTTP proxy process opened this flow to forward requests. `connection` is the load-balanced connection that
+        /// the requests came from, and `preferred` is the instance that the proxy has chosen. Both are nil for other flows.
         var connection: FlowHandle?
         var preferred: LinkID?
-        /// The value that selects the flow's version in a traffic split. The value is reused if the flow is retried on another
-        /// instance.
+        /// If traffic is split between versions of the callee, this value determines which version gets the flow. A retry on
+        /// another instance reuses the value.
         var point: UInt64?
         /// The instance that the flow was sent or offered to.
         var target: InstancePort?
@@ -97,8 +100,8 @@ extension SidecarCore {
             } ?? 0)
     }
 
-    /// Returns the statistics, updated with a success if the instance's trial flow has received a response but is still open. An
-    /// instance that is excluded from load balancing gets a trial flow to test whether it has recovered.
+    /// An instance that is excluded from load balancing gets one trial connection, to test whether it has recovered. Returns
+    /// `experience` with a success added if that connection has received a response but is still open.
     private func statisticsIncludingRecoveryProbe(_ experience: InstanceStatistics) -> InstanceStatistics {
         guard let trial = experience.pause?.trial, flows[trial]?.permit?.bytesReceived ?? 0 > 0 else {
             return experience
@@ -114,9 +117,9 @@ extension SidecarCore {
         return spread.nextPointOnCircle()
     }
 
-    /// Creates the sequence that distributes flows over a traffic split. Callee instances number their callers. This caller's
-    /// number determines where the sequence starts; without a number, the start is random. The number is taken from the instance
-    /// with the lowest ID, so that all callers share one numbering.
+    /// Creates the sequence that distributes connections among the versions in a traffic split. Each instance of the callee gives
+    /// its callers numbers, and this caller's number determines where the sequence starts. All callers use the number from the
+    /// instance with the lowest ID, so that they share one numbering. Without a number, the start is random.
     private mutating func makeTrafficSplitSequence(of name: WorkloadName) -> TrafficSplitPointGenerator {
         let numbers = (callees[name]?.sessions ?? []).compactMap { id -> (InstanceID, UInt32)? in
             guard let link = links[id], let reportedLoad = link.route.reportedLoad,

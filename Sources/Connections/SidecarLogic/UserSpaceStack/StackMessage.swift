@@ -29,55 +29,60 @@ package enum UserSpaceStackReport: Hashable, Sendable {
     case datagram(FourTuple, [UInt8])
     case egress(EgressFlowReport)
     case counters(UserSpaceStackFrameCounters)
-    /// The reply to `settle`: everything that the workload had sent by then has been processed and reported.
+    /// The reply to the sidecar's `settle` command. The stack has processed and reported everything that the workload sent before
+    /// the command.
     case settled
-    /// The connections and bytes that haven't been delivered yet. Once the sidecar has sent `exchangeEnds`, the stack replies to
-    /// `settle` with this message instead of `settled`.
+    /// The number of connections and bytes that the stack hasn't delivered yet. This is the reply to the `settle` command if the
+    /// sidecar has sent `exchangeEnds`; otherwise the reply is `settled`.
     case backlog(connections: UInt32, bytes: UInt32)
-    /// The workload closed the connection. If `isClean`, it sent a FIN, which follows the bytes in the connection's socket;
-    /// otherwise it sent a reset. Sent only after the sidecar has sent `exchangeEnds`.
+    /// The workload closed the connection: with a FIN if `isClean`, and otherwise with a reset. A FIN comes after the bytes that
+    /// are still in the connection's socket. The stack sends this report only if the sidecar has enabled it with `exchangeEnds`.
     case ended(UserSpaceStackConnectionID, isClean: Bool)
 }
 
 /// A message from the sidecar to the user-space stack.
 package enum UserSpaceStackCommand: Hashable, Sendable {
     case answer(UserSpaceStackConnectionID, UserSpaceStackConnectionVerdict)
-    /// Admit connections to this virtual address without asking the sidecar, until `withdraw`.
+    /// Accept the workload's connections to this virtual address without asking the sidecar each time, until a `withdraw` command
+    /// cancels this.
     case serve(IPv4Endpoint)
     case withdraw(IPv4Endpoint)
     /// Deliver a datagram to the workload. The source is a virtual address or an intercepted DNS server.
     case datagram(FourTuple, [UInt8])
     /// Send the workload an ICMP "port unreachable" error, because its datagram had no receiver. The tuple's source is the workload.
     case unreachable(FourTuple)
-    /// Reset both ends of this connection immediately. The tuple's source is the virtual address, as in `resetAfterData` and `finish`.
+    /// Reset both ends of this connection immediately. In this command, `resetAfterData` and `finish`, the tuple's source is the
+    /// peer's virtual address.
     case reset(FourTuple)
     /// Reset the connection after the bytes in its socket have been delivered.
     case resetAfterData(FourTuple)
     /// The peer has closed its direction normally, so pass the socket's end of file to the workload as a FIN.
     case finish(FourTuple)
-    /// Tells the stack that this sidecar sends the `finish` command, and understands the `backlog` and `ended` reports and all
-    /// egress close reasons. A sidecar of release 0.3.0 has none of these abilities.
+    /// Tells the stack that this sidecar supports the newer messages about closing connections. The sidecar sends `finish`, and
+    /// understands `backlog`, `ended` and every reason for closing an external connection. A sidecar of release 0.3.0 supports
+    /// none of these.
     case exchangeEnds
-    /// Reset the exited workload's connections that lead out of the mesh.
+    /// The workload has exited. Reset its connections to destinations outside the mesh.
     case abandon
-    /// Allow new flows to this endpoint until the time `until`, or until revoked if `until` is nil. Nil also means that the
-    /// configuration lists the address literally, so the address may be one of the host's own.
+    /// Allow new flows to this endpoint until the time `until`. A nil `until` allows them until they are revoked. A nil `until`
+    /// also means that the configuration lists this exact IP address, so it is allowed even if it is one of the host's own.
     case allow(IPv4Endpoint, FlowProtocol, until: MonotonicTime?)
     /// Refuse new flows to this endpoint, and close its open flows immediately.
     case revoke(IPv4Endpoint, FlowProtocol)
     /// Like `allow` and `revoke`, for a range of addresses or ports, over both TCP and UDP.
     case allowRange(EgressRange, until: MonotonicTime?)
     case revokeRange(EgressRange)
-    /// The workload has exited. Process its remaining frames, and reply with `settled` or `backlog`.
+    /// The workload has exited. The stack must process the workload's remaining frames, and then reply with `settled` or `backlog`.
     case settle
-    /// Reset this connection, which is left over from a previous stack process. The tuple's source is the workload.
+    /// Reset this connection, which was open before the user-space stack's process restarted. The tuple's source is the workload.
     case disown(FourTuple)
 }
 
 package enum UserSpaceStackConnectionVerdict: UInt8, Hashable, Sendable, CaseIterable {
     case open = 1
     case refuse = 2
-    /// Keep holding the connection while the sidecar connects to the callee. Another answer follows.
+    /// The sidecar is still connecting to the callee, so keep the workload's connection attempt waiting. The sidecar will send
+    /// another answer.
     case wait = 3
 }
 

@@ -55,8 +55,8 @@ package struct StackPacketFilter: Sendable {
         package var own: IPv4Address
         /// The MAC address of the TAP device in the workload's network namespace.
         package var hardware: HardwareAddress
-        /// The workload's datapath. With `slirp`, the stack carries traffic to virtual addresses as well as egress; with `veth`,
-        /// only egress.
+        /// How the workload's traffic reaches its sidecar. With `slirp`, this stack carries traffic both to other workloads'
+        /// virtual addresses and to destinations outside the mesh. With `veth`, it carries only the traffic that leaves the mesh.
         package var datapath: WorkloadConfiguration.Datapath
         /// The maximum number of sockets that libslirp may have open.
         package var flowsMaximum: Int
@@ -117,8 +117,8 @@ package struct StackPacketFilter: Sendable {
     /// The connections to virtual addresses that libslirp has forwarded to the stack's Unix socket.
     var connections: [StackFlowKey: VirtualIPConnection] = [:]
     var forwards: Set<IPv4Endpoint> = []
-    /// The virtual endpoints whose connections are admitted without asking the sidecar, and the external DNS servers whose
-    /// queries the sidecar answers.
+    /// The endpoints that the sidecar serves: virtual endpoints to which the workload may connect without a decision each time,
+    /// and external DNS servers in whose place the sidecar answers queries.
     var served: Set<IPv4Endpoint> = []
     /// The finished connections, to virtual addresses or to egress destinations, that libslirp may not have freed yet.
     var finished: [StackFlowKey] = []
@@ -128,11 +128,12 @@ package struct StackPacketFilter: Sendable {
     var closings: [StackFlowKey: TCPShutdownState] = [:]
     /// The connections whose FIN or reset is held back until all earlier data has been delivered.
     package internal(set) var flowsUnderReview: Set<StackFlowKey> = []
-    /// Whether the sidecar confirms FINs and understands reports of how connections closed. A sidecar of release 0.3.0 or earlier
-    /// doesn't.
+    /// Whether the sidecar confirms each FIN that is to be passed to the workload, and understands reports of how connections
+    /// closed. False for a sidecar of release 0.3.0 or earlier.
     package var exchangesEnds = false
 
-    // Whether the current frame was resubmitted after the sidecar's pending commands were read (`Effect.hearSidecar`).
+    // Whether the current frame is being filtered a second time, after reading the sidecar's pending commands
+    // (`PacketAction.hearSidecar`).
     var hasHeard = false
     var allowances: [EgressAllowListKey: EgressAllowListKey.ValidityPeriod] = [:]
     var ranges: [EgressRange: EgressAllowListKey.ValidityPeriod] = [:]
@@ -140,8 +141,8 @@ package struct StackPacketFilter: Sendable {
     var associationCount = 0
     /// The destination ports that the workload has sent datagrams to, per source port and destination host.
     var asked: [StackFlowKey: [UInt16]] = [:]
-    /// Deferred reports about flows that were opened by a frame from libslirp, such as a UDP reply from another port. The reports
-    /// are sent at the next `tick` or revocation.
+    /// Reports for the sidecar about flows that a frame from libslirp has opened, such as a UDP reply from another port. The
+    /// reports wait here until the next `tick`, or until a permission is revoked.
     var lateReports: [UserSpaceStackReport] = []
     var eviction = UDPAssociationEvictor()
     var refusals = EgressRefusalAggregator()
@@ -167,9 +168,9 @@ package struct StackPacketFilter: Sendable {
 
     /// Filters a frame from the workload.
     ///
-    /// - Parameter hasHeard: false for a new frame; true if the frame is resubmitted after the sidecar's pending commands were
-    ///   read (`Effect.hearSidecar`). The sidecar's permissions and the frames arrive on different descriptors, so a permission
-    ///   that was sent before the frame may still be unread.
+    /// - Parameter hasHeard: false for a new frame; true on a second attempt, after reading the sidecar's pending commands
+    ///   (`PacketAction.hearSidecar`). Commands and frames arrive on different descriptors, so a command that allows the frame
+    ///   may have been sent first but still be unread.
     package mutating func filterWorkloadFrame(
         _ frame: RawSpan, at now: MonotonicTime, hasReadSidecarCommands hasHeard: Bool,
         effects: inout [PacketAction]
@@ -312,8 +313,8 @@ package struct StackPacketFilter: Sendable {
             connections[flow] = VirtualIPConnection(id: opening.id, numbers: opening.numbers)
             return opening.id
         }
-        // The egress flow is missing if libslirp has just closed an old connection with the same addresses, and is now starting
-        // the next connection. Reopen the flow in that case.
+        // If libslirp has just closed an older connection with the same addresses, the entry in `egress` was removed with it.
+        // Create the entry again for the new connection.
         if egress[flow] == nil { openEgressFlow(flow, at: now, effects: &effects) }
         return nil
     }

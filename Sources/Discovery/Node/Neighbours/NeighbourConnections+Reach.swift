@@ -78,8 +78,9 @@ extension NeighbourConnections {
         status.unlinked = unlinkedHosts
     }
 
-    /// Returns the endpoint at which a neighbour accepts connections. For an outbound link, this is the dialled endpoint. For an
-    /// inbound link, it is the neighbour's announced endpoint with the link's source address, if any.
+    /// Returns the endpoint at which a neighbouring host accepts connections. If this host dialled the neighbour, that is the
+    /// dialled endpoint. Otherwise it is the announced endpoint whose address the neighbour connected from, or nil if there is
+    /// none.
     func listeningEndpoint(of neighbour: TopicTable.NeighbourConnectionID) -> Endpoint? {
         guard let link = links[neighbour] else { return nil }
         if link.seed != nil { return link.endpoint }
@@ -89,7 +90,8 @@ extension NeighbourConnections {
 
     // MARK: Using relays
 
-    /// Tells the neighbour on `link` how to recognize handshakes for this host's sidecars, so that the neighbour can relay them.
+    /// Asks the host at the other end of `link` to relay connections to this host's sidecars, and tells it how to recognize their
+    /// handshakes.
     func requestRelaying(from link: NeighbourLink) {
         sendCalleesToRelay(link, calls.relayedCallees, isCompleteList: true)
     }
@@ -101,8 +103,8 @@ extension NeighbourConnections {
         guard
             let callee = calls.registerStaticKey(process: process, topic: topic, key: key, instance: instance)
         else { return }
-        // Send the new key to all neighbours, not only to those willing to relay. A neighbour may agree to relay later, but
-        // receives the full list of keys only when it connects.
+        // Send the sidecar's new key to all connected hosts, even those that don't relay connections. Such a host may start
+        // relaying later, and would miss the key, because the full list of keys is sent only when a host connects.
         for neighbour in established {
             if let link = links[neighbour] { sendCalleesToRelay(link, [callee], isCompleteList: false) }
         }
@@ -126,8 +128,8 @@ extension NeighbourConnections {
         chooseRelays()
     }
 
-    /// Fetches a connection that is waiting at `neighbour`, which acts as a relay. The connection is for `callee`, which runs on
-    /// another neighbour's host.
+    /// Makes this host a second relay. Fetches a connection that is waiting at the first relay, `neighbour`, and forwards it to
+    /// `callee` on another neighbouring host.
     func fetchConnectionWaitingAtRelay(
         _ number: CallbackID, for callee: InstanceID, from neighbour: TopicTable.NeighbourConnectionID
     ) {

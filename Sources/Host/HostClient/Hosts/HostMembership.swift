@@ -39,8 +39,9 @@ package enum HostMembership {
             fix: "if the clock is right, renew it: mesh invite on a manager, and mesh join TOKEN here")
     }
 
-    /// Returns this host's issuer certificate if it isn't valid now and must be renewed with a join token. Returns nil on a
-    /// manager, which renews its own certificate, and in a domain with an offline root, which uses `mesh trust sign`.
+    /// Returns the certificate of this host's certificate authority if it isn't valid now and must be renewed with a join token.
+    /// Returns nil on a manager host, which renews the certificate itself. Also returns nil if the domain's root key is kept
+    /// offline, because `mesh trust sign` is used then.
     package static func issuerCertificateNeedingRenewal(_ files: StoredTrustState) -> Certificate? {
         guard let issuer = files.issuer, case let now = KeyFiles.nowInWholeSeconds(),
             issuer.notAfter <= now || now + Limits.peerClockSkew < issuer.notBefore, files.bundle.isLocal,
@@ -52,7 +53,8 @@ package enum HostMembership {
 
     /// Returns warnings about hosts that have been offline for so long that their certificates may have expired. Does no I/O.
     package static func certificateExpiryWarnings(forHosts hosts: [KnownHost], at now: WallTime) -> [String] {
-        // The threshold is half the certificate lifetime, because a connected host's certificate is renewed at that age.
+        // Warn once a host has been offline for half the certificate lifetime. Certificates are renewed at that age, so the host
+        // may have gone offline with only half of the lifetime left.
         hosts.filter { !$0.isHere && $0.lastSeen + Limits.issuerLifetime / 2 <= now }.map {
             "the certificate of \($0.name) may have expired while it was offline; "
                 + "if it is up but not responding:"

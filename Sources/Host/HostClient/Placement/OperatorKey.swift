@@ -82,13 +82,13 @@ package struct OperatorKey {
             .signed(by: key, certificate: certificate)
     }
 
-    /// Signs with this key a deployment order that another key signed, so that the result replaces the original. The order's
-    /// timestamp advances no more than necessary.
+    /// Takes a deployment order that another key signed, and signs it with this key. The timestamp advances no more than
+    /// necessary for the result to replace the original.
     package func signDeploymentOrderAgain(_ order: PlacementOrder) -> [UInt8] {
         order.signedWithNewKey(key, certificate: certificate, in: bundle)
     }
 
-    /// Returns a signed deployment order whose timestamp is just after the time `former`.
+    /// Creates and signs a deployment order for `subject`. The order is dated as soon after the time `former` as possible.
     package func signedDeploymentOrder(
         for subject: PlacementOrder.DeploymentAction, issuedJustAfter former: WallTime
     ) -> [UInt8] {

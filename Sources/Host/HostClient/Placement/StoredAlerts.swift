@@ -39,7 +39,8 @@ package struct StoredAlerts {
         try? KeyFiles.writeAtomically(file, bytes)
     }
 
-    /// Returns whether this host is in a domain, but lacks an operator key that covers all workloads. A manager has such a key.
+    /// Returns whether this host is in a domain, but has no key that may sign deployments of all workloads. A manager host has
+    /// such a key.
     package static func lacksManagerRights(_ hosts: DomainHosts?) -> Bool {
         hosts.map { $0.key?.certificate.contents.names.contains(.everything) != true } ?? false
     }

@@ -1,4 +1,4 @@
-// Describes whether a service with `takeover` (automatic failover) would survive the loss of its home host.
+// Describes whether a service with `takeover` (automatic failover) would survive the loss of the host that stores its volumes.
 
 import AgentLogic
 import HostSupport
@@ -11,7 +11,7 @@ package struct TakeoverReport {
     static let witnessAdvice =
         "add a third host as a witness, which needs no space for data: mesh invite --may-run 'witness/*'"
 
-    /// Whether another host would take over automatically.
+    /// Whether another host would start the service automatically if the host that stores its volumes were lost.
     package private(set) var isReady = false
     package private(set) var text = ""
     /// The suggested remedy; empty if no action is needed.

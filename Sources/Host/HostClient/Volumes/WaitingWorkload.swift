@@ -16,7 +16,7 @@ package struct WaitingWorkload {
     package let reason: String
     /// The possible remedies, each with its command.
     package let advice: [String]
-    /// Whether the workload waits because a volume on its home host doesn't contain the expected data.
+    /// Whether the workload waits because one of its volumes doesn't contain the expected data, on the host that stores the volume.
     package private(set) var isHeld = false
 
     package var text: String {
@@ -39,7 +39,7 @@ package struct WaitingWorkload {
     {
         let list = try hosts.placedWorkloads()
         let known = try hosts.allHosts()
-        // Report nothing until this host has received the domain's state, because it can't know what is running before then.
+        // Report nothing until this host has heard from the rest of the domain. Before that, it can't know which workloads are running.
         guard list.isHeard, !known.isEmpty else { return [] }
         let claims = known.flatMap { host in
             host.hostStatus.assignments.filter { host.isAlive || $0.value.hasFinishedRun }.keys
@@ -59,7 +59,8 @@ package struct WaitingWorkload {
             }
     }
 
-    /// Returns the services that their home host has accepted but doesn't start.
+    /// Returns the services that are blocked on the host that stores their volumes. That host has accepted them, but doesn't
+    /// start them.
     package static func blockedOnTheirHomeHost(_ hosts: DomainHosts) throws(CommandError) -> [WaitingWorkload]
     {
         var held: [WaitingWorkload] = []
@@ -77,8 +78,8 @@ package struct WaitingWorkload {
             }
     }
 
-    /// Returns the services that wait because their home host doesn't create one of their volumes. The host refuses because
-    /// another deployment order names a different home host for that volume.
+    /// Returns the services that wait because two deployments disagree on which host stores one of their volumes. The service's
+    /// own host then refuses to create the volume.
     private static func blockedByHomeConflict(_ hosts: DomainHosts) throws(CommandError) -> [WaitingWorkload]
     {
         let works: [DeployedWorkloadList.PlacedWorkload] = try hosts.placedWorkloads().works
@@ -96,7 +97,8 @@ package struct WaitingWorkload {
         }
     }
 
-    /// Returns the services that their home host keeps stopped, because too few of the lease's voters are reachable.
+    /// Returns the services with automatic failover that their host keeps stopped. The host needs permission from a majority of
+    /// the voting hosts, and too few of those are reachable.
     private static func blockedByLostLeaseQuorum(_ hosts: DomainHosts) throws(CommandError)
         -> [WaitingWorkload]
     {
@@ -187,7 +189,7 @@ package struct WaitingWorkload {
                 work, copies, isCopied: (group?.copies ?? 1) > 1, command, startAtBoot)
     }
 
-    /// Returns advice on how to start the workload without its lost home host.
+    /// Returns advice on how to start the workload after the host that stores its volumes was lost.
     private static func recoveryOptions(
         _ work: DeployedWorkloadList.PlacedWorkload, _ copies: VolumeDataRanking, isCopied: Bool,
         _ command: String,

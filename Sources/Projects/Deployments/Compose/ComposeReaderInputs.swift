@@ -6,7 +6,7 @@ import Volumes
 
 /// The class is `@unchecked Sendable` because a project is read on a single thread.
 final class ComposeReaderInputs: @unchecked Sendable {
-    /// The variable that holds, in an exported project, the namespace that the project was exported from.
+    /// The variable in which `mesh config export` saves the original namespace of the project that it exports.
     static let exportVariable = "MESH_EXPORT_OF"
 
     var files: Set<String> = []
@@ -46,8 +46,8 @@ final class ComposeReaderInputs: @unchecked Sendable {
         let path: String = "\(directory)/\(FileArchive.exportedVariablesName)"
         guard let text = try ComposeProjectFiles.readEnvFile(path) else { return variables }
         do throws(FileLineDiagnostic) {
-            // The exported `HOME` overrides the shell's, because under another home directory a bind mount would refer to
-            // different data.
+            // Prefer the `HOME` that `mesh config export` saved to the shell's. With another home directory, a bind mount would
+            // refer to different data.
             for variable in try DotEnv.parse(text, outer: { _ in nil })
             where variables[variable.name] == nil || variable.name == "HOME" {
                 variables[variable.name] = variable.value

@@ -17,8 +17,8 @@ package struct MountRoleAssignment {
     package private(set) var all: [(workload: WorkloadName, mount: Mount)] = []
     /// The reason for a mount's role, by host path. See `MountRoleAssigner`.
     package private(set) var reasons: [String: String] = [:]
-    /// The volumes of existing bind mounts whose paths now lie inside another bind mount. Maps the volume's `NAMESPACE/NAME` to
-    /// the path of the enclosing mount.
+    /// The existing bind mounts whose paths now lie inside another bind mount. Each key is the inner mount's volume, as
+    /// `NAMESPACE/NAME`, and each value is the outer mount's path.
     package private(set) var absorbed: [String: String] = [:]
 
     package init() {}
@@ -50,8 +50,8 @@ package struct MountRoleAssignment {
             for (index, mounts) in zip(indices, roles.mounts) {
                 MountRoleAssignment.applyClassifiedMounts(mounts, to: &workloads[index])
                 all += mounts.map { (workloads[index].spec.workload, $0) }
-                // Add this workload's spec to the known specs, so that later projects in the same `mesh apply` see its
-                // directories as in use.
+                // Remember this workload's spec, so that its directories count as in use when the same `mesh apply` classifies
+                // the mounts of later projects.
                 surroundings.standing.append(workloads[index].spec)
             }
             reasons.merge(roles.reasons) { first, _ in first }
@@ -84,8 +84,8 @@ package struct MountRoleAssignment {
     }
 
     private static func applyClassifiedMounts(_ mounts: [Mount], to workload: inout WorkloadToApply) {
-        // Store writable mounts that have the `host` role explicitly in the spec. Other hosts can't tell that a path is a socket
-        // or device on this host, and would treat the path as data.
+        // If a writable mount is classified as part of the host (`host`) rather than data, record that in the spec. Other hosts
+        // can't tell that the path is a socket or device here, and would treat it as data.
         workload.spec.mounts = mounts.filter { mount in
             mount.needsExplicitRole || mount.role == .project
                 || mount.role == .host && !mount.isReadOnly

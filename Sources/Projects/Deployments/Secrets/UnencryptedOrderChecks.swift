@@ -1,4 +1,4 @@
-// Reports the hosts that prevent deployment orders from being encrypted, for `mesh check` and `mesh apply`.
+// Reports the hosts that force deployed workloads' settings to be stored unencrypted, for `mesh check` and `mesh apply`.
 
 import AgentLogic
 import HostClient
@@ -46,7 +46,7 @@ package enum UnencryptedOrderChecks {
             ? [.ok("secrets", "deployment orders are encrypted for the hosts that may run them")] : findings
     }
 
-    /// Returns a note if hosts that aren't allowed to run these workloads will be able to read their deployment orders.
+    /// Returns a note if the deployed settings of the workloads in `applied` will be readable by hosts that aren't allowed to run them.
     package static func noteAboutUnencryptedOrders(of applied: [WorkloadName], paths: MeshPaths) throws
         -> String?
     {

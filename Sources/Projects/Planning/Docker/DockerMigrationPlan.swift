@@ -48,7 +48,8 @@ package struct DockerMigrationPlan {
         }
     }
 
-    /// Throws if the import would stop a service that mesh won't start, or would copy data that a remaining container still uses.
+    /// Throws if running docker containers conflict with the import. Either the import would stop a service that mesh won't
+    /// start, or it would copy data that a container still uses.
     private func rejectConflictingContainers(startedWorkloads started: Set<WorkloadName>) throws(PlanRefusal)
     {
         let services = Set(project.services.filter { started.contains($0.workload) }.map(\.name))

@@ -1,4 +1,5 @@
-// The differences between two specs of a workload, under the names that users know. Typed configs are compared, never their texts.
+// The differences between two specs (deployed settings) of a workload, each named as users know it. The parsed configs are
+// compared, never their texts.
 
 import Identity
 import Workloads
@@ -24,15 +25,15 @@ package struct WorkloadSpecDiff: Hashable, Sendable {
         let keys = ConfigurationKey.all.filter { $0.differs(before, after) }
         isLive = keys.contains { $0.change == .live }
         fixed = keys.filter(\.requiresRestart).map(\.name)
-        // Require a restart if the workload's own `names` entries have changed, because hosts of earlier releases read those
-        // entries only at startup.
+        // Require a restart if the workload's DNS aliases (`names`) have changed, ignoring those for other projects' services.
+        // Hosts of earlier releases read the aliases only at startup.
         if old.aliasesExcludingOtherProjects(in: before) != spec.aliasesExcludingOtherProjects(in: after) {
             fixed.append("names")
         }
         if before.httpProgramPorts != after.httpProgramPorts { fixed.append("its http ports") }
         if old.directory != spec.directory, after.dependsOnWorkingDirectory { fixed.append("its directory") }
-        // Compare the standard input setting only if the old spec has a `composeOrigin`. A service deployed by an earlier release
-        // has no `composeOrigin`, and gets the setting at its next start.
+        // Compare the standard input setting only if the old spec has a `composeOrigin`. Specs from earlier releases have none.
+        // Their services aren't restarted for this setting, and get it at their next start.
         if old.composeOrigin != nil, old.openInput != spec.openInput { fixed.append("its input") }
         if old.userEnvironment != spec.userEnvironment { fixed.append("its variables") }
         if old.filesGeneration != spec.filesGeneration { fixed.append("a new container") }
@@ -84,7 +85,8 @@ extension WorkloadSpec {
         }
     }
 
-    /// Returns the configured host names, except those of other projects' services in the workload's networks.
+    /// Returns the workload's DNS aliases. If the workload is in any networks, omits the aliases that point to other projects'
+    /// services.
     fileprivate func aliasesExcludingOtherProjects(in configuration: WorkloadConfiguration) -> [NameAlias] {
         configuration.names.filter { name in
             guard !networks.isEmpty, case .workload(let target) = name.target else { return true }
@@ -92,8 +94,8 @@ extension WorkloadSpec {
         }
     }
 
-    /// Returns whether the contents of a mounted project directory that is archived in the spec have changed. A directory that
-    /// `former` has no archive of doesn't count.
+    /// A spec can carry archives of the project directories that it mounts. Returns whether any archive differs from the one in
+    /// `former`. A directory without an archive in `former` doesn't count.
     fileprivate func hasDifferentDirectories(than former: WorkloadSpec) -> Bool {
         mounts.contains { mount in
             guard let files = mount.files, let before = former.mount(withSameTargetAs: mount)?.files else {
@@ -105,7 +107,8 @@ extension WorkloadSpec {
 
     fileprivate func hasDifferentFiles(than former: WorkloadSpec) -> Bool {
         if let mark = former.filesHashVariable, mark != filesHashVariable { return true }
-        // On a standalone host, earlier releases didn't store secrets and configs in the spec, so there is nothing to compare.
+        // There is nothing to compare if an earlier release wrote `former` on a host outside a domain. Such specs have no secret
+        // or config files.
         if former.filesHashVariable == nil, filesHashVariable != nil, former.files.isEmpty { return false }
         return Set(former.files) != Set(files)
     }

@@ -8,8 +8,8 @@ func performWriteOrThrowRunnerFailure(_ write: @autoclosure () throws(FileError)
     throws(RunnerFailure)
 {
     do { try write() } catch {
-        // Report the target's path, because the temporary file is deleted after a failure. If opening the temporary file failed,
-        // report that path instead.
+        // The write went to a temporary file, which is deleted after a failure, so report the destination's path. Report the
+        // temporary file's path only if opening that file failed.
         let isGone: Bool = error.call != "open" && error.path.hasSuffix(FileBytes.draftSuffix)
         let path: Substring = error.path.dropLast(isGone ? FileBytes.draftSuffix.count : 0)
         throw RunnerFailure("cannot write \(path)", code: error.code)

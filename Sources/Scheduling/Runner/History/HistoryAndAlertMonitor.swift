@@ -1,5 +1,6 @@
-// Keeps the host's event history and its alerts up to date. In each pass of the runner's reconcile loop, the monitor polls for
-// changes that raise no event. It also exchanges history pages, managers' alert records, and reports with the other hosts.
+// Keeps the host's event history and its alerts up to date. Some changes raise no event, so the monitor polls for them in each
+// pass of the runner's main loop. The monitor also exchanges data with the other hosts: pages of the history, the manager hosts'
+// records of alerts, and reports.
 
 import Identity
 import Placement
@@ -37,7 +38,7 @@ final class HistoryAndAlertMonitor {
         troubles.services.recordExit(entry, end, text, at: MonotonicTime.current())
     }
 
-    /// Raises an alert for a job that has failed according to the ledger of job runs.
+    /// Raises an alert for a job whose run has been recorded as failed.
     func reportFailedRun(
         _ end: LauncherExitResult, of entry: InstanceSupervisor.SupervisedInstance, at now: MonotonicTime
     ) {

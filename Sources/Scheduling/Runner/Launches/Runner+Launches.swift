@@ -50,7 +50,8 @@ extension Runner {
         if process != nil { volumeUses.recordUse(known.spec.volumes, at: WallTime.current()) }
         if process == nil { history.recordExitWhileRunnerWasDown(of: name) }
         let end = process == nil ? files.storedExitStatus(of: name.workload) : nil
-        // Don't restart instances that domain-wide scheduling had placed on this host, because another host may be running them by now.
+        // Don't restart an instance that the domain's scheduler had assigned to this host, because another host may be running it
+        // by now.
         let isTheirs =
             placement.scope == .domain && known.isWanted && end == nil && !known.spec.schedule.isSet
         guard process != nil || !isTheirs && UInt64(known.number) < Limits.instancesMaximum else {
@@ -69,7 +70,8 @@ extension Runner {
         for order in orders {
             switch order {
             case .start(let name): startInstance(name)
-            // Don't signal a draining launcher. Such a launcher has no program to stop, and `LauncherWatcher` applies the stop timeout.
+            // Don't signal a launcher that is draining, which means that its program has already exited. `LauncherWatcher`
+            // applies the stop timeout to it.
             case .signal(_, let process, _) where launchWatcher.draining[process] != nil: continue
             case .signal(let name, let process, false): stopGracefully(name, process)
             case .signal(_, let process, true): kill(process, SIGKILL)
@@ -180,9 +182,9 @@ extension Runner {
         performSupervisorActions(supervisor.restart(slot, at: now))
     }
 
-    /// Restarts the instances with `restart: always` whose launchers haven't recreated their runtime directories. Launchers of an
-    /// earlier release or another user can't do so. Without the directory, an instance gets no health checks and isn't paused for
-    /// snapshots.
+    /// Restarts each instance with `restart: always` whose runtime directory was deleted and not recreated. A launcher can't
+    /// recreate the directory if it is from an earlier release or runs as another user. Without the directory, an instance gets
+    /// no health checks and isn't paused for snapshots.
     func restartUnreachableLaunchers(at now: MonotonicTime) {
         for entry in supervisor.kept.values where entry.spec.restart == .always && !entry.spec.schedule.isSet
         {
@@ -195,7 +197,8 @@ extension Runner {
         }
     }
 
-    /// Returns the environment variables that pass the launcher those parts of its deployment order that aren't in the config.
+    /// Returns environment variables for the instance's launcher. They carry the deployed settings that aren't in the config
+    /// file, such as mounts.
     private func launchVariables(of entry: InstanceSupervisor.SupervisedInstance) -> [String] {
         let spec: WorkloadSpec = entry.spec
         var mounts: [Mount] = spec.mounts

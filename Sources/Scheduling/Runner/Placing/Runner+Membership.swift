@@ -9,7 +9,8 @@ import SystemIO
 import Workloads
 
 extension Runner {
-    /// Joins the domain's scheduling: starts the workload that holds the domain's store, and creates the domain's placer.
+    /// Makes this host take part in scheduling workloads across the domain. Starts the internal workload whose data store all
+    /// hosts share, and creates the domain's scheduler.
     func joinDomain() throws(RunnerFailure) {
         try requireHostNotExcluded()
         let domain = try PlacementContext(domain: files.paths, log: log)

@@ -6,7 +6,7 @@ import Workloads
 package struct LogLineFormatter {
     package enum OutputFormat { case text, timestamps, json }
 
-    /// Where a line comes from: its directory's number, and its stream.
+    /// Where a log line comes from: the number that this formatter gave its log directory, and its output stream.
     private struct LineSource: Hashable {
         let directory: Int
         let stream: OutputLine.Stream
@@ -40,7 +40,7 @@ package struct LogLineFormatter {
         self.namesWorkloads = namesWorkloads
     }
 
-    /// Registers the origin of the log directory with the next number.
+    /// Adds a log directory to the formatter. Directories are numbered in the order in which they are added.
     mutating func registerNextLogDirectory(origin: LogSourceDirectory) {
         origins.append(origin)
         prefixes = []

@@ -71,7 +71,8 @@ struct InstanceMetricsSample {
 
     private static func roundedInteger(_ value: Double?) -> Int { Int(exactly: (value ?? 0).rounded()) ?? 0 }
 
-    /// Returns the sum of each metric's samples. Queue drops are included only for the `records` and `disk` queues.
+    /// Parses Prometheus text, and sums each metric over all its labels. Drops from the `records` and `disk` queues are summed as
+    /// `mesh_records_lost`, and drops from other queues are ignored.
     private static func metricTotals(of metrics: String) -> [String: Double] {
         var sums: [String: Double] = [:]
         for line in metrics.split(separator: "\n") where !line.hasPrefix("#") {

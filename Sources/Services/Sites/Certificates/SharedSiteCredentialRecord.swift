@@ -14,7 +14,7 @@ package struct SharedSiteCredentialRecord: Equatable {
     }
 
     let kind: SiteRecordKind
-    /// The site's name; empty for the account and the authority.
+    /// The HTTPS site's name. Empty in the records for the ACME account and for the domain's private certificate authority.
     let name: String
     var rank: UInt64 = 0
     /// The host that created the record. `time` is the creation time, in seconds since 1970.
@@ -23,13 +23,13 @@ package struct SharedSiteCredentialRecord: Equatable {
     /// The private key, in PEM format like `certificate`.
     package var key = ""
     package var certificate = ""
-    /// Depends on `kind`: the thumbprint for an account, the ACME directory for a certificate, or the hash of the settings used
-    /// for an attempt.
+    /// Depends on `kind`. For an ACME account, this is its thumbprint. For a certificate, it is the ACME directory. For an
+    /// attempt to get a certificate, it is a hash of the settings that were used.
     var source = ""
     /// The certificate is valid from `begin` to `end`. In an `attempt` record, `end` is when the certificate authority permits a retry.
     var begin = 0
     var end = 0
-    /// The number of consecutive failures. `what` and `fix` describe the last failure.
+    /// How many attempts in a row have failed to get a certificate. `what` describes the last failure, and `fix` suggests a remedy.
     var failures = 0
     var what = ""
     var fix = ""

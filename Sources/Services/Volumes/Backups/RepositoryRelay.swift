@@ -1,7 +1,8 @@
-// The client side of `to: host:NAME`: a loopback port that relays restic's requests to that host's `HostedRepository`.
+// The client side of backups to another host (`to: host:NAME`). The relay listens on a loopback port, and forwards restic's
+// requests to the `HostedRepository` on the backup host.
 //
-// A random token in the URL path keeps other local users out. The relay runs as a child process, and exits at the first failure,
-// because restic would retry for minutes without reporting the reason.
+// A random token in the URL path keeps other local users out. The relay runs as a child process. It exits at the first failure,
+// because restic would otherwise retry for minutes without reporting the reason.
 
 import AgentLogic
 import Glibc

@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   The archive is unpacked next to the volume, in a private directory, by a process that can't write elsewhere or
-//   create device files (`UserNamespaceRunner.runUnpackScript`). The result must be a single directory or file, never a link.
-//   It replaces the volume once it is synced to disk, and the previous content is set aside.
+//   The archive is unpacked next to the volume, in a private directory, by a process that can't write elsewhere or create device
+//   files (`UserNamespaceRunner.runUnpackScript`). The result must be a single directory or file, never a symbolic link. Once the
+//   result is synced to disk, it replaces the volume. The volume's previous content is kept under another name.
 
 import Glibc
 import HostSupport

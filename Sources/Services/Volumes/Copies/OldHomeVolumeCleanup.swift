@@ -1,5 +1,5 @@
-// Cleans up the volumes of a service that now runs on another host. They are deleted only if the new home host provably has every
-// byte. Otherwise they are set aside under another name, because they may hold writes that no copy has.
+// Cleans up the local volumes of a service that has moved to another host. The volumes are deleted only if the new host provably
+// has every byte. Otherwise they are kept under another name, because they may hold writes that no copy has.
 
 import AgentLogic
 import HostClient
@@ -18,8 +18,8 @@ package enum OldHomeVolumeCleanup {
             ? group.volumes : volumesUnchangedSinceTransfer(of: group, paths)
         let store = try SnapshotStore(.own, of: group.volumes, in: paths)
         let lineages = VolumeLineageStore(paths: paths)
-        // Hold the volume's lock, because the service may be moving back here, and adopting a copy replaces the volume under the
-        // same lock.
+        // Lock each volume, because the service may be moving back to this host. That move takes the same lock to replace the
+        // volume with a received copy.
         for title in group.volumes {
             try lineages.withLock(title) {
                 var local = VolumeController.LocalVolumeState()
@@ -35,8 +35,8 @@ package enum OldHomeVolumeCleanup {
                     volume.isBindMountLink
                         || FileStatus(volume.directory, followsLink: false)?.isLink == false
                 else { return try volume.setAsideAndRemoveRecords(paths) }
-                // Rename before deleting, so that a partly deleted volume never looks complete. For a user's directory, only the
-                // link is removed.
+                // Rename before deleting, so that a partly deleted volume never looks complete. If the volume is a symlink to a
+                // user's own directory, only the symlink is removed.
                 let run = try UserNamespaceRunner.runInUserNamespace([
                     "mv", "-T", "--", volume.directory, "\(store.directory)/\(volume.name).moved",
                 ])
@@ -46,15 +46,15 @@ package enum OldHomeVolumeCleanup {
         store.deleteStoreDirectory()
     }
 
-    /// Sets aside (keeps under another name) the volumes that were restored here, but that the service didn't end up using. Skips
-    /// a volume that another restore has replaced meanwhile.
+    /// Moves to another name each volume that was restored on this host, but that the service didn't end up using. Skips a volume
+    /// that another restore has replaced meanwhile.
     ///
-    /// - Parameter restored: the lineage (version history) id of each restored volume.
+    /// - Parameter restored: for each restored volume, the ID of its version history.
     package static func setAsideUnusedRestoredVolumes(
         restored: [String: UInt64], of group: VolumeGroup, _ paths: MeshPaths
     ) throws {
-        // Ask the home host itself instead of relying on the runner's view, because a newly started runner assumes that a lost
-        // host is alive.
+        // Query the host that stores the volumes directly. The local runner's information isn't reliable enough, because a newly
+        // started runner assumes that a lost host is alive.
         guard let used = try fetchLineagesFromHomeHost(of: group, paths) else { return }
         let lineages = VolumeLineageStore(paths: paths)
         for (title, id) in restored.sorted(by: { $0.key < $1.key }) {
@@ -72,8 +72,8 @@ package enum OldHomeVolumeCleanup {
         }
     }
 
-    /// Returns the volumes that meet two conditions: the volume hasn't changed since it was last copied to the new home host, and
-    /// that host's data descends from it.
+    /// Returns the volumes whose data the service's new host already has. Such a volume hasn't changed since it was last copied
+    /// to that host, and that host's version derives from it.
     private static func volumesUnchangedSinceTransfer(of group: VolumeGroup, _ paths: MeshPaths) throws
         -> [String]
     {
@@ -92,8 +92,9 @@ package enum OldHomeVolumeCleanup {
         }.map(\.key)
     }
 
-    /// Returns whether the volumes are unchanged since they were moved to the new home host, and that host's data descends from
-    /// them. The second condition isn't checked if that host runs a release without lineages (version histories).
+    /// Returns whether the service's new host has all the data of these volumes. The volumes must be unchanged since the move,
+    /// and that host's versions must derive from them. The versions aren't checked if that host's release keeps no version
+    /// histories.
     private static func newHomeHostHasAllData(_ group: VolumeGroup, _ paths: MeshPaths) throws -> Bool {
         guard
             let receipt = try? FileContent.read(
@@ -104,8 +105,8 @@ package enum OldHomeVolumeCleanup {
         else { return false }
         guard let there = try fetchLineagesFromHomeHost(of: group, paths) else { return true }
         let own: [String: VolumeLineage] = VolumeLineageStore(paths: paths).lineages(of: group.volumes)
-        // Require a lineage (version history) for each existing data volume. A directory on a reattached disk may have lost its
-        // lineage. Nothing then proves that the new home host's data descends from that directory.
+        // Require a version history for each data volume that exists here. A directory on a reattached disk may have lost its
+        // history, and then nothing proves that the new host's data derives from that directory.
         let isKnown: Bool = group.dataVolumes.allSatisfy {
             own[$0] != nil || FileStatus(ManagedVolume($0, in: paths).directory) == nil
         }
@@ -113,9 +114,9 @@ package enum OldHomeVolumeCleanup {
             && VolumeCopyRetentionRules.mayDeleteLocalData(withLineages: own, remoteLineages: there)
     }
 
-    /// Asks the group's home host for the lineages (version histories) of its volumes. Returns nil if that host isn't among the
-    /// domain's hosts, or runs an earlier release without lineages. Throws if that host doesn't respond, so that the cleanup job
-    /// is retried.
+    /// Fetches the version histories of the volumes in `group` from the host that now stores them. Returns nil if that host isn't
+    /// in the domain, or runs an earlier release that keeps no histories. Throws if that host doesn't respond, so that the
+    /// cleanup job is retried.
     private static func fetchLineagesFromHomeHost(of group: VolumeGroup, _ paths: MeshPaths) throws
         -> [String:
         VolumeLineage]?

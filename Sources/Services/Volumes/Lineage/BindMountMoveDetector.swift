@@ -1,8 +1,9 @@
-// Detects that a bind mount's path now resolves to a different directory. This differs from a directory that was replaced,
-// emptied or not mounted.
+// Detects that a bind mount's path now resolves to a different directory. That is not the same as the original directory having
+// been replaced, emptied or left unmounted.
 //
-// For example, a deployment may point the symlink `current` at a new release, or apply a named project from another directory. As
-// in Docker, the service then gets the directory that the path now resolves to. The previous directory is left unchanged.
+// For example, a deployment may point the symlink `current` at a new release, or apply a project of the same name from another
+// directory. As in Docker, the service then gets the directory that the path now resolves to. The previous directory is left
+// unchanged.
 
 import Glibc
 import HostClient
@@ -28,8 +29,8 @@ struct BindMountMoveDetector {
             != BindMountMoveDetector.resolvedParent(of: path)
     }
 
-    /// Records the resolved parent directory of `path`. A failure is harmless, because without the record a moved bind mount is
-    /// merely blocked.
+    /// Saves the resolved parent directory of `path`, so that a later move can be detected. A failure is harmless: an undetected
+    /// move merely keeps the service from starting on the bind mount.
     func recordResolvedParentDirectory(of path: String) {
         let parent: String = BindMountMoveDetector.resolvedParent(of: path)
         guard recordedParent != parent else { return }

@@ -12,7 +12,8 @@ extension Keyspace {
         guard let index = databases[selected].items.index(of: key) else { return nil }
         let expiry = databases[selected].items[index].value.expiry
         if expiry != Item.never, ends > expiry {
-            // Don't remove an expired key while a background job has locked the key. With such a lock, only read commands get here.
+            // If a background job has locked the expired key, report it as missing but don't remove it. Only read commands get
+            // here while the key is locked.
             if large.locksKeys, large.blocksAccess(key, writes: true) { return nil }
             removeItem(key, at: index, recording: .expire(databaseQualifiedKey(key)))
             if !touched.isEmpty { touched[touched.count - 1].hasExpired = true }
@@ -258,7 +259,8 @@ extension Keyspace {
             [0, isMarked ? UserAndFunctionCatalog.escape : UInt8(truncatingIfNeeded: database)] + key.bytes)
     }
 
-    /// Decodes a mutation's key into its database and key. Returns nil if it belongs to no database, as a catalog entry does.
+    /// Splits a mutation's key into a database number and a key. Returns nil if the key belongs to no database, such as a stored
+    /// user or function.
     static func decodeMutationKey(_ stored: ByteString) -> (database: Int, key: ByteString)? {
         guard stored.first == 0 else { return (0, stored) }
         guard stored.count >= 2, !UserAndFunctionCatalog.isCatalogKey(stored) else { return nil }

@@ -17,7 +17,8 @@ extension StateReplica {
             .log(.warning, "refused a message from replica \(peer): \(refusal.description)\(times)"))
     }
 
-    /// Logs the server's notices, and under `conditional: warn` a warning for the first use of each conditional command.
+    /// Logs the server's pending messages. With the setting `conditional: warn`, also warns of the first use of each command that
+    /// is atomic only on this replica.
     mutating func logServerWarnings() {
         for text in server.takeLogMessages() { effects.append(.log(.warning, text)) }
         for name in server.takeNonAtomicCommandWarnings() {
@@ -46,7 +47,8 @@ extension StateReplica {
                     + " are not replicated; if this persists: \(way)\(times)"))
     }
 
-    /// Stops reporting the clocks of replicas whose changes have since been accepted, or that are forgotten.
+    /// Updates the list of replicas whose clocks are ahead. Drops a replica once its changes have been accepted, or the store has
+    /// forgotten its ID.
     mutating func updateClockSkewReport() {
         guard !clockRefusals.isEmpty || !facts.clocksAhead.isEmpty else { return }
         clockRefusals = clockRefusals.filter { origin, refusal in
@@ -58,7 +60,7 @@ extension StateReplica {
 
 /// A record of a replica whose changes are rejected because their timestamps are too far in the future.
 struct ClockSkewRejection: Sendable {
-    /// The highest change counter that had been seen from that replica when its changes were rejected.
+    /// The highest change counter that this store had seen from the replica with the fast clock, at the time of the rejection.
     var counter: UInt64
     var milliseconds: Int64
 }
@@ -97,7 +99,7 @@ package struct RejectionLogLimiter: Sendable {
             return nil
         }
         let more = notes[name]?.more ?? 0
-        // Drop old entries, so that entries for departed peers and originating replicas don't pile up.
+        // Drop old entries, so that entries for replicas that have left don't pile up.
         notes = notes.filter { time - $0.value.time < Limits.refusalLogInterval * 2 }
         notes[name] = SuppressionState(time: time)
         return more
@@ -112,7 +114,8 @@ extension GossipRefusal {
         case unknownPeer
         case tooManyPeers
         case otherGroup
-        /// The peer has rejected a message from this replica. In the other cases, this replica has rejected the peer's message.
+        /// The peer has rejected a message from this replica. In every other case of this enum, this replica has rejected a
+        /// message from the peer.
         case refusedBy
     }
 

@@ -2,16 +2,18 @@
 //
 // Theory of operation
 //
-//   A Raft group of two needs both replicas. So if a tool ran briefly beside a server, the tool's exit would leave the server
-//   without a quorum. A replica therefore notifies the leader before it exits. If the remaining replicas are still a majority of
-//   the voters, the departing replica keeps its vote for its return. Otherwise it gives up its vote, and regains it as a new
-//   replica would. A killed replica sends no notice, and the others wait for it, because it may have entries that they lack. In a
-//   group with a witness (a voter without data), a replica simply leaves.
+//   A Raft group of two needs both replicas. Suppose that a short-lived tool runs as a second replica beside a server. The tool's
+//   exit would leave the server without a quorum. A replica therefore notifies the leader before it exits.
+//
+//   If the remaining replicas are still a majority of the voters, the departing replica keeps its vote for its return. Otherwise
+//   it gives up its vote, and regains it as a new replica would. A killed replica sends no notice, and the others wait for it,
+//   because it may have entries that they lack. If the group has a witness (a voter that stores no data), a replica simply
+//   leaves.
 
 import Primitives
 
 extension StrongReplica {
-    /// Begins a clean shutdown. The `leads(false)` effect reports when the other replicas no longer need this one.
+    /// Begins a clean shutdown. Once the other replicas no longer need this one, it emits the effect `leads(false)`.
     package mutating func beginShutdown(at now: Now, effects out: inout [Effect]) {
         guard isServing, let core, peers.contains(where: { $0.node != nil }) else {
             return out.append(.leads(false))
@@ -32,7 +34,7 @@ extension StrongReplica {
     mutating func handlePeerLeaveMessage(from peerIndex: Int, at now: Now) {
         guard let node = peers[peerIndex].node, let core else { return }
         guard core.isLeader else {
-            // On a follower, this message is the leader's permission to leave.
+            // This replica is a follower. A leave message from the leader means that this replica may now exit.
             if node == core.leader { effects.append(.leads(false)) }
             return
         }
@@ -41,8 +43,8 @@ extension StrongReplica {
         allowDepartingReplicasToExit(at: now)
     }
 
-    /// On the leader, gives departing replicas permission to exit. Before that, removes departing learners from the Raft group.
-    /// Departing voters are removed too if the remaining voters would otherwise lack a quorum.
+    /// On the leader, tells departing replicas that they may exit. First removes those that are learners (non-voting members)
+    /// from the Raft group. Also removes those that are voters, if the remaining voters would otherwise lack a quorum.
     mutating func allowDepartingReplicasToExit(at now: Now) {
         guard !leavers.isEmpty, let core else { return }
         guard core.isLeader else {
@@ -56,7 +58,8 @@ extension StrongReplica {
         let isStaying = { (node: RaftNodeID) -> Bool in present.contains(node) && !ending.contains(node) }
         var staying = members.voters.filter(isStaying)
         let isEnough = staying.count > members.voters.count / 2 || members.witness != nil
-        // If no voter stays, promote the remaining learners to voters. This happens if a short-lived tool created the Raft group.
+        // If no voter stays, give votes to the non-voting members that do. This happens if the replica that created the Raft
+        // group was a short-lived tool.
         if staying.isEmpty { staying = members.learners.filter(isStaying) }
         let voters = isEnough || staying.isEmpty ? members.voters : staying
         let learners = members.learners.filter { !leavers.contains($0) && !voters.contains($0) }

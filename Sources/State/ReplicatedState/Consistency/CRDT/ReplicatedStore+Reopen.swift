@@ -1,27 +1,30 @@
-// Spreads those changes of a departed replica that were missed by its seal (the replicas' agreement on its last change).
+// Spreads changes by a departed replica that turn up after its seal. A seal is the other replicas' agreement on which change was
+// the departed replica's last.
 //
 // Theory of operation
 //
-//   A seal needs the agreement of every replica that the sealing replica knows. A replica that the sealer doesn't know yet may
-//   hold more changes: the departed replica sent them only there, and then lost them. Version vectors omit retired replicas, so
-//   they wouldn't show the difference.
+//   The replica that writes a seal (the sealer) needs the agreement of every replica that it knows. A replica that the sealer
+//   doesn't know yet may hold more changes: the departed replica sent them only there, and then lost them. Version vectors
+//   wouldn't show the difference, because a departed replica is removed from them (retired) once all live replicas have seen its
+//   seal.
 //
 //   The replica with the extra changes lacks the seal, and can't merge it. So that replica fetches the sealer's state, and finds
-//   the difference in the state's header. The replica then reopens the seal: the departed replica counts as sealed by a new
-//   change, `at` the previously agreed counter, which is now lower than the seen counter. Peers get the new change only by a
-//   state transfer. The transfer tells them which changes are new to them, even if they have forgotten the departed replica's
-//   id. The id is retired again once all replicas have seen the new change.
+//   the difference in the state's header. The replica then reopens the seal: it writes a new change that counts as the seal from
+//   then on. The new seal's `at` is the previously agreed counter, which is now lower than the highest counter seen. Peers get
+//   the new change only by fetching the whole state. That transfer tells them which changes are new to them, even if they have
+//   forgotten the departed replica's id. The id is retired again once all replicas have seen the new change.
 //
-//   Each replica that learns of a reopened seal requires a state transfer too, because it may have removed values that the
-//   others have just imported.
+//   Each replica that learns of a reopened seal makes its peers fetch its whole state too, because it may have removed values
+//   that they have just imported.
 //
 //   If the sender of a state has forgotten the departed replica's id, it has also forgotten the agreed counter. A value that the
-//   sender lacks was then either deleted or never seen. The value was deleted if a replica that took part in the seal is known
-//   to have had it (`participants`). Otherwise the value is kept, and reported.
+//   sender lacks was then either deleted or never seen. The value was deleted if a replica that took part in the seal is known to
+//   have had it (`participants`). Otherwise the value is kept, and reported.
 
 import Primitives
 
-/// Values that a merge has kept although the other replicas may have deleted them.
+/// Values from a departed replica that this store kept when it merged another replica's state, although the other replicas may
+/// have deleted them.
 package struct PossiblyDeletedValues: Equatable, Sendable {
     /// The departed replica that wrote the values.
     let origin: ReplicaID
@@ -30,33 +33,35 @@ package struct PossiblyDeletedValues: Equatable, Sendable {
     let keys: [ByteString]
 }
 
-/// The result of comparing this store's seals (agreements on a departed replica's last change) with those of an imported state.
+/// The result of checking whether this store and an imported state agree on the last change of each departed replica.
 struct SealComparisonResult {
-    /// The new lifecycle state of each replica whose seal is reopened, by replica index. This state overrides both this store's
-    /// and the imported one.
+    /// The new lifecycle state of each departed replica that wrote more changes than had been agreed, by replica index. The new
+    /// state overrides both this store's and the imported one.
     var reopened: [Int: ReplicaLifecycle] = [:]
-    /// The indices of the departed replicas for which this store knows only a lower bound of the last change counter that their
-    /// seal agreed on.
+    /// The indices of the departed replicas whose agreed last change is uncertain. This store knows only a lower bound for that
+    /// change's counter.
     var doubtful: [Int] = []
-    /// Whether peers must fetch this store's whole state. The merged state may have changes that appear in no log and no version
-    /// vector, so peers wouldn't get them otherwise.
+    /// Whether peers must fetch this store's whole state. After the merge, the store may have changes that peers can't get
+    /// otherwise, because no log or version vector lists them.
     var requiresTransfer: Bool = false
 }
 
 extension ReplicaLifecycle {
-    /// Whether this store had forgotten the replica, and registered it again because a delta or an imported state mentioned it.
-    /// The counter stored for such a replica isn't the last counter that its seal agreed on.
+    /// Whether this store had dropped the departed replica's ID, and added it again because a delta or an imported state
+    /// mentioned it. If so, the stored counter isn't that of the replica's agreed last change.
     var wasForgottenEarlier: Bool { self == .recalled }
 
     static let recalled: ReplicaLifecycle = .retired(time: HybridTimestamp(raw: 0))
 
-    /// Returns the counter of the replica's last change as agreed by its seal, and the seal's time. Returns nil if no seal is known.
+    /// Returns the counter of the change that the other replicas agreed was this departed replica's last, and the time of that
+    /// agreement. Returns nil if no such agreement is known.
     ///
     /// - Parameter seen: the highest counter that the store has seen from the replica.
     func agreedLastCounterAndSealTime(seenCounter seen: UInt64) -> (counter: UInt64, time: HybridTimestamp)? {
         switch self {
         case .sealed(_, let counter, let time): (counter, time)
-        // If `seen` is zero, an imported state has just introduced the replica. No seal has a counter of zero.
+        // A `seen` of zero means that the store has just learned of the replica from an imported state. An agreed last counter is
+        // never zero.
         case .retired(let time): wasForgottenEarlier || seen == 0 ? nil : (seen, time)
         case .live, .left, .free: nil
         }
@@ -64,8 +69,8 @@ extension ReplicaLifecycle {
 }
 
 extension ReplicatedStore {
-    /// Returns a departed replica for which this store and the delta's author disagree on which change was the last. Returns nil
-    /// if there is none.
+    /// Checks whether this store and the delta's author disagree on the last change of a departed replica. Returns that replica,
+    /// or nil if there is no disagreement.
     func replicaWithDisputedLastChange(in delta: Delta) -> ReplicaID? {
         for operation in delta.operations {
             guard case .seal(let dot) = operation.action, let index = replicas.position(of: dot.replica),
@@ -75,8 +80,8 @@ extension ReplicatedStore {
                 return dot.replica
             }
         }
-        // Skip the remaining check while restoring from the durable log, because that log has only deltas that this store has
-        // already merged once.
+        // Skip the check of the delta's dependencies while replaying the log from disk. This store has already merged each delta
+        // in that log once.
         guard !isRestoring else { return nil }
         return delta.dependencies.entries.first { entry in
             guard let index = replicas.position(of: entry.replica) else { return false }
@@ -85,8 +90,9 @@ extension ReplicatedStore {
         }?.replica
     }
 
-    /// Returns a replica whose seal may have missed changes, or nil if there is none. This store has sealed such a replica, but
-    /// the digest's sender has seen more of the replica's changes, and doesn't list the seal.
+    /// Returns a departed replica that may have written more changes than had been agreed, or nil if there is none. Such a
+    /// replica has an agreed last change in this store, but the peer's `digest` shows later changes, and doesn't list the
+    /// agreement.
     func replicaWithChangesBeyondSeal(in digest: GossipMessage.Digest) -> ReplicaID? {
         digest.version.entries.first { entry in
             hasFinalChanges(ofDepartedReplica: entry.replica)
@@ -95,10 +101,11 @@ extension ReplicatedStore {
         }?.replica
     }
 
-    /// Compares this store's seals with those of an imported state, before that state is merged.
+    /// Checks whether this store and an imported state agree on the last change of each departed replica. Called before the state
+    /// is merged.
     ///
-    /// - Parameter theirs: the sender's seen counters. For each replica that the sender has forgotten, the counter is replaced by
-    ///   an estimate.
+    /// - Parameter theirs: the highest change counter that the state's sender has seen from each replica. If the sender has
+    ///   forgotten a replica, its counter is replaced by an estimate.
     func compareSeals(
         withImported head: StateStreamDecoder.Header, replicaIndices positions: [Int],
         senderCounters theirs: inout [UInt64]
@@ -122,8 +129,8 @@ extension ReplicatedStore {
         return review
     }
 
-    /// Compares this store's seal of one replica with the sender's, and reopens the seal if they disagree. Both stores must know
-    /// the replica.
+    /// Checks whether this store and the state's sender agree on one departed replica's last change. If they don't, reopens the
+    /// seal (the recorded agreement on that change). Both stores must know the replica.
     private func reconcileSeal(
         ofReplicaAt index: Int, withSenderRow row: Int, in head: StateStreamDecoder.Header,
         replicaIndices positions: [Int],
@@ -135,8 +142,8 @@ extension ReplicatedStore {
             if case .sealed(let by, let counter, _) = standings[index], counter < seen[index],
                 !head.hasSeen(replicas.globalDot(by))
             {
-                // Keep this store's lifecycle state for the replica. The seal is already reopened here, and the sender hasn't
-                // learned of that yet.
+                // Keep this store's lifecycle state for the departed replica. This store has already corrected the agreement on
+                // the replica's last change, and the sender hasn't learned of that yet.
                 review.reopened[index] = standings[index]
             } else {
                 reopenSeal(
@@ -155,7 +162,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// Estimates how many changes of the replica at `index` the imported state's sender had seen before it forgot that replica.
+    /// The sender of an imported state has forgotten the departed replica at `index`. Estimates how many of that replica's
+    /// changes the sender had seen.
     private func estimateSenderCounter(
         forReplicaAt index: Int, forgottenBy head: StateStreamDecoder.Header,
         result review: inout SealComparisonResult
@@ -168,8 +176,8 @@ extension ReplicatedStore {
             }
         }
         guard seen[index] > 0 else { return 0 }
-        // Make peers fetch the whole state. Even if no value written by the departed replica remains, that replica's changes may
-        // have removed values that the sender still has.
+        // Make peers fetch the whole state, even if none of the departed replica's values remain. The departed replica may also
+        // have deleted values that the sender still has.
         review.requiresTransfer = true
         let participants: Set<UInt64> = hashesOfReplicasKnownAtSeal(of: replicas.names[index], in: head)
         if participants.contains(replica.hash) { return seen[index] }
@@ -184,22 +192,23 @@ extension ReplicatedStore {
         return known
     }
 
-    /// Returns the ID hashes of the replicas that the sender's replica group knew when the group sealed `departed`. The seal
-    /// covers every change by `departed` that one of these replicas had.
+    /// The sender's group of replicas has agreed on the last change of `departed`. Returns the ID hashes of the replicas that the
+    /// group knew at the time. The agreement covers every change by `departed` that any of them had.
     private func hashesOfReplicasKnownAtSeal(of departed: ReplicaID, in head: StateStreamDecoder.Header)
         -> Set<
             UInt64
         >
     {
         var hashes: Set<UInt64> = [head.replicas[0].hash]
-        // Include the local replica if the sender's group has retired one of its earlier IDs (a lower epoch), after a clean
-        // shutdown or before a disk rollback.
+        // Include the local replica if the sender's group has retired an ID that the local replica used before a restart. That
+        // happens after a clean shutdown, or before a disk rollback.
         for (index, name) in replicas.names.enumerated()
         where standings[index] == .left && name.isEarlierEpoch(of: replica) && head.hasRetiredReplica(name) {
             hashes.insert(replica.hash)
         }
-        // `successor` is the departed replica under a later ID (its next epoch). Include each replica that has seen more changes
-        // by `successor` than this store has. Such a replica was connected to the replica that made the seal.
+        // `successor` is the departed replica's ID after a restart. Include each replica that has seen more changes by
+        // `successor` than this store has. Such a replica was connected to the one that recorded the departed replica's last
+        // change.
         for (column, successor) in head.replicas.enumerated()
         where departed.isEarlierEpoch(of: successor) && !hasFinalChanges(ofDepartedReplica: successor) {
             for (row, context) in head.contexts.enumerated()
@@ -210,8 +219,8 @@ extension ReplicatedStore {
         return hashes
     }
 
-    /// Records in `review` that the replica is sealed again, by this store's next change. `forcePeersToFetchFullState` writes that change
-    /// later.
+    /// Notes in `review` that this store's next change will replace the seal (the agreement on the departed replica's last
+    /// change). `forcePeersToFetchFullState` writes that change later.
     private func reopenSeal(
         ofReplicaAt index: Int, agreedCounter counter: UInt64, time: HybridTimestamp,
         result review: inout SealComparisonResult
@@ -220,11 +229,11 @@ extension ReplicatedStore {
         review.requiresTransfer = true
     }
 
-    /// For each replica whose seal is reopened, caps the causal contexts (what each replica is known to have seen) at this
-    /// store's seen counter. Call this before the counters advance.
+    /// For each departed replica that wrote more changes than had been agreed, limits how many of them the other replicas count
+    /// as having seen. The limit is this store's own counter, so call this before the counters advance.
     ///
-    /// Retiring a replica declared that all replicas had seen all its changes. That declaration must not extend to the changes
-    /// that the seal missed. Otherwise a removal would delete values that the removing replica never had.
+    /// When the departed replica was retired, all replicas were recorded as having seen all its changes. That must not extend to
+    /// the newly found changes. Otherwise a removal would delete values that the removing replica never had.
     mutating func capCausalContexts(forReopenedSealsIn review: SealComparisonResult) {
         for index in review.reopened.keys {
             for other in contexts.indices where index < contexts[other].count {
@@ -233,8 +242,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// Stores the lifecycle states of the replicas whose seals are reopened. Call this after adopting the sender's lifecycle
-    /// states, and before making any other change.
+    /// Stores the new lifecycle states of the departed replicas that wrote more changes than had been agreed. Call this after
+    /// adopting the lifecycle states from the imported state, and before making any other change.
     mutating func applyReopenedSeals(from review: SealComparisonResult, at now: Now) {
         for (index, standing) in review.reopened {
             standings[index] = standing
@@ -243,14 +252,15 @@ extension ReplicatedStore {
         if review.requiresTransfer { forcePeersToFetchFullState(at: now) }
     }
 
-    /// Writes a no-op change and drops this replica's records from the log, so that peers can get the change only by fetching the
-    /// whole state.
+    /// Forces peers to fetch the whole state. Writes a no-op change, and then drops this replica's own changes from the log, so
+    /// that peers can't get the no-op as a delta.
     private mutating func forcePeersToFetchFullState(at now: Now) {
         if let delta = writeNoOp(at: now) { joined.append(delta.encoded()) }
         log.dropRecords(ofOrigin: 0, upTo: .max)
     }
 
-    /// Returns, for each of these replicas, the keys that still hold its changes. Replicas without such keys are omitted.
+    /// For each replica in `indices`, returns the keys that still hold a value written by that replica. Replicas without such
+    /// keys are omitted.
     func possiblyDeletedValues(writtenBy indices: [Int]) -> [PossiblyDeletedValues] {
         indices.compactMap { index in
             var keys: [ByteString] = []

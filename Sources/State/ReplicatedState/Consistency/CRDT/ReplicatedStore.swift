@@ -32,32 +32,34 @@ package struct ReplicatedStore: Sendable {
     package internal(set) var log = DeltaRetransmissionLog()
     var early = PendingDeltaBuffer()
     var unsettled = GarbageCollectionQueue()
-    /// Indices of the replicas whose counters have advanced since the last local delta.
+    /// The indices of the replicas from which this store has seen new changes since it last wrote a delta of its own.
     var advancedReplicas: [Int] = []
-    /// The keys that have expired locally, sorted by `due`. At `due`, this replica stops waiting for another replica to delete the key.
+    /// The keys that have expired here, but that another replica is expected to delete. This replica stops waiting at `due`.
+    /// Sorted by `due`.
     var hidden: [(due: WallTime, key: ByteString)] = []
     /// Each replica's lifecycle, by replica index.
     var standings: [ReplicaLifecycle] = [.live]
-    /// For each live replica: the change counters that it last reported for replicas that it considers to have left. Both
-    /// dictionaries are keyed by replica index.
+    /// `closings[peer][departed]` is the highest change counter that the live replica `peer` last reported seeing from a replica
+    /// that it considers to have left. Both keys are replica indices.
     var closings: [Int: [Int: UInt64]] = [:]
     var absences = AbsentReplicas()
     /// The maximum number of log bytes that are retained only for absent replicas.
     package var absentLogBytesMaximum = Limits.absentLogBytesMaximum
-    /// A seal is a replica's final change. `lastSeal` is the time of the latest seal that this store has seen. `horizon` is the
-    /// time of the latest seal among the replicas that have since been forgotten in all their epochs.
+    /// A seal records the agreed last change of a departed replica. `lastSeal` is the time of the latest seal that this store has
+    /// seen. `horizon` is the time of the latest seal of a replica that has since been forgotten under all its IDs.
     package internal(set) var lastSeal = HybridTimestamp(raw: 0)
     package internal(set) var horizon = HybridTimestamp(raw: 0)
-    /// The highest forgotten epoch of each known replica, by replica hash.
+    /// For each known replica, the highest restart counter among its old IDs that this store has forgotten. Keyed by the
+    /// replica's hash.
     var forgotten: [UInt64: UInt32] = [:]
-    /// The hashes of permanently removed replicas. A hash is retained as long as this store knows one of that replica's epochs.
+    /// The hashes of permanently removed replicas. A hash is kept as long as this store knows any ID that the replica has used.
     var removed: Set<UInt64> = []
-    /// The threshold for scanning the store for replicas to forget. A scan starts once the number of retired replicas exceeds
-    /// `retiredInUse` by this much.
+    /// Determines when to scan the store for departed replicas whose IDs can be dropped. A scan starts once this many more
+    /// replicas are retired (removed from version vectors) than remained after the last scan.
     var retiredMaximum = Limits.retiredReplicasKept
-    /// The number of retired replicas that were still needed after the last scan.
+    /// The number of retired (departed) replicas whose IDs the last scan of the store couldn't drop, because they were still needed.
     var retiredInUse = 0
-    /// The time of this replica's first change in any epoch; zero if it has made none.
+    /// The time of this replica's first change, even if it has restarted under a new ID since; zero if it has made no change.
     package internal(set) var birth = HybridTimestamp(raw: 0)
     package internal(set) var statistics = Statistics()
     /// Mutations that correct the keyspace after a commit: for a floating-point sum that rounds differently here, or a sum that
@@ -65,15 +67,18 @@ package struct ReplicatedStore: Sendable {
     package var corrections: [Mutation] = []
     /// The encoding of this replica's most recent delta.
     package internal(set) var committed: [UInt8] = []
-    /// The delta being built for the next commit. The draft holds up to a megabyte of staged string values; see `stageLeadingSetStringMutations`.
+    /// The delta being built for the next commit. Up to a megabyte of string values is added to it early; see
+    /// `stageLeadingSetStringMutations`.
     var open: DeltaBuilder?
     /// A reusable buffer for the string values of the next `DeltaBuilder`.
     var room = CompactWriter()
-    /// The encoded deltas that were joined, in order, until they are collected for the durable log.
+    /// The encoded deltas that this store has merged, in order. They wait here until they are taken for the log on disk.
     package var joined: [[UInt8]] = []
-    /// Pending follow-up changes for keys on which remote and local changes conflicted; see `ConflictFollowUp`.
+    /// The changes that this replica still has to write to resolve conflicts between remote and local changes, by key; see
+    /// `ConflictFollowUp`.
     var amendments: [ByteString: ConflictFollowUp] = [:]
-    /// Whether lists may have elements from `mesh state import --anew`; see `HybridTimestamp.isReimported`.
+    /// Whether any list may contain elements that the command `mesh state import --anew` wrote. `HybridTimestamp.isReimported`
+    /// identifies them.
     var hasReimportedLists = false
     /// Whether the durable log is being replayed. Until `finishRestoring` is called, `join` also applies this replica's own deltas.
     var isRestoring = false
@@ -86,17 +91,19 @@ package struct ReplicatedStore: Sendable {
         case ignoresDependencies
         /// A removal also deletes changes that it hasn't seen.
         case removesUnseen
-        /// During a reconciliation, the received version vector is adopted before the received contents are merged.
+        /// When merging another replica's whole state, the store adopts the received version vector before it merges the received
+        /// contents.
         case advancesEarly
-        /// Duplicate deltas are joined again.
+        /// The store merges a delta again although it has already merged that delta.
         case joinsTwice
-        /// A departed replica is sealed (given its final change) without checking whether other replicas have more of its changes.
+        /// The store declares a departed replica's last change without checking whether other replicas have later changes from it.
         case sealsAlone
-        /// A sealed replica is retired although other replicas haven't seen its seal (final change).
+        /// The store removes a departed replica from its version vector before the other replicas have seen the agreement on its
+        /// last change.
         case retiresEarly
-        /// Changes of a forgotten replica are treated as new.
+        /// After dropping a departed replica's ID, the store treats that replica's old changes as new.
         case recallsForgotten
-        /// Conflicts cause no follow-up changes; see `ConflictFollowUp`.
+        /// The store doesn't write the extra changes that resolve a conflict between remote and local changes; see `ConflictFollowUp`.
         case neverAmends
     }
 
@@ -110,7 +117,7 @@ package struct ReplicatedStore: Sendable {
     }
 
     /// - Parameters:
-    ///   - replica: this replica's id, which must not have been used since an unclean shutdown; see `ReplicaID.epoch`.
+    ///   - replica: this replica's id. After an unclean shutdown, the id must be a new one; see `ReplicaID.epoch`.
     ///   - hash: the hash function for keys, seeded with a secret that clients don't know.
     init(replica: ReplicaID, hash: SeededHash) {
         entries = HashTable(hash: hash)
@@ -189,7 +196,7 @@ extension ReplicatedStore {
         return true
     }
 
-    /// Tracks the key for garbage collection if its entry has invisible metadata.
+    /// Queues the key for garbage collection if its entry holds data that clients can't see, such as a deleted value.
     private mutating func trackForGarbageCollection(_ entry: CRDTKeyEntry, _ key: ByteString) {
         guard !entry.isPlain, entry.contents.hasInvisibleData else { return }
         unsettled.insert(key)
@@ -198,7 +205,8 @@ extension ReplicatedStore {
     private mutating func applyDeleteAll(_ change: StampedCRDTOperation, _ mutations: inout [Mutation]) {
         var one = CRDTOperation(key: change.operation.key, action: .delete([]))
         var fine: [Mutation] = []
-        // Remove plain strings directly. Iterate backwards, so that a removal doesn't move an entry that hasn't been visited yet.
+        // Remove simple string entries directly. Iterate backwards, because a removal may move the entries after it, and those
+        // must already have been visited.
         for index in (0..<entries.count).reversed() where amendments.isEmpty {
             guard let dot = entries[index].value.plainRegister?.dot, change.context.covers(dot) else {
                 continue
@@ -219,11 +227,11 @@ extension ReplicatedStore {
     }
 }
 
-/// The keys with invisible data that awaits garbage collection, in two generations. The older generation is collected once every
-/// replica has seen the changes that this replica had seen when the generation was closed.
+/// The keys to garbage-collect, because they hold data that clients can't see. New keys join the `open` batch. When that batch is
+/// closed, `bound` records which changes this replica has seen. The batch is collected once every replica has seen those changes.
 struct GarbageCollectionQueue: Sendable {
     private(set) var open: Set<ByteString> = []
-    /// The keys whose garbage collection is waiting for absent replicas.
+    /// The keys that can't be garbage-collected until the unreachable replicas return.
     private(set) var kept: Set<ByteString> = []
     private(set) var closed: [ByteString] = []
     private(set) var bound: [UInt64] = []
@@ -232,7 +240,7 @@ struct GarbageCollectionQueue: Sendable {
 
     mutating func deferCollection(_ key: ByteString) { kept.insert(key) }
 
-    /// Resumes garbage collection of the deferred keys, once all absent replicas are back.
+    /// Queues the keys in `kept` for garbage collection again. Called once all unreachable replicas have returned.
     mutating func resumeDeferredCollection() {
         guard !kept.isEmpty else { return }
         open.formUnion(kept)

@@ -5,7 +5,7 @@ struct RaftLog {
     private(set) var entries: [RaftEntry]
     /// The entries' approximate size in memory.
     private(set) var byteCount = 0
-    /// The cluster membership at `base`, followed by each membership that a log entry sets, in log order.
+    /// The history of the cluster's membership, in log order: first as of the snapshot (`base`), then as set by each later log entry.
     private var memberships: [(index: UInt64, members: RaftMembership)]
 
     init(base: RaftLogPosition, members: RaftMembership, entries: [RaftEntry] = []) {

@@ -207,8 +207,8 @@ extension Keyspace {
             }
         }
         if settings.hasReplicas { return applyAndRecordConsumerGroupChange(open, .progress(position)) }
-        // Set the group's position to the last entry that this call delivered, even if the old position was higher. A store that
-        // used to be eventually consistent may still have undelivered entries below the old position.
+        // Set the consumer group's position to the last entry that this call delivered, even if that moves it backwards. If the
+        // store used to be eventually consistent, there may be undelivered entries before the old position.
         position.id = stream[positions[positions.count - 1]].id
         setGroupPosition(open, to: position)
     }
@@ -255,7 +255,8 @@ extension Keyspace {
             }
             insertStreamsReplyHeader(streamCount: 1, atOffset: start)
         } else {
-            // The stream may still exist, because an expired key isn't removed while a background job has locked it.
+            // The lookup failed, but the stream may not have been deleted. An expired key stays in place while a background job
+            // has locked it.
             guard let error = deletedStreamOrGroupError(group: read.group, key: key, database: selected)
             else { return false }
             reply.writeError(error.text)

@@ -156,7 +156,8 @@ extension Geohash.Coordinates {
         guard let low = Self(west, south).map({ Geohash($0) }),
             let high = Self(east, north).map({ Geohash($0) })
         else { return [] }
-        // The maximum longitude and latitude quantize to one past the last cell, and so get a cell of their own.
+        // A point at exactly the maximum longitude or latitude is rounded to one past the grid's last cell, and so gets an extra
+        // cell of its own.
         let left = low.longitudeBits
         let bottom = low.latitudeBits
         let right = high.longitudeBits

@@ -146,8 +146,8 @@ struct HyperLogLog {
                     SparseRun(value: value, count: 1).bytes + SparseRun(value: run.value, count: after).bytes
                 let growth = spelled.count - run.width
                 if growth > 0, bytes.count + growth > maximum { return nil }
-                // If the string was truncated in the middle of this run, keep it truncated: drop the last byte of the runs that
-                // replace this run.
+                // If the string ends in the middle of this run's encoding, keep it truncated: write the replacement runs, and
+                // then drop their last byte.
                 let isCut = position + run.width > bytes.count
                 bytes.replaceSubrange(position..<min(position + run.width, bytes.count), with: spelled)
                 if isCut { bytes.removeLast() }
