@@ -10,7 +10,7 @@ import SidecarProtocol
 
 struct NeighbourSelection: Sendable {
     private let chance: UInt64
-    /// The peer selection state of a large domain; nil while the domain is small.
+    /// The state for choosing this host's neighbours. Nil while the domain is small enough for every host to connect to every other.
     private var views: OverlayPeerSelector?
     /// The time at which each host was last known to be online.
     private var present: [String: MonotonicTime] = [:]

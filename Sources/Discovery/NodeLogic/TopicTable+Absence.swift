@@ -7,9 +7,10 @@
 //   A host that two others report missing is considered down until it publishes a new announcement. A host that sees itself
 //   reported missing announces itself immediately, so false reports can't keep it marked as down for long.
 //
-//   A report contains the id of the missing host's latest announcement, and a node that has a later announcement ignores the
-//   report. In a domain of up to about 20 hosts, all hosts are connected to each other, and each detects failures itself. In such
-//   a domain, an answer from the missing host shows that the host is healthy and only the network path is broken.
+//   A report contains the id of the missing host's latest announcement. A node that has a later announcement ignores the report.
+//
+//   In a domain of up to about 20 hosts, all hosts are connected to each other, and each detects failures itself. There, a host
+//   that refutes a report with a new announcement shows that it is healthy, and that only the network path to it is broken.
 
 import Identity
 import Overlay
@@ -18,11 +19,12 @@ import SidecarProtocol
 
 extension TopicTable {
     struct FailureDetectorState: Sendable {
-        /// The disconnected neighbours, and the time at which each will be probed.
+        /// Maps each neighbouring host that has disconnected to the time at which this host will check whether its port answers.
         var sought: [String: MonotonicTime] = [:]
-        /// Maps each host that this host can't reach to the id of the unreachable host's latest announcement.
+        /// The hosts that this host can't reach, by name. Each value is the id of the unreachable host's latest announcement.
         var missed: [String: UpdateID] = [:]
-        /// The hosts that report another host as missing, keyed by the id of the missing host's latest announcement.
+        /// For each missing host, the names of the hosts that have reported it missing. The key is the id of the missing host's
+        /// latest announcement.
         var witnesses: [UpdateID: Set<String>] = [:]
         var nextAnswer = MonotonicTime(nanoseconds: 0)
 
@@ -49,8 +51,8 @@ extension TopicTable {
             guard linkedHosts[host] == nil, let word = latestAnnouncement(of: host), now < word.expires else {
                 continue
             }
-            // In a large domain, a host counts as lost only if some host has reported it missing. Clear the mark otherwise,
-            // because the mark may date from when the domain was still small.
+            // In a large domain, a host counts as lost only if some host has reported it missing. Without such a report, remove
+            // the host from `lostHosts`, because it may have been added while the domain was still small.
             if isLargeDomain, absences.witnesses[word.id] == nil { lostHosts.remove(host) }
             effects.append(.seek(host, word.announcement.endpoints.filter { $0 != .nowhere }))
         }
@@ -75,7 +77,8 @@ extension TopicTable {
         from host: String, in announcement: Announcement, at now: Now, effects: inout [Effect]
     ) {
         absences.missed[host] = nil
-        // Postpone a pending probe, because this may be the host's final announcement, which arrived after its connections closed.
+        // If a probe of the host is pending, postpone it. The announcement may be the host's last one, and may have arrived after
+        // the host's connections closed.
         if absences.sought[host] != nil { scheduleHostProbe(host, at: now.monotonic) }
         guard announcement.identity != ownHost else { return }
         let ids = KnownHost.announcementIDsOfMissingHosts(reportedIn: announcement)
@@ -104,8 +107,8 @@ extension TopicTable {
 }
 
 extension KnownHost {
-    /// The key of the announcement extension in which a host reports other hosts as missing. The value lists the id of each
-    /// missing host's latest announcement.
+    /// The key of an optional field in a host's announcement, in which the host reports other hosts as missing. The field lists
+    /// the id of each missing host's latest announcement.
     package static let missedKey = "missed"
 
     static func announcementIDsOfMissingHosts(reportedIn host: Announcement) -> Set<UpdateID> {
@@ -121,7 +124,6 @@ extension Limits {
     /// report it.
     static let missedHostsMaximum = 8
     static let hostWitnesses = 2
-    /// A host that is reported missing refutes the report with a new announcement. This is the minimum interval between such
-    /// announcements.
+    /// The minimum interval between the announcements with which a host refutes reports that it is missing.
     static let hostAnswerTimeout = MonotonicTime.Duration.seconds(30)
 }

@@ -1,13 +1,14 @@
-// A guest's side of the connection to its host (see TopicTable+Guests). The guest sends only its own topics and
-// workloads, and forwards nothing.
+// The side of a guest (a container that joined without being a host) in its connection to a host; see TopicTable+Guests. The
+// guest sends only its own discovery topics and workloads, and forwards nothing.
 
 import Identity
 import Primitives
 import SidecarProtocol
 
 extension TopicTable {
-    /// Takes this guest's identity and topics from its announcement, and sends the topics to the connected host. A host would
-    /// publish the announcement instead.
+    /// Handles this node's own announcement if the node runs in a container that joined without being a host (a guest). A host
+    /// would publish the announcement. A guest instead reads its identity and topics from the announcement, and sends the topics
+    /// to the connected host.
     mutating func updateGuestAnnouncement(_ bytes: [UInt8], at now: Now, effects: inout [Effect]) {
         guard let announcement = try? Announcement(canonical: bytes) else { return }
         isGuest = true
@@ -30,8 +31,8 @@ extension TopicTable {
         switch message {
         case .guest(.accepted(false)):
             effects.append(.replace(link, because: "the host has no room for more guests"))
-        // Also resend this guest's state on `.trust`, which reports that the host has a new trust bundle. The host may now accept
-        // what it rejected before.
+        // Also resend this container's state on `.trust`, which means that the connected host has a new list of trusted roots.
+        // The host may now accept what it rejected before.
         case .guest(.accepted(true)), .trust:
             neighbours[link]?.hasAccepted = true
             sentChains[link] = []
@@ -47,7 +48,8 @@ extension TopicTable {
         }
     }
 
-    /// Sends this guest's list of running instances to its host, because workloads that only make calls have no announcements.
+    /// If this node runs in a container that joined without being a host, sends the list of its running instances to the
+    /// connected host. The list is needed because workloads that only make calls don't announce themselves.
     func sendGuestInstanceListToHost(effects: inout [Effect]) {
         guard isGuest else { return }
         let instances: [KnownGuest.Instance] = KnownGuest.Instance.sortedPrefixFittingInNodeMessage(
@@ -65,8 +67,9 @@ extension TopicTable {
         effects += registeredClients.map { .send($0, .guest(.disconnected)) }
     }
 
-    /// Tells the sidecars that the guest is connected to a host, so that they announce themselves again. They must, because the
-    /// previous host is about to publish the tombstones (withdrawals of announcements) that the guest deposited there.
+    /// Tells the sidecars that this joined container (a guest) is connected to a host, so that they announce themselves again.
+    /// The container left signed withdrawals of their announcements with its previous host, which is about to publish those
+    /// withdrawals.
     func askSidecarsToReannounce(_ clients: [ClientConnectionID], effects: inout [Effect]) {
         guard isGuest,
             let host = sortedNeighbours.compactMap({ neighbours[$0] }).last(where: \.hasAccepted)?.host

@@ -36,8 +36,8 @@ extension LaunchSupervisor {
         }
     }
 
-    /// Has the sidecar notify the workload's clients before the program is stopped. With `--beside`, the sidecar also waits for
-    /// its connections to end.
+    /// Has the sidecar notify the workload's clients before the program is stopped. If the program only shares the sidecar's
+    /// network (`mesh-launch --beside`), the sidecar also waits for its connections to end.
     private func beginGracefulStop() {
         guard leaveDeadline == nil else { return }
         let timeout: MonotonicTime.Duration =

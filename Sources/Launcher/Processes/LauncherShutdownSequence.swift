@@ -67,8 +67,8 @@ final class LauncherShutdownSequence {
         }
     }
 
-    /// Stops the namespace builder, init, the Docker API server and any guest renewal. A process whose PID isn't known yet exits
-    /// when the launcher closes its channels.
+    /// Stops the process that builds the namespaces, init and the Docker API server, and cancels any renewal of a joined
+    /// container's certificate. A process whose PID isn't known yet exits when the launcher closes its channels.
     private func stopChildProcesses() {
         if supervisor.startPipe >= 0 { close(supervisor.startPipe) }
         supervisor.docker?.stopServer()
@@ -171,7 +171,7 @@ final class LauncherShutdownSequence {
         case .draining(let bytes): handleDrainProgress(bytes)
         case .undelivered(let text): StandardStreams.printError(text)
         case .refused(let what): supervisor.refusals.reportRefusal(what)
-        // Start the network stack even now, because a short-lived program's first packet may be seen only after it has exited.
+        // Start the network stack even during shutdown, because a short-lived program may exit before its first packet is seen.
         case .startStack:
             supervisor.sidecar.startChildRequestedBySidecar(
                 .stack, descriptors: descriptors, launcherPID: supervisor.launcher)

@@ -29,8 +29,8 @@ struct OrphanedProcesses {
 
     init(program: String) { self.program = program.split(separator: "/").last.map(String.init) ?? program }
 
-    /// Records whether the program started as one of the `helpers` daemons and then executed another command, as `ssh-agent
-    /// COMMAND` does. Must be called before `process` is reaped.
+    /// Records whether the program started as one of the daemons listed in `helpers`, and then replaced itself with another
+    /// command. For example, `ssh-agent COMMAND` does so. Must be called before `process` is reaped.
     mutating func recordWhetherProgramIsWrapper(process: pid_t) {
         guard OrphanedProcesses.helpers.contains(program),
             let name = FileBytes.readText("/proc/\(process)/comm")

@@ -2,11 +2,12 @@
 //
 // Theory of operation
 //
-//   Init sets up the mounts and starts the workload in the inner user namespace, B. It then reaps children and executes the
-//   launcher's commands (`InitLoop`). It receives SIGKILL when the launcher dies, and its exit kills every process in the
-//   namespace.
+//   Init sets up the mounts and starts the workload in the inner of two nested user namespaces, B. Init then reaps children and
+//   executes the launcher's commands (`InitLoop`). Init receives SIGKILL when the launcher dies, and its exit kills every process
+//   in the PID namespace.
 //
-//   Init also tracks changes to the host's files (`HostChangeMonitor`), from a mount namespace without masks.
+//   Init also tracks changes to the host's files (`HostChangeMonitor`). For that, it uses a mount namespace without the mounts
+//   that hide host paths from the workload.
 //
 //   Init stays in the outer user namespace, A, where B's root has no privileges, and becomes non-dumpable before the workload
 //   starts. As PID 1 it is immune to stop signals.
@@ -90,7 +91,7 @@ struct WorkloadInitProcess {
             contexts[part.name] = own
         }
         InitProcessTitle.setProcessTitle()
-        // This stops other processes from reading init's memory, and makes root own its files in /proc.
+        // Make init non-dumpable. Other processes then can't read init's memory, and root owns init's files in /proc.
         mesh_set_dumpable(0)
         _ = write(mapped[1], [1], 1)
         close(mapped[1])
@@ -114,7 +115,8 @@ struct WorkloadInitProcess {
         return (child, nil)
     }
 
-    /// Returns init's current mount tree if the workload has an image whose program must run as PID 1. Returns nil otherwise.
+    /// Returns the workload's image together with init's current mount namespace, for a program that must run as PID 1. Returns
+    /// nil if the workload has no image, or if its programs don't run as PID 1.
     private func mountTreeIfProgramRunsAsPID1() throws(LaunchFailure)
         -> ProgramPIDNamespace.UnlockedImageMounts?
     {

@@ -59,7 +59,8 @@ enum DirectoryChecks {
         return "/"
     }
 
-    /// Checks the free disk space. Records, tombstones and keys are small, but a full disk prevents workloads from starting.
+    /// Checks the free disk space. The files that mesh itself writes, such as keys and flow records, are small, but a full disk
+    /// prevents workloads from starting.
     private static func checkDiskSpace(_ path: String) -> CheckFinding {
         var file = statvfs()
         let directory = FileStatus(path) == nil ? nearestExistingDirectory(above: path) : path

@@ -92,7 +92,8 @@ struct GuestTokenCommands {
         if !draft.document.revocations.contains(where: { $0.subject == .issuer(keyID: id) }) {
             draft.document.revocations.append(PolicyRevocation(.issuer(keyID: id), reason: name))
         }
-        // Roll out the new policy before telling the issuer, because the policy takes effect even if this host's disk is full.
+        // Distribute the policy that cancels the token first, and tell this host's issuer afterwards. The policy takes effect
+        // even if this host's disk is full.
         let rollout = try LocalPolicyDistribution(try draft.signed(), paths, within: 10)
         if register.tokens.contains(where: { $0.id == id }) {
             try IssuerAdminClient.sendRetryingConnection(.cancelGuests(tokenID: id), paths: paths)
@@ -120,8 +121,8 @@ struct GuestTokenCommands {
         Set(rows.map(\.terms.id) + (try NodeQueryConnection.guests(paths)).guests.map(\.tokenID))
     }
 
-    /// Returns the ID of the token that `text` is or abbreviates. An ID must be known to this host, because a mistyped one would
-    /// otherwise be reported as cancelled.
+    /// Returns a token's ID. `text` is either the token itself or its possibly abbreviated ID. An ID must be known to this host,
+    /// because a mistyped ID would otherwise be reported as cancelled.
     private func resolveTokenID(_ text: String) throws(CommandError) -> [UInt8] {
         if let token = try? JoinToken(typed: String(text.prefix { $0 != "#" })) {
             guard token.isForGuests else {
@@ -132,8 +133,8 @@ struct GuestTokenCommands {
                 )
             }
             let id: [UInt8] = token.secret.tokenID
-            // Reject a token only if it doesn't match the trust bundle and its ID is unknown too, because the bundle may have
-            // changed since the token was created.
+            // The domain's list of roots (the trust bundle) may have changed since the token was created. So reject a token that
+            // doesn't match the bundle only if the token's ID is unknown too.
             if try StoredTrustState(paths).map({ token.matchesTrustBundle($0.bundle) }) != true,
                 try !knownIDs().contains(id)
             {

@@ -7,7 +7,8 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// The final step of `mesh invite --guests`: shares the new token with the other hosts, and prints it.
+/// The final step of `mesh invite --guests`, which creates a token with which containers join the domain. This step shares the
+/// new token with the other hosts, and prints it.
 struct GuestTokenIssuer {
     let names: [IdentityPattern]
     let life: MonotonicTime.Duration
@@ -48,8 +49,8 @@ struct GuestTokenIssuer {
         }
     }
 
-    /// Waits until the node has saved the guest token. A saved token is also shared, because the node offers the token to its
-    /// neighbours before saving it.
+    /// Waits until this host's node has saved the new token for containers. The node offers a token to neighbouring hosts before
+    /// saving it, so a saved token has also been shared.
     private func waitUntilTokenIsShared(_ id: [UInt8]) throws(CommandError) {
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 10_000
         while try !GuestTokenStore.savedTokens(paths).contains(where: { $0.terms.id == id }) {

@@ -21,7 +21,7 @@ struct UnmanagedInstanceLauncher {
     ///
     /// - Parameters:
     ///   - kind: a label in the file's name, which distinguishes the kinds of launch for one workload.
-    ///   - run: the record through which the project's commands find this one-off run.
+    ///   - run: the description of a program that `mesh run` starts, by which the project's other commands find that program.
     func execLauncher(
         _ configuration: WorkloadConfiguration, as kind: String, in workingDirectory: String,
         options: [String], run: OneOffRun? = nil

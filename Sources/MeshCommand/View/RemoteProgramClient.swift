@@ -14,8 +14,8 @@ struct RemoteProgramClient {
     private let terminal: UserTerminal?
     private let signals: Int32
     private var hasInput: Bool
-    /// This process's standard input, which is offered to the remote program but consumed only if that program reads it. Nil if
-    /// no input is offered, or once the program has read the input.
+    /// Reads ahead in this process's standard input without consuming it, so that the input is consumed only if the remote
+    /// program reads it. Nil if no input is offered to the remote program, or once that program has read the input.
     private var offer: NonConsumingStdinReader?
     private var credit = RemoteExecFrameType.window
 

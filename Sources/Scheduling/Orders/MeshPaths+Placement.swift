@@ -1,4 +1,5 @@
-// The paths of deployment orders, and the path of the operator key. That key signs the deployment orders for all hosts of a domain.
+// The paths of the stored decisions to run or stop workloads (deployment orders). Also the path of the operator key, which signs
+// the orders that apply to all hosts of a domain.
 
 import Workloads
 

@@ -18,7 +18,7 @@ package struct VolumeCheckRequest: Hashable, Sendable {
 
     /// The hidden subcommand of `mesh` that performs the check. Its argument is the `Trigger`.
     package static let subcommand = "examine-volumes"
-    /// The exit code with which the check reports that a volume must not be used. The reason is stored in the volume's record.
+    /// The exit code with which the check reports that a volume must not be used. The reason is stored in the volume's metadata.
     package static let heldCode: Int32 = 3
     /// The environment variable that carries the encoded request.
     package static let variableName = "MESH_VOLUMES"
@@ -28,8 +28,9 @@ package struct VolumeCheckRequest: Hashable, Sendable {
     package var workload: WorkloadName
     package var mounts: [Mount]
     package var epoch: UInt64
-    /// `homeMachine` is the machine ID of the volumes' home host, which distinguishes that machine from another with the same
-    /// host name. `isCopied` and `isProtected` are the volumes' copy and protection settings; see `VolumeDataSettings`.
+    /// `homeMachine` is the machine ID of the host that stores the volumes. The ID distinguishes that machine from another with
+    /// the same host name. `isCopied` is true if the config requests copies or automatic failover. `isProtected` is true if it
+    /// requests either of those, or backups.
     package var homeMachine: UInt64
     package var isCopied: Bool
     package var isProtected: Bool

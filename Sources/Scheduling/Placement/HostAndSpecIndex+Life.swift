@@ -1,8 +1,8 @@
-// Failure detection for hosts. A host's silence counts only while this host expects heartbeats from it (the host is "awaited").
-// `HeartbeatSchedule` describes how awaited hosts are probed.
+// Failure detection for hosts. A host is "awaited" while this host expects heartbeats from it, and only an awaited host's silence
+// counts as a sign of failure. `HeartbeatSchedule` describes how awaited hosts are probed.
 //
-// If many hosts fall silent together, a network failure or overload is more likely than the death of them all. The instances
-// assigned to those hosts then stay assigned for a while, and are released one host at a time.
+// If many hosts fall silent together, a network failure or overload is more likely than the death of them all. The silent hosts
+// then keep their instances for a while. Afterwards, their instances are released for rescheduling one host at a time.
 
 import Identity
 import Primitives
@@ -39,8 +39,9 @@ extension HostAndSpecIndex {
         at now: MonotonicTime
     ) -> Bool {
         guard let known = hosts[host], known.beat != beat else { return false }
-        // Heartbeats and host statuses travel separately. If the sender's runner has restarted and its new status hasn't arrived,
-        // store the heartbeat for later. Counting it now would keep the previous runner's instance assignments valid.
+        // Heartbeats and hosts' status reports travel separately. If the sender's runner has restarted and its new report hasn't
+        // arrived, store the heartbeat for later. Counting the heartbeat now would keep the instances in the previous runner's
+        // report assigned to that host.
         if let run, run != known.hostStatus.begun {
             hosts[host]?.earlyBeat = (run, beat, now)
             return false
@@ -74,8 +75,8 @@ extension HostAndSpecIndex {
 
     // MARK: Compensating for this host's own delays
 
-    /// Restarts the heartbeat timeouts after this host was stalled. Hosts that are presumed dead stay dead. Otherwise their old
-    /// instance assignments would become valid again, and stop the replacement instances.
+    /// Restarts the heartbeat timeouts after this host was stalled. Hosts that are presumed dead stay dead. If they were revived,
+    /// their old instances would count as running again, and the replacements for those instances would be stopped.
     mutating func restartHeartbeatTimeouts(at now: MonotonicTime) {
         for host in awaited {
             startAwaitingHeartbeat(from: host, since: now)
@@ -105,7 +106,7 @@ extension HostAndSpecIndex {
         heartbeatOverdueTime(of: host).map { $0 <= now } ?? false
     }
 
-    /// The monitored hosts that this host would have to report to the others as silent if their heartbeats became overdue.
+    /// The hosts that this host is responsible for reporting: if the heartbeat of one becomes overdue, this host tells all other hosts.
     var reportableHosts: [String] {
         guard neighbours != nil else { return [] }
         return awaited.filter { !dead.contains($0) && !earlier.contains($0) && hosts[$0]?.beats != 0 }
@@ -121,7 +122,8 @@ extension HostAndSpecIndex {
         return true
     }
 
-    /// Recomputes this host's neighbours in the monitoring ring, and chooses the hosts to probe.
+    /// Recomputes which hosts this host monitors, and chooses the hosts to probe. All hosts are arranged in a ring, and each host
+    /// monitors its neighbours in that ring.
     ///
     /// - Parameter turn: a counter that increases by 1 with each call.
     /// - Returns: the hosts that the next heartbeat asks for a reply, or nil if every host monitors all others.
@@ -157,8 +159,9 @@ extension HostAndSpecIndex {
         return awaited.subtracting(dead).union(inTurn).subtracting(earlier)
     }
 
-    /// Returns the nearest responsive hosts in one direction of the monitoring ring. For each host on the way that has just
-    /// fallen silent, two more hosts are returned, so that a long run of silent hosts is found in a few rounds.
+    /// Returns the nearest responsive hosts in one direction of the ring in which hosts monitor their neighbours. Each host on
+    /// the way that has just fallen silent extends the result by two hosts, so that many adjacent silent hosts are found in a few
+    /// rounds.
     private func nearestResponsiveRingNeighbours(among side: some Sequence<String>, at now: MonotonicTime)
         -> [String]
     {
@@ -176,7 +179,8 @@ extension HostAndSpecIndex {
 
     // MARK: Declaring hosts dead
 
-    /// The next time at which a silent host will be presumed dead, or an absent host's assignments will expire.
+    /// The next time at which a silent host will be presumed dead, or at which a host that sends no heartbeats will lose the
+    /// instances that are still reserved for it.
     var nextLivenessDeadline: MonotonicTime? {
         let reboot: MonotonicTime? = rebooting.compactMap { hosts[$0]?.heardAt }.min().map {
             $0 + Limits.rebootDuration
@@ -222,7 +226,7 @@ extension HostAndSpecIndex {
         rebooting = awaited
     }
 
-    /// Returns whether a live or rebooting host has reserved the workload so that it can run the workload again after rebooting.
+    /// Returns whether a live or rebooting host has asked to keep the workload, so that the host can run it again after a reboot.
     func isReservedByHostAcrossReboot(_ name: WorkloadName) -> Bool {
         living.union(rebooting).contains { hosts[$0]?.hostStatus.details.returning.contains(name) == true }
     }
@@ -252,29 +256,31 @@ extension MonotonicTime {
 extension Limits {
     /// How long a host may be silent before it is presumed dead. Heartbeats delayed by a 2 s partition mostly arrive in time.
     package static let hostSilenceTimeout = MonotonicTime.Duration.milliseconds(3_250)
-    /// How long all hosts probe a silent host before it is presumed dead. This period is the end of `hostSilenceTimeout`.
+    /// The length of the last part of `hostSilenceTimeout`, during which all hosts probe a silent host before they presume it dead.
     static let refutationDuration = MonotonicTime.Duration.milliseconds(1_500)
-    /// How long a host's silence timeout stays doubled after it was wrongly presumed dead because of a short silence.
+    /// If a host is wrongly presumed dead because of a short silence, the timeout for its heartbeats is doubled for this long.
     static let unsteadyDuration = MonotonicTime.Duration.seconds(600)
-    /// How long a workload that keeps data in its own files stays reserved for a host that was shut down.
+    /// How long other hosts wait for a host that was shut down, before they take over a workload that keeps data in its own files
+    /// there.
     package static let rebootDuration: MonotonicTime.Duration = .seconds(300)
     /// How long this host waits after startup for a first heartbeat from the hosts recorded on its disk.
     package static let returnDuration = MonotonicTime.Duration.seconds(8)
-    /// The budget of heartbeats per second for a whole domain in earlier releases. If a domain has more hosts than this number,
-    /// each host sends less often.
+    /// Earlier releases limit a whole domain to this many heartbeats per second. If a domain has more hosts than this number,
+    /// each host of such a release sends heartbeats less often.
     static let heartbeatsPerSecond: UInt64 = 100
-    /// The number of ring neighbours that each host monitors.
+    /// The number of hosts that each host monitors. All hosts are arranged in a ring, and each monitors its nearest neighbours.
     static let watchedHosts = 4
-    /// The interval, in heartbeats, at which one additional host beyond the neighbours is probed.
+    /// Once in this many heartbeats, a host probes one more host in addition to the neighbours that it monitors.
     static let probeBeats: UInt64 = 4
-    /// The maximum number of dead hosts that one heartbeat probes.
+    /// The maximum number of presumably dead hosts that one heartbeat asks for a reply.
     static let askedDeadMaximum = 8
     /// A network failure is assumed if at least this many hosts fall silent within `massSilenceDuration`. The silent hosts must
-    /// also be over a third of all hosts, unless no host is heard at all. Their instance assignments then stay valid for a while.
+    /// also be over a third of all hosts, unless no host is heard at all. In a network failure, the silent hosts keep their
+    /// instances for a while.
     static let massSilenceHostsMinimum = 3
     static let massSilenceDuration = MonotonicTime.Duration.seconds(30)
-    /// After many hosts fall silent together, their instance assignments expire one host at a time. This is the delay for the
-    /// first of those hosts. The others follow, all within about `releaseDuration`.
+    /// After many hosts fall silent together, their instances are released for rescheduling one host at a time. The first host's
+    /// instances are released after this delay. The other hosts follow, all within about `releaseDuration`.
     package static let holdDuration = MonotonicTime.Duration.seconds(15)
     static let releaseIntervalMaximum = MonotonicTime.Duration.seconds(5)
     static let releaseDuration = MonotonicTime.Duration.seconds(100)

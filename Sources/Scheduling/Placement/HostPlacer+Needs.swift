@@ -19,14 +19,14 @@ extension HostPlacer {
             let claim = instance.claim
             guard claim.flags.satisfiesDependency(need.condition) else { return false }
             if byNewest || need.condition == .completed, claim.version != needed.version { return false }
-            // The status of an absent host (one that sends no heartbeats) was loaded from disk and may be stale. So trust only
-            // the completed instances in that status.
+            // If a host sends no heartbeats, its list of instances may have been loaded from disk, and may be stale. So count an
+            // instance on such a host only if the instance has completed.
             return claim.standing == .completed || !knowledge.absent.contains(instance.host)
         }
     }
 
-    /// Returns whether a dependency is met for a workload's first start. Instances of the dependency's older version are about to
-    /// stop, so they count only if the dependency's update has failed.
+    /// Returns whether a dependency is met for a workload's first start. If the dependency is being updated, the instances of its
+    /// older version are about to stop. So those instances count only if the update has failed.
     func isDependencyMetForFirstStart(_ need: StartDependency) -> Bool {
         guard !isDependencyMet(need, newestVersionOnly: true) else { return true }
         guard isDependencyMet(need), let needed = specs[need.workload] else { return false }

@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   The forecast has no rules of its own. It builds the view that the other hosts would have once the lost host had been silent
-//   for the duration of a lease. It then runs the real decision code on that view: the placer (the scheduler), the failover
-//   lease, the `VolumeController`, and `ManualFailoverPlan` for the command that a user would run.
+//   The forecast has no rules of its own. It builds the view that the other hosts would have once the lost host's time-limited
+//   permissions to run services (leases) had expired. It then runs the real decision code on that view: the scheduler, the vote
+//   on leases, the `VolumeController`, and `ManualFailoverPlan` for the command that a user would run.
 
 import Identity
 import Orders
@@ -19,23 +19,23 @@ package struct HostLossForecast {
         /// Some of the lost instances can't be placed on any host. `left` is the number of instances that run after the loss.
         case lacksHost(left: Int, obstacle: HostPlacementDiagnosis?)
         case takesOver(by: String, age: Int?)
-        /// The service starts on the host `on` once a user runs `mesh hosts drain --off`. `age` is the age of the data there, or
-        /// nil for a workload without data.
+        /// The service starts on another host, named by `on`, once a user runs `mesh hosts drain --off`. `age` is the age of the
+        /// service's data on that host, or nil for a workload without data.
         case waitsForCommand(on: String, age: Int?)
-        /// Like `waitsForCommand`, but `mesh hosts drain --off` also needs `--accept-age`. Either an unresponsive host has newer
-        /// data, or the copy lacks some volumes.
+        /// Like `waitsForCommand`, but the user must also pass `--accept-age` to `mesh hosts drain --off`. The option is needed
+        /// because an unresponsive host has newer data, or because the copy on the new host lacks some volumes.
         case waitsForConsent(on: String, age: Int?, lacking: [String] = [])
-        /// The host `on` has a copy of the service's data, but can't start the service.
+        /// Another host, named by `on`, has a copy of the service's data, but can't start the service.
         case blocked(on: String, reason: String?)
         case waitsForBackup(age: Int, place: String)
         /// The service waits for the lost host, because a local mount ties it there.
         case waitsForHost(Mount)
         case losesData
-        /// The lost host votes on the service's failover lease. Without that vote the lease has no majority, so the service's
-        /// home host has to stop the service.
+        /// The service may run only while a majority of voting hosts renews its permission (a lease), and the lost host is one of
+        /// the voters. The remaining voters are no majority, so the host that stores the service's data has to stop the service.
         case losesLease
         case needs(WorkloadName)
-        /// The lost host is running a job that is never started twice, so no other host repeats the interrupted run.
+        /// The lost host is running a job that may be started at most once. So no other host repeats the interrupted job.
         case endsRun
 
         package var isDown: Bool {
@@ -47,17 +47,20 @@ package struct HostLossForecast {
         }
     }
 
-    /// A protection against a host's loss that a workload's config requests.
+    /// The ways in which a workload's config can guard against a host's loss: automatic failover, or copies of the data on other hosts.
     package enum HostLossProtection: Sendable { case takeover, copies }
 
     package struct ServiceImpact: Sendable {
         package let workload: WorkloadName
         package let outcome: ServiceOutcome
-        /// The configured protection that this outcome fails to provide, if any.
+        /// The safeguard that the config requests (automatic failover or copies), but that would fail to protect the service. Nil
+        /// if there is no such safeguard.
         package fileprivate(set) var unmet: HostLossProtection?
-        /// Whether the next host would depend on a registry, since no other host is known to have the images.
+        /// Whether the host that would run the service next must pull from an image registry, because no other host is known to
+        /// have the service's images.
         package fileprivate(set) var needsRegistry = false
-        /// The project's other services whose data may be restored from a different point in time than this service's data.
+        /// The project's other services that were backed up separately from this service. After a restore, their data and this
+        /// service's data may be from different points in time.
         package fileprivate(set) var apart: [String] = []
         /// The workload's volume group (the services that share data or snapshots), or nil if the workload has no home host.
         package fileprivate(set) var group: VolumeGroup?
@@ -99,8 +102,8 @@ package struct HostLossForecast {
         }
         for (slot, record) in lost.details.runs
         where record.state == .begun && record.host == host && lost.assignments[slot] != nil {
-            // If the service is already predicted to be down, keep that outcome. The loss of the service's data matters more than
-            // an interrupted job run.
+            // If the service is already predicted to be down, keep that prediction instead of reporting an interrupted job. The
+            // loss of the service's data matters more.
             guard !lines.contains(where: { $0.workload == slot.workload && $0.outcome.isDown }) else {
                 continue
             }
@@ -114,7 +117,7 @@ package struct HostLossForecast {
         lines.sort { $0.workload < $1.workload }
     }
 
-    // MARK: Instances without a home host
+    // MARK: Instances that aren't tied to a host by their data
 
     private func impactsOnInstancesWithoutHome(losing lost: HostStatus) -> [ServiceImpact] {
         let moves = Dictionary(grouping: placer.predictPlacements(afterLosing: lost), by: \.slot.workload)
@@ -139,7 +142,7 @@ package struct HostLossForecast {
     // MARK: Volume groups
 
     private func outcomeOfLosingHomeHost(of group: VolumeGroup) -> ServiceOutcome? {
-        // Report no outcome if the group has no volumes and all its services are stopped, because nothing is lost.
+        // Nothing is lost if these services have no volumes and are all stopped, so report no outcome.
         guard !group.volumes.isEmpty || !group.members.allSatisfy(\.isStopped) else { return nil }
         if let mount = group.fixedMount { return .waitsForHost(mount) }
         let copies: VolumeDataRanking = after.rankedCopies(of: group.volumes, homeHost: host)
@@ -160,8 +163,8 @@ package struct HostLossForecast {
         return .waitsForConsent(on: older.host, age: copies.ageInSeconds(of: older), lacking: older.lacking)
     }
 
-    /// Returns the host to which the volume group would fail over automatically. The result is the choice that an operator host's
-    /// `VolumeController` would make after its failover delay.
+    /// Returns the host to which the services in `group` would fail over automatically, with their volumes. The result is the
+    /// host that `VolumeController` would choose after its failover delay, running on a host that may deploy these services.
     private func predictedFailoverHost(for group: VolumeGroup) -> String? {
         let names: [WorkloadName] = group.members.map(\.spec.workload)
         guard group.takesOver,
@@ -209,7 +212,7 @@ package struct HostLossForecast {
     }
 
     /// Returns the services in `group` whose data isn't in the same backup as the data of `member`. That happens if the last
-    /// backups were made before the project's volume groups were merged.
+    /// backups were made before the project's services began to be backed up together.
     private func servicesBackedUpSeparately(
         from member: VolumeGroup.Member, in group: VolumeGroup, outcome: ServiceOutcome
     )

@@ -4,11 +4,11 @@ import Identity
 package struct ServiceDataDiscardRequest: Hashable, Sendable {
     /// The services that the data belongs to. The requesting host needs an operator key for them.
     package var owners: [WorkloadName]
-    /// Volumes that are deleted with their copies.
+    /// The volumes to delete. Their copies are deleted too.
     package var removedVolumes: [String] = []
-    /// Volumes that are renamed, so that the next start has empty ones.
+    /// The volumes to rename instead of deleting, so that their services next start with empty volumes.
     package var retiredVolumes: [String] = []
-    /// Whether the per-instance volumes that the owners' images declare are deleted.
+    /// Whether to delete the per-instance volumes that are declared by the images of the services in `owners`.
     package var removesImageVolumes: Bool = false
     /// The services in `owners` whose replicated state is deleted.
     package var removedStates: [WorkloadName] = []

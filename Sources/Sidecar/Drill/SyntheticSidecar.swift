@@ -1,5 +1,5 @@
-// A synthetic sidecar (canary), which has a `SidecarCore` and sessions but no workload. A drill, which measures how fast flows
-// are cut, uses two canaries as its caller and callee.
+// A synthetic sidecar, or canary: a sidecar with the real state machine and real sessions, but without a workload. A drill runs
+// two canaries, as caller and callee, to measure how fast connections are closed once they are no longer allowed.
 
 import Identity
 import NIOCore
@@ -10,8 +10,8 @@ import SystemIO
 import Transport
 import Workloads
 
-/// Runs a canary's `SidecarCore` as `SidecarDriver` runs a real sidecar's core. Handles the core's inputs, peer connections and flows,
-/// but has no workload sockets.
+/// A sidecar without a workload (a canary). Runs `SidecarCore` as `SidecarDriver` does for a real sidecar, and handles the core's
+/// inputs, peer connections and flows. Has no workload sockets.
 final class SyntheticSidecar: PeerLinkDelegate {
     let side: PermissionWithdrawalDrill.Side
     private let events: SocketEventDispatcher
@@ -25,7 +25,7 @@ final class SyntheticSidecar: PeerLinkDelegate {
     private var isHandling = false
     private var lastFlow: UInt64 = 0
     private var acceptedCount: UInt64 = 0
-    /// The announcements and certificates that the canary's core has asked to register.
+    /// The announcements and certificates that this sidecar's `SidecarCore` has asked to register with the node.
     private(set) var announced: (records: [[UInt8]], certificates: [[UInt8]]) = ([], [])
 
     /// Called when this end of a flow opens, transfers bytes or is cut. The stream ID identifies the flow at both ends.
@@ -115,7 +115,8 @@ final class SyntheticSidecar: PeerLinkDelegate {
                 id: id, target: target, credential: credentials.current, on: events, delegate: self)
         case .closeLink(let id, let reason): links.removeValue(forKey: id)?.close(reason)
         case .send(let id, let frame): send(frame, on: id)
-        // Treat `offerStream` like `openStream`, and open the flow immediately, because a canary has a single instance.
+        // Treat `offerStream` like `openStream`, and open the flow immediately. A synthetic sidecar has a single instance, so
+        // there is no other instance to try.
         case .openStream(let flow, let id, let open, let permit),
             .offerStream(let flow, let id, let open, let permit):
             openStream(flow, id, open, permit)
@@ -207,7 +208,7 @@ final class CanaryStreamHandler: LocalStreamHandler {
     private let link: PeerLink
     private let permit: FlowPermit
     var stream: StreamID?
-    /// Called with the number of bytes that the flow's permit has allowed through, in either direction.
+    /// Called with the number of bytes that the flow was allowed to transfer, in either direction.
     var onMove: (Int) -> Void = { _ in }
     private var isBlocked = false
 

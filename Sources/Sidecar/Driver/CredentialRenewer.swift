@@ -54,8 +54,8 @@ final class CredentialRenewer {
                         bundle: issued.bundle, staticKey: staticKey, signingKey: signingKey,
                         policyHead: issued.policyHead, discoveryKey: issued.discoveryKey))
             case .failure(.refused) where !joins && (credentials != nil || driver.launch.incarnation > 1):
-                // Retry with the option to run alongside other instances, so that an instance that already had a certificate
-                // keeps its name even if other instances have started since.
+                // The issuer has refused an instance that had a certificate before. Retry with the option to run alongside other
+                // instances, so that this instance keeps its name even if others have started since.
                 requestCredential(allowsConfigMismatch: true)
             case .failure(let failure): handleRenewalFailure(reason: "\(failure)")
             }

@@ -20,8 +20,8 @@ struct HTTPConnectionOrigin: Equatable {
 
 /// A command from the sidecar to its HTTP process.
 enum HTTPProcessCommand: Equatable {
-    /// Sets or replaces the rules for the HTTP requests of one client to one port. The `Int` is the index by which other messages
-    /// refer to these rules.
+    /// Sets or replaces the rules that say which HTTP requests one client may send to one port. Other messages refer to these
+    /// rules by the `Int`.
     case grant(Int, HTTPRequestPermissions)
     /// Starts inspecting a connection to the program's HTTP port, given the streams to the client and the program.
     case inspect(HTTPConnectionOrigin, caller: UInt32, program: UInt32)
@@ -30,7 +30,8 @@ enum HTTPProcessCommand: Equatable {
     /// Starts load-balancing the requests of a connection to a callee's HTTP port. The `UInt32` is the ID of the stream that
     /// carries the connection.
     case balance(UInt32, route: Int)
-    /// Reports which callee instance an upstream stream has connected to.
+    /// Tells the HTTP process which instance of the called workload a newly opened stream leads to. The values are the stream's
+    /// ID and the connection to that instance.
     case opened(UInt32, LinkID)
     /// Asks the HTTP process to report all pending counters, and then to send a `synced` report.
     case sync(measuresBacklog: Bool)
@@ -53,8 +54,8 @@ enum HTTPProcessToSidecarMessage: Equatable {
     case summary(InstanceRequestStatistics, route: Int)
     /// The number of retries since the previous `retried` report.
     case retried(UInt64)
-    /// A request has timed out while queued in the HTTP process. `connection` is set in the client's sidecar, and nil in the
-    /// server's sidecar.
+    /// A request has timed out while queued in the HTTP process. `connection` is set if this sidecar is on the request's client
+    /// side, and nil if it is on the server side.
     case expired(connection: UInt32?, request: String, reason: String)
 
     /// The protocol version, which must be incremented whenever these messages change. After an upgrade, a restarted HTTP process

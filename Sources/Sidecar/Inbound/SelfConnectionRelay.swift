@@ -1,4 +1,5 @@
-// Relays the program's connections to its own address, if it listens only on 127.0.0.1 or on a different port than it serves.
+// Relays the connections that a program makes to its own address. The relay is needed if the program listens only on 127.0.0.1,
+// or if its listening port differs from the port that callers use.
 //
 // The kernel queues the SYN of such a connection, and the sidecar opens a temporary listener for it. That listener is closed once
 // it has accepted all expected connections, because the program can't bind the port while the listener is open. The data never
@@ -15,8 +16,8 @@ import Workloads
 final class SelfConnectionRelay {
     private final class Listener: SocketHandler {
         let socket: Int32
-        /// The number of connections that this listener still expects: the kernel's queue has released their SYNs, but the
-        /// listener hasn't accepted them yet.
+        /// The number of connections that this listener has yet to accept. The kernel held back the SYN of each of these
+        /// connections, and has since let it through.
         var expected = 0
         var isForProgramOnly: Bool = false
         var timeout: Scheduled<Void>?
@@ -51,8 +52,8 @@ final class SelfConnectionRelay {
             listener = try openListener(endpoint, port)
         }
         listener.expected += 1
-        // If this listener leads to an HTTP port, accept only the program's own connections. Connections from anyone else would
-        // bypass the inspection of HTTP requests.
+        // If this listener relays to an HTTP port with a different number, accept only the program's own connections. Connections
+        // from anyone else would bypass the inspection of HTTP requests.
         listener.isForProgramOnly = listener.isForProgramOnly || isHTTP && port != endpoint.port
         listener.timeout?.cancel()
         listener.timeout = events.eventLoop.assumeIsolated().scheduleTask(in: SelfConnectionRelay.timeout) {
@@ -97,9 +98,8 @@ final class SelfConnectionRelay {
         close(listener.socket)
     }
 
-    /// Relays an accepted connection to the program's `port`. The connection may come from a peer as well as from the program. If
-    /// the source is a virtual IP, it is mapped into the local half of the virtual address range, as for any connection to
-    /// 127.0.0.1.
+    /// Relays an accepted connection, from a peer or from the program itself, to the program's `port`. A source address that is a
+    /// virtual IP is translated as for any delivery to 127.0.0.1: into the local half of the virtual address range.
     private func relayToProgram(_ connection: Int32, from source: Endpoint, to port: UInt16, own: Endpoint) {
         var source = source
         if let number = source.address.v4,

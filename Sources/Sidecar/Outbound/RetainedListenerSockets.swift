@@ -1,5 +1,5 @@
-// The sockets in the mesh-side network namespace that listen for the workload's outgoing connections. The launcher holds a copy
-// of each, so that connections made while no sidecar is running wait for the next one instead of being refused.
+// The sockets that listen for the workload's outgoing connections, in mesh's own network namespace. The launcher holds a copy of
+// each socket. So a connection that is made while no sidecar is running waits for the next sidecar, instead of being refused.
 
 import Glibc
 import Identity
@@ -20,7 +20,8 @@ final class RetainedListenerSockets {
     private var left: [String: Int32] = [:]
 
     private static let backlog: Int32 = 4096
-    /// How long unclaimed inherited sockets stay open. Callees usually report their ports within this time.
+    /// How long a socket inherited from the previous sidecar stays open if this sidecar doesn't reuse it. The called workloads
+    /// usually report their ports within this time.
     private static let timeout = TimeAmount.seconds(5)
 
     /// Creates an empty set of listeners. `tell` sends a message with descriptors to the launcher.

@@ -1,8 +1,9 @@
-// Keeps the state store responsive while a long script blocks its thread: notifies follower replicas, and replies BUSY to waiting
-// clients.
+// Keeps the state store responsive while a long script blocks its thread. The handler notifies the replicas that follow this one,
+// and replies BUSY to waiting clients.
 //
-// The script runs inside a call to the replica, so nothing here may access the replica. A client's request is consumed from its
-// socket only if it gets a BUSY reply. All other requests stay in their sockets until the script finishes.
+// The script runs inside a call to the local replica, so nothing here may access that replica. The handler removes a client's
+// request from the socket only if it replies BUSY to that request. All other requests stay in their sockets until the script
+// finishes.
 
 import Glibc
 import Primitives
@@ -69,7 +70,8 @@ final class BusyScriptHandler {
         }
     }
 
-    /// Reads the sidecar's requests, because with `slirp` new client connections arrive that way. Other requests are postponed.
+    /// Reads the sidecar's requests, and handles the ones that pass a client connection or a listening socket. With the `slirp`
+    /// network stack, new clients arrive through such requests. Other requests are postponed.
     private func readSidecarRequests() {
         _ = reporter.channel.readAvailable()
         while let frame = try? reporter.channel.nextFrame() {

@@ -79,8 +79,8 @@ final class SlirpStack {
 
     /// Registers libslirp's sockets with `poll`, and returns the maximum time to wait, in milliseconds.
     ///
-    /// - Parameter change: called after libslirp has told `poll` which events each socket needs, and before epoll is updated for
-    ///   the sockets that need no events.
+    /// - Parameter change: runs between two steps. Before it, libslirp tells `poll` which events each socket needs. After it,
+    ///   epoll is updated for the sockets that need no events.
     func registerSocketsForPolling(beforeEpollUpdate change: () -> Void) -> UInt32 {
         poll.beginPollRound()
         var timeout = UInt32.max
@@ -106,8 +106,8 @@ final class SlirpStack {
         poll.clearReadyEvents()
     }
 
-    /// The maximum receive unit (MRU), which determines the TCP segment size. Four segments fill libslirp's window, and together
-    /// they must fit in one kernel frame of about 65,200 bytes.
+    /// The maximum receive unit (MRU), which determines the TCP segment size. libslirp's window holds four segments. All four
+    /// together must fit in one kernel frame of about 65,200 bytes.
     private static let receiveUnit = UserSpaceStackNetwork.transmissionUnit - 44
 
     private static let startedAt = MonotonicTime.current()
@@ -151,8 +151,9 @@ final class SlirpStack {
         Socket.set(.sendBuffer, to: 1 << 20, on: descriptor)
     }
 
-    /// Enables TCP keepalive on an outside socket. libslirp answers the workload's own probes, so a program would otherwise never
-    /// learn that the remote host is down. Non-TCP sockets reject the first option.
+    /// Enables TCP keepalive on a socket that leads outside the mesh. libslirp itself answers the workload's keepalive probes, so
+    /// a program would otherwise never learn that the remote host is down. A non-TCP socket rejects `TCP_KEEPIDLE`, and is left
+    /// unchanged.
     private static func enableKeepalive(_ descriptor: Int32) {
         for (option, limit) in [
             (TCP_KEEPIDLE, Limits.keepaliveIdleSeconds), (TCP_KEEPINTVL, Limits.keepaliveIntervalSeconds),

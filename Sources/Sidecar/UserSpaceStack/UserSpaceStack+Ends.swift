@@ -8,8 +8,8 @@ import SystemIO
 import Workloads
 
 extension UserSpaceStack {
-    /// Passes the state of libslirp's buffers to `StackPacketFilter`, so that the gate can continue shutting down the connections that
-    /// are closing. Call this while `SlirpEpollAdapter` holds the events that libslirp requested for this polling round.
+    /// Passes the state of libslirp's buffers to `StackPacketFilter`, which needs it to continue shutting down the connections
+    /// that are closing. Call this while `SlirpEpollAdapter` holds the events that libslirp requested for this polling round.
     ///
     /// - Returns: the maximum time until the next call, in milliseconds, or nil for no limit.
     func reportSocketQueuesToGate(_ slirp: SlirpStack) -> Int32? {
@@ -44,8 +44,8 @@ extension UserSpaceStack {
         guard let flow = flows[descriptor], flow.flowProtocol == .tcp else { return }
         gate.handleSocketHangUp(
             flow, hasError: hasError, hasToWrite: slirp.poll.hasPendingWrite(descriptor), at: .current())
-        // Hide the socket's error from libslirp. If libslirp saw a write fail, it would send a FIN to the other side or drop
-        // buffered data.
+        // Hide the socket's error from libslirp. After a failed write, libslirp would drop buffered data, or send a FIN to the
+        // connection's other end.
         if gate.hasSocketFailed(flow) || hasError && gate.isResetting(flow) {
             _ = slirp.poll.hideSocketErrorFromSlirp(descriptor: descriptor, hasUnreadInput: false)
         }
@@ -99,7 +99,7 @@ extension UserSpaceStack {
                 backlog += DrainBacklog(connections: 1, bytes: unsent)
             }
         }
-        // Count one byte for each socket with data buffered in libslirp, which doesn't report the amount.
+        // libslirp doesn't report how much data it has buffered for a socket. So count one byte for each socket that has any.
         backlog.bytes += sockets.values.count(where: slirp.poll.hasPendingWrite)
         sendReportToSidecar(
             .backlog(

@@ -1,9 +1,10 @@
-// A session between the nodes of two hosts, which carries node messages such as announcements, certificates and tombstones.
+// An encrypted session between the node processes of two hosts. The session carries messages such as announcements, certificates
+// and tombstones (withdrawals of announcements).
 //
 // Theory of operation
 //
-//   A seed is known only by its address, so the handshake is Noise XX. The tag of the first flight is keyed with the
-//   domain's discovery key, so a peer without that key costs one hash and gets no response.
+//   A seed (a host to contact first) is known only by its address, so the handshake is Noise XX. The first message has a tag that
+//   is keyed with the domain's discovery key. So a peer without that key costs one hash and gets no response.
 //
 //   initiator                                    responder
 //   preamble, e, tag             ─────────▶      pattern XX? our domain? valid tag? common version?
@@ -12,12 +13,12 @@
 //   s se {versions, certificate, issuer's} ──▶   valid host certificate?
 //   established                                  established
 //
-//   After the first flight, everything has a 2-byte length prefix: messages 2 and 3, and then the records. A record
-//   is one encrypted NodeMessage, or is empty as a keepalive.
+//   After the first message, everything has a 2-byte length prefix: messages 2 and 3, and then the records. A record is one
+//   encrypted NodeMessage, or is empty as a keepalive.
 //
-//   The session does no I/O. Its owner passes in received bytes, sends the result of `takeOutput`, and calls
-//   `handleTimers` at `nextDeadline`. A session always terminates by throwing an error. It does so at the latest after
-//   `Limits.rekeyInterval` or when the peer's certificate expires, and the dialling side then reconnects with new keys.
+//   The session does no I/O. Its owner passes in received bytes, sends the result of `takeOutput`, and calls `handleTimers` at
+//   `nextDeadline`. A session always terminates by throwing an error. It does so at the latest after `Limits.rekeyInterval` or
+//   when the peer's certificate expires, and the dialling side then reconnects with new keys.
 
 import Identity
 import Primitives
@@ -38,12 +39,13 @@ package struct NodeSession {
     /// The other host's certificate, or nil until the session is established.
     package private(set) var peer: Certificate?
     package private(set) var peerIssuer: Certificate?
-    /// Whether either end is a guest container. Valid once the session is established.
+    /// Whether either end is a guest: a container that joined the domain without being a host. Valid once the session is established.
     package private(set) var hasGuest: Bool = false
     /// The encoded `ManagerChangeStatement`s (signed changes to the domain's managers) that the peer sent in its handshake. They are
     /// unverified, and are set even if the peer wasn't trusted.
     package private(set) var offeredStatements: [[UInt8]] = []
-    /// The other host's certificate and its time, from the handshake. Also set if the handshake failed only because of clock skew.
+    /// The other host's certificate, and the clock reading that the other host sent in the handshake. Also set if the handshake
+    /// failed only because of clock skew.
     package private(set) var peerClock: (host: Certificate, time: WallTime)?
     /// The received bytes of an incomplete message or record.
     private var input: [UInt8] = []
@@ -54,8 +56,8 @@ package struct NodeSession {
     private var lastSent: MonotonicTime
     private var lastHeard: MonotonicTime
     private var end: MonotonicTime?
-    /// The rate limit on received records. The limit allows a burst large enough to transfer a full announcement store, and then
-    /// a low steady rate.
+    /// The rate limit on the encrypted messages that the peer sends. The limit allows a burst large enough for all announcements
+    /// that a node can store, and then a low steady rate.
     private var allowance = TokenBucket(
         burst: Limits.nodeRecordsBurst, perSecond: Limits.nodeRecordsPerSecond)
 

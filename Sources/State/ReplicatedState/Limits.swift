@@ -1,6 +1,6 @@
 import Primitives
 
-/// Limits of the replicated state: its clients, its replicas and its files.
+/// Limits of the replicated, Redis-compatible store, for its clients, its replicas and its files.
 extension Limits {
     // MARK: State on disk
 
@@ -29,8 +29,8 @@ extension Limits {
     package static let stateBulkBytesMaximum = 512 << 20
     /// The maximum total size of one request's arguments.
     package static let stateRequestBytesMaximum = 1 << 30
-    /// The memory overhead of one argument, in bytes. A request may have as many arguments as the state's `memory` setting
-    /// divided by this value, or `stateArgumentsMinimum` if that is more.
+    /// The memory overhead of one argument, in bytes. The store's `memory` setting divided by this value is the maximum number of
+    /// arguments in a request. That maximum is at least `stateArgumentsMinimum`.
     package static let stateArgumentBytes = 48
     package static let stateArgumentsMinimum = 1 << 20
     /// The largest capacity of an argument array that is retained for the next request.
@@ -39,21 +39,21 @@ extension Limits {
     package static let stateInlineBytesMaximum = 65_536
     package static let stateDatabases = 16
     package static let stateClientsMaximum = 10_000
-    /// The server stops reading from a connection that has this many bytes of unprocessed input. A connection may exceed this
-    /// limit while the total for all connections is below the `memory` setting divided by `stateUnreadInputPart`.
+    /// The server stops reading from a connection that has this many bytes of unprocessed input. The limit doesn't apply while
+    /// all connections together are within a shared budget: the `memory` setting divided by `stateUnreadInputPart`.
     package static let stateUnreadInputBytesMaximum = 1 << 20
     package static let stateUnreadInputPart = 4
-    /// The amount of unsent replies at which a connection's further requests wait for the next event loop turn.
+    /// Once a connection has this many bytes of unsent replies, its further requests wait for the next event loop iteration.
     package static let stateUnreadReplyBytesMaximum = 1 << 20
-    /// The lowest limit on a reply's size. The limit is the larger of this value and the state's `memory` setting.
+    /// A reply may be as large as this value or as the store's `memory` setting, whichever is larger.
     package static let stateReplyBytesMinimum = 64 << 20
     /// The maximum size of the reply to a command that a script calls, not counting the reply's last string.
     package static let stateScriptReplyBytesMaximum = 48 << 20
     /// The maximum size of the messages for one subscriber in one event loop turn. Beyond it, the connection is closed.
     package static let statePushBytesMaximum = 32 << 20
-    /// The clients' total budget for unread published messages is the `memory` setting divided by this value. Each client gets an
-    /// equal share, but at least `stateUnreadPushBytesMinimum`. A subscriber that stops reading is disconnected once it exceeds
-    /// its share.
+    /// The `memory` setting divided by this value is the budget for pub/sub messages that clients haven't read yet. Each client
+    /// gets an equal share of the budget, but at least `stateUnreadPushBytesMinimum`. A subscriber that stops reading is
+    /// disconnected once it exceeds its share.
     package static let stateUnreadPushPart = 8
     package static let stateUnreadPushBytesMinimum = 1 << 16
     /// The minimum interval between log messages about clients that send HTTP requests.
@@ -78,19 +78,21 @@ extension Limits {
     /// this much.
     package static let replicatedStringBytesMaximum = 64 << 20
     package static let replicatedRequestBytesMaximum = 64 << 20
-    /// The number of changed bytes per event loop turn after which further commands wait for the next turn.
+    /// Once commands have changed more than this many bytes in one event loop iteration, further commands wait for the next iteration.
     package static let replicatedTurnBytesMaximum = 16 << 20
-    /// The maximum bytes of values in one delta, unless a single operation has more. This leaves room in a log record for the
-    /// operations' overhead.
+    /// The maximum total size of the values in one delta (a batch of replicated operations), unless a single operation is larger.
+    /// The limit leaves room for the operations' overhead when the delta is written as one log record.
     package static let replicatedDeltaBytesMaximum = 80 << 20
-    /// The disk backlog at which commands and other replicas' messages are made to wait.
+    /// While more than this many bytes are waiting to be written to disk, commands and other replicas' messages have to wait.
     package static let replicatedBacklogBytesMaximum = 32 << 20
 
     /// The maximum number of replicas that a store tracks, including those that have left but aren't yet cleaned up.
     package static let storeReplicasMaximum = 4_096
-    /// The number of key ranges in one reconciliation beyond which ranges are transferred whole instead of being split.
+    /// Two replicas find their differences by splitting key ranges and comparing the parts. Beyond this number of ranges, they
+    /// stop splitting and transfer whole ranges.
     package static let reconciledRangesMaximum = 1 << 16
-    /// After this many more replicas have retired, the store is scanned for replicas whose names can be forgotten.
+    /// The store scans its data to find departed replicas whose ids it no longer needs. A scan starts once this many more
+    /// departed replicas have accumulated since the last scan.
     package static let retiredReplicasKept = 16
     /// How far another replica's clock may be ahead.
     package static let replicaClockSkew = MonotonicTime.Duration.seconds(300)
@@ -112,15 +114,15 @@ extension Limits {
     package static let refusalLogInterval = MonotonicTime.Duration.seconds(60)
     /// The maximum number of peers of a replica: one on each other host of the largest domain.
     package static let gossipPeersMaximum = 255
-    /// The maximum number of peers that are sent a digest in one gossip round. Quiet peers, whose liveness is checked by other
-    /// means, don't count.
+    /// The maximum number of peers that are sent a summary of this replica's state in one gossip round. The limit doesn't count
+    /// peers whose liveness is checked by other means.
     package static let gossipDigestsMaximum = 16
     /// The maximum size of one key's record in an exported state.
     package static let stateRecordBytesMaximum = 1 << 30
     /// The maximum size in bytes of a whole state that a replica imports.
     package static let stateImportBytesMaximum = 4 << 30
-    /// A change with a timestamp below this value, in milliseconds since 1970, was written by `mesh state import --anew`. A clock
-    /// that has been set never reports such an early time.
+    /// Timestamps below this value, in milliseconds since 1970, mark the changes that `mesh state import --anew` wrote. Ordinary
+    /// changes can't be mistaken for those, because a clock that has been set never reports such an early time.
     package static let reimportMilliseconds: Int64 = 1 << 10
     /// The delay before a replica deletes an expired key whose expiry another replica set. The other replica normally deletes it first.
     package static let expiryGrace = MonotonicTime.Duration.seconds(60)
@@ -141,8 +143,8 @@ extension Limits {
     /// size of the retained entries.
     package static let raftEntriesKept: UInt64 = 10_000
     package static let raftBytesKept = 64 << 20
-    /// The assumed throughput per heartbeat interval. A message counts as lost only after it has had time to arrive and be
-    /// written at this rate.
+    /// The number of bytes that a Raft peer is assumed to receive and write per heartbeat interval. A message counts as lost only
+    /// after it has had time to arrive and be written at this rate.
     package static let raftBytesPerHeartbeat = 1 << 20
     /// The maximum size of a Raft snapshot that is sent to another replica.
     package static let raftSnapshotBytesMaximum = 4 << 30

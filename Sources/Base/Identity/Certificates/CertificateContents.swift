@@ -10,7 +10,7 @@ package struct CertificateContents: Hashable, Sendable {
         case issuer = 1
         /// A workload's certificate, signed by its host's issuer.
         case leaf = 2
-        /// A node's own certificate, signed by its host's issuer.
+        /// The certificate of a host's node process, signed by that host's certificate authority (its issuer).
         case host = 3
         /// A policy key's certificate, signed by a root; it signs policies and nothing else.
         case policy = 4
@@ -22,7 +22,7 @@ package struct CertificateContents: Hashable, Sendable {
     /// The digest of the executable, and who attests to it.
     package struct AttestedExecutable: Hashable, Sendable {
         package enum Attestation: UInt64, Hashable, Sendable {
-            /// The sidecar reported the executable's digest itself, and the issuer doesn't vouch for the digest.
+            /// The sidecar reported the executable's digest itself. The certificate's issuer doesn't vouch for the digest.
             case own = 0
             /// The issuer vouches for the digest, because a launcher running as root computed it from the file that it executed.
             case issuer = 1
@@ -59,9 +59,10 @@ package struct CertificateContents: Hashable, Sendable {
     package var subject: SPIFFEIdentity.Subject?
     /// The certified instance; present only in leaf and host certificates.
     package var instance: InstanceID?
-    /// The subject's static key for Noise handshakes; present only in leaf and host certificates.
+    /// The subject's static key for Noise handshakes. Present only in the certificates of workloads (`leaf`) and of nodes (`host`).
     package var staticKey: X25519PublicKey?
-    /// The subject's public signing key. Leaf and host keys sign announcements and records; root and issuer keys sign certificates.
+    /// The subject's public signing key. The keys of workloads and nodes sign announcements and records. The keys of roots and
+    /// issuers sign certificates.
     package var signingKey: SigningPublicKey
     /// The validity period. Both times have millisecond precision.
     package var notBefore: WallTime
@@ -76,8 +77,8 @@ package struct CertificateContents: Hashable, Sendable {
     package var executable: AttestedExecutable?
     /// The patterns of the workloads that an issuer may certify (in addition to its own host), or that an operator key may deploy.
     package var names: [IdentityPattern] = []
-    /// In a policy or operator key's certificate, the key ID of the issuer on the key's host. Revoking that issuer revokes this
-    /// key too.
+    /// Set in the certificate of a policy key or an operator key. Holds the key ID of the issuer (certificate authority) on the
+    /// host that has the certified key. Revoking that issuer revokes the certified key too.
     package var hostKeyID: [UInt8]?
 
     /// The `keyID` of the key that signed the certificate. `signed(by:)` sets this field.
@@ -134,8 +135,8 @@ extension CertificateContents {
         static let names: UInt64 = 16
         /// A non-critical field. A reader that skips the interpreter still gets the digest of the script itself.
         static let interpreter: UInt64 = 70
-        /// A non-critical field, which a reader may ignore. Earlier releases can safely ignore the field, because policies also
-        /// revoke each of a host's keys individually.
+        /// A non-critical field, which a reader may ignore. The field lets a key be revoked together with its host. Earlier
+        /// releases can safely ignore it, because policies also revoke each of a host's keys individually.
         static let hostKeyID: UInt64 = 72
     }
 

@@ -20,8 +20,9 @@ package struct CertificateLifetime: Hashable, Sendable {
     /// The midpoint of the lifetime, at which the certificate is renewed. That leaves the second half for retrying a failed renewal.
     package var midpoint: WallTime { WallTime(milliseconds: begin.milliseconds + length / 2) }
 
-    /// The time from which any manager may renew the certificate: 58 % of the certificate's lifetime. Until then, the renewal is
-    /// left to the manager whose root signed the certificate, because hosts of earlier releases are sure to know that root.
+    /// The time from which any manager may renew the certificate: 58 % of the certificate's lifetime. Each manager has its own
+    /// root key. Until this time, the renewal is left to the manager whose root signed the certificate, because hosts of earlier
+    /// releases are sure to know that root.
     package var renewalByAnyManagerTime: WallTime {
         WallTime(milliseconds: begin.milliseconds + length / 100 * 58)
     }

@@ -5,7 +5,7 @@ extension Limits {
     package static let registeredHostsMaximum = 256
     /// The lifetime of a local domain's root certificate, which is never renewed.
     package static let localRootLifetime = MonotonicTime.Duration.seconds(20 * 365 * 86_400)
-    /// The maximum number of certificate chains from its node that a sidecar caches.
+    /// The maximum number of certificate chains that a sidecar caches. The sidecar receives the chains from its host's node process.
     package static let clientCertificatesMaximum = 1024
     /// The maximum number of bytes queued for one client of the node. At this limit, the client is disconnected.
     package static let nodeClientQueueBytesMaximum = 1 << 20
@@ -15,13 +15,15 @@ extension Limits {
     package static let nodeSubscriptionsMaximum = 512
     package static let nodeAnnouncementsMaximum = 8192
     package static let nodeCertificatesMaximum = 8192
-    /// The maximum number of instances for which a node remembers the incarnation (sidecar number) and tombstone (notice of the
-    /// instance's end). Above this limit, terminated instances are evicted.
+    /// The maximum number of instances that a node remembers. For each instance, the node stores the number of its current
+    /// sidecar and the notice of the instance's end. Above this limit, terminated instances are evicted.
     package static let nodeInstancesMaximum = 8192
-    /// The maximum number of announcements that wait for their certificate to arrive, and how long each may wait.
+    /// An announcement can arrive before the certificate that verifies it. These limits are the maximum number of such
+    /// announcements that a node holds, and how long it holds each.
     package static let nodeWaitingAnnouncementsMaximum = 256
     package static let nodeWaitingLife = MonotonicTime.Duration.seconds(30)
-    /// The time that an instance has to register again after its sidecar has exited, before its directory counts as abandoned.
+    /// How long the node waits for an instance to register again after the instance's sidecar has exited. After this time, the
+    /// instance's directory counts as abandoned.
     package static let instanceReturnDelay = MonotonicTime.Duration.seconds(3)
     /// The interval at which a node discards the records of instances whose announcements have expired on all hosts.
     package static let nodeForgettingDuration = MonotonicTime.Duration.seconds(60)
@@ -48,7 +50,8 @@ extension Limits {
     package static let nodeMemoryBytesMaximum = 32 << 20
     /// The node's state file is compacted again once it exceeds twice its compacted size plus this many bytes.
     package static let nodeMemoryBytesAdded = 1 << 20
-    /// The maximum numbers of live instances that an issuer tracks, and of grants that launchers have made to other users.
+    /// The maximum numbers of live instances and of grants that a host's issuer tracks. With a grant, a launcher that runs as
+    /// root lets another user request a workload's certificates.
     package static let issuerInstancesMaximum = 8192
     package static let issuerGrantsMaximum = 8192
     package static let issuerRightsBytesMaximum = 16 << 20
@@ -59,7 +62,7 @@ extension Limits {
 
     /// The maximum size of an encrypted record between nodes. A record has room for a chain of two certificates.
     package static let nodeRecordBytesMaximum = 4_096
-    /// The rate limit for the records that a neighbouring node sends: the burst size, and then the refill per second.
+    /// The rate limit for the encrypted messages from a neighbouring node: the burst size, and the sustained number per second.
     package static let nodeRecordsBurst = 32_768
     package static let nodeRecordsPerSecond: UInt64 = 1_024
     /// The maximum number of seed addresses of one node.
@@ -83,11 +86,13 @@ extension Limits {
 
     // MARK: Guests
 
-    /// The maximum number of guests connected to one host. Further guests connect to other hosts.
+    /// The maximum number of guests (containers that joined without being hosts) that connect to one host. Further guests connect
+    /// to other hosts.
     package static let hostGuestsMaximum: Int = 1_024
-    /// The maximum number of instances that one guest may announce at the same time.
+    /// The maximum number of instances that one guest (a container that joined without being a host) may announce at the same time.
     package static let guestInstancesMaximum: Int = 64
-    /// The keepalive interval for guests. It is longer than between hosts, because keepalives are most of an idle guest's traffic.
+    /// The keepalive interval for containers that joined without being hosts. The interval is longer than between hosts, because
+    /// keepalives are most of such a container's traffic while it is idle.
     package static let guestPingInterval: MonotonicTime.Duration = .seconds(35)
 }
 

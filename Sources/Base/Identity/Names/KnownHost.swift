@@ -21,7 +21,8 @@ package struct KnownHost: Hashable, Sendable {
     package var names: [IdentityPattern] = []
     /// Whether the host can read encrypted deployment orders, according to its announcement.
     package var readsSealedOrders = false
-    /// Whether guests may connect to the host. Saved in the node's known-hosts file, but not sent to its clients.
+    /// Whether the host accepts connections from containers that joined without being hosts. Saved in the node's known-hosts
+    /// file, but not sent to the node's clients.
     package var acceptsGuests = false
     /// Whether the host's release supports the policy's request rules. Saved in the node's known-hosts file, but not sent to its
     /// clients.
@@ -29,7 +30,8 @@ package struct KnownHost: Hashable, Sendable {
     /// Whether the host's release supports wildcard segments and extension methods in request rules. Saved in the node's
     /// known-hosts file, but not sent to its clients.
     package var readsWideSyntax: Bool = false
-    /// Whether the host admits guests with tokens from any manager. Saved in the node's known-hosts file, but not sent to its clients.
+    /// Whether the host lets containers join with a token from any manager. Saved in the node's known-hosts file, but not sent to
+    /// the node's clients.
     package var sharesGuestTokens: Bool = false
 
     /// The number of seconds by which the host's clock was ahead of this host's at its last report; 0 if the difference was under 2 s.

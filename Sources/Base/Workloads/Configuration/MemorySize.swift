@@ -43,7 +43,7 @@ extension ConfigurationGrammar {
 }
 
 extension Limits {
-    /// The extra time that a launch may take to exit while its state store finishes a large change.
+    /// The extra time that a workload's launcher may take to exit while the workload's state store finishes a large change.
     package static let stateClosingDuration = MonotonicTime.Duration.seconds(60)
     /// The bounds of a state store's memory limit, in bytes.
     package static let stateMemoryMinimum: UInt64 = 1 << 20

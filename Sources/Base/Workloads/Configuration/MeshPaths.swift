@@ -51,8 +51,8 @@ package struct MeshPaths: Hashable, Sendable {
             absolutePathVariable("MESH_STATE_DIR")
             ?? (absolutePathVariable("XDG_STATE_HOME") ?? home + "/.local/state") + "/mesh"
         var runtime = absolutePathVariable("MESH_RUNTIME_DIR")
-        // If a runner has created its directory under `state`, use that runtime directory. Managed workloads outlive the login
-        // session and its XDG_RUNTIME_DIR.
+        // Prefer the runtime directory under `state` if a runner has created its own directory there. The workloads that a runner
+        // keeps running outlive the login session and its XDG_RUNTIME_DIR.
         let lasting = state + "/run"
         if runtime == nil, isUsable(MeshPaths.runnerDirectory(below: lasting)) { runtime = lasting }
         if runtime == nil, let session = absolutePathVariable("XDG_RUNTIME_DIR"), isUsable(session) {
@@ -85,8 +85,8 @@ package struct MeshPaths: Hashable, Sendable {
     package var topicsSocket: String { nodeDirectory + "/topics.sock" }
     package var issuerSocket: String { nodeDirectory + "/issuer.sock" }
     package var nodeLock: String { nodeDirectory + "/lock" }
-    /// The file in which the issuer logs the names and grants that processes hold, for the next issuer process to read. The file
-    /// lasts until reboot.
+    /// The file in which the issuer logs which workload names each process holds, and which names a process has granted to
+    /// another user. The next issuer process reads the file. The file lasts until reboot.
     package var issuerRightsFile: String { nodeDirectory + "/rights" }
     private static func runnerDirectory(below runtime: String) -> String { runtime + "/runner" }
     package var runnerDirectory: String { MeshPaths.runnerDirectory(below: runtime) }
@@ -100,7 +100,7 @@ package struct MeshPaths: Hashable, Sendable {
         instancesDirectory + "/" + instance.bytes.prefix(8).hex
     }
 
-    /// Returns the socket at which other sidecars of the same user and host reach an instance's sidecar.
+    /// Returns the path of the socket on which an instance's sidecar accepts other sidecars that run on the same host as the same user.
     package func peerSidecarSocketPath(of instance: InstanceID) -> String {
         instanceDirectory(instance) + "/peers.sock"
     }
@@ -126,17 +126,18 @@ package struct MeshPaths: Hashable, Sendable {
     package var issuerDirectory: String { domain + "/issuer" }
     package var issuerKeyFile: String { issuerDirectory + "/issuer.key" }
     package var issuerCertificateFile: String { issuerDirectory + "/issuer.cert" }
-    /// The key file of a `mesh trust request` that is waiting for its grant.
+    /// The file with the key for which `mesh trust request` has requested a certificate, while that request is unanswered.
     package var requestedKeyFile: String { domain + "/requested.key" }
     package var policyDirectory: String { domain + "/policy" }
     /// The lock file that keeps the issuer from reading the domain's files while they are being changed.
     package var trustLockFile: String { domain + "/trust.lock" }
     /// The signed policy that this host's node holds.
     package var policyFile: String { policyDirectory + "/current" }
-    /// The file of a rival policy: one that was signed concurrently with the current policy. The file exists while this host
-    /// holds both.
+    /// The file of a second policy that was signed concurrently with the current one. The file exists while this host stores both
+    /// policies.
     package var rivalPolicyFile: String { policyDirectory + "/rival" }
-    /// The files of all policies that may be held at once, starting with the current policy's.
+    /// The files of all policies that this host may store at the same time: the current policy, followed by the policies that
+    /// were signed concurrently with it.
     package var policyFiles: [String] {
         [policyFile, rivalPolicyFile]
             + (2..<Limits.policySettlesMaximum).map { "\(rivalPolicyFile)-\($0)" }
@@ -145,7 +146,8 @@ package struct MeshPaths: Hashable, Sendable {
     package var policyKeyFile: String { policyKeyDirectory + "/policy.key" }
     package var policyCertificateFile: String { policyKeyDirectory + "/policy.cert" }
     package var policyKeyDirectory: String { state + "/policy" }
-    /// The file with the newest policy head (epoch and hash) that this host's issuer has seen. The head never moves backwards.
+    /// The file with the version number and hash of the newest policy that this host's issuer has seen. The stored version never
+    /// moves backwards.
     package var issuerPolicyHeadFile: String { issuerDirectory + "/policy.head" }
     package var nodeLog: String { domain + "/node.log" }
     package var runnerLog: String { state + "/runner.log" }
@@ -156,8 +158,8 @@ package struct MeshPaths: Hashable, Sendable {
     package static let joinFileName: String = "MESH_JOIN_FILE"
     /// The file with the guest token that was given to `mesh join`. Launches use the token to renew the certificate.
     package var savedGuestTokenFile: String { issuerDirectory + "/join-token" }
-    /// The file in which a node saves instances' incarnations (sidecar numbers) and tombstones (withdrawals of announcements),
-    /// for the next node process to read.
+    /// The file in which a node saves what it knows about instances, for the next node process to read. The file holds the number
+    /// of each instance's sidecar, and the withdrawals of instances' announcements (tombstones).
     package var nodeMemoryFile: String { tombstonesDirectory + "/instances" }
 
     // MARK: Configuration
@@ -191,7 +193,7 @@ extension MeshPaths {
     package static let systemDomain = "/var/lib/mesh/system"
 
     package static let adminSocketName = "admin.sock"
-    /// The name of a marker file that exists while a sidecar delivers the last bytes of its exited program.
+    /// The name of a marker file that exists after a program has exited, while its sidecar still delivers the program's last bytes.
     package static let drainingName = "draining"
     package static let configurationName = "config"
     /// The name of the file with the launch's `LaunchFlags`, if it had any.

@@ -42,7 +42,7 @@ package struct StoredImage: Hashable, Sendable {
     /// The digest without its `sha256:` prefix, which names the image's directories.
     package var hash: String { String(digest.dropFirst("sha256:".count)) }
 
-    /// The name of the directory with the image's files. The single-owner variant has a separate directory.
+    /// The name of the directory with the image's files. If all files belong to one user (`hasOneOwner`), the name ends in `.one`.
     package var treeName: String { hasOneOwner ? hash + ".one" : hash }
 }
 
@@ -66,7 +66,7 @@ extension StoredImage {
         static let bytes: UInt64 = 15
         static let arrived: UInt64 = 16
         static let hasOneOwner: UInt64 = 17
-        /// Earlier releases ignore field keys that are even numbers and at least 64.
+        /// These keys are even numbers of at least 64, because earlier releases ignore fields with such keys.
         static let index: UInt64 = 64
         static let platforms: UInt64 = 66
     }

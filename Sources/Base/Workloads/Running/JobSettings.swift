@@ -35,10 +35,10 @@ package struct JobSettings: Hashable, Sendable {
 }
 
 extension WorkloadSpec {
-    /// Returns the ID of one run of a job in a domain. The ID stays the same across changes that need no restart. All runs of a
-    /// scheduled job have the same ID.
+    /// Returns the ID that identifies one run of a job across the domain's hosts. A change to the job that needs no restart
+    /// doesn't change the ID. All runs of a scheduled job have the same ID.
     ///
-    /// - Returns: nil if the domain doesn't track the workload's runs, as for a server or a workload that runs on each host.
+    /// - Returns: nil if the hosts don't track the workload's runs, for example for a server or a workload that runs on each host.
     package func jobRunID(forTurn turn: UInt64) -> UInt64? {
         guard !isOutline, placement.count != .eachHost, !IdentityPattern.meshOwn.matches(workload) else {
             return nil
@@ -52,7 +52,7 @@ extension WorkloadSpec {
         return CBOR.array([.unsigned(launchVersion), .bytes(saltLine), .unsigned(turn)]).shortHash
     }
 
-    /// Whether a run that has started is never started again, even if its outcome is unknown.
+    /// Whether the workload is a job that mesh starts at most once. Such a job isn't started again even if its outcome is unknown.
     package var runsAtMostOnce: Bool { job.isDeclared && restart == .never && !schedule.isSet }
 }
 

@@ -6,7 +6,8 @@ import Primitives
 package enum LeaseDeadlineFile {
     /// The environment variable that names the file. It is meant only for `mesh-launch`.
     package static let variableName = "MESH_LEASE_FILE"
-    /// The deadline for a launch whose service no longer needs a lease. It never arrives.
+    /// A deadline that never arrives. The runner writes this value once a running service no longer needs a time-limited
+    /// permission to run (a lease).
     package static let never = MonotonicTime(nanoseconds: 1 << 62)
     package static let bytes = 16
     /// The interval at which the launcher reads the file.
@@ -26,7 +27,8 @@ package enum LeaseDeadlineFile {
 }
 
 extension MeshPaths {
-    /// The directory with one file per lease, which holds this host's votes.
+    /// The directory in which this host stores its votes on leases, one file per lease. A lease is a host's time-limited
+    /// permission to run a service.
     package var leasesDirectory: String { state + "/leases" }
 
     package func leaseFile(of slot: Slot) -> String {

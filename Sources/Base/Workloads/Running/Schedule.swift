@@ -51,7 +51,7 @@ package struct Schedule: Hashable, Sendable {
         }
     }
 
-    /// The minimum tolerance for a late start, which applies even if `lateness` is shorter.
+    /// A scheduled start may be this late even if `lateness` specifies a shorter limit.
     private static let moment = MonotonicTime.Duration.seconds(30)
 
     /// Returns whether a scheduled start time has passed since `last`, and is recent enough that the start may still be performed.
@@ -65,7 +65,8 @@ package struct Schedule: Hashable, Sendable {
 
 extension Schedule {
     private static let day: Int64 = 86_400
-    /// The largest clock change, in seconds, except when a place moves across the date line.
+    /// The largest amount by which a time zone's clocks are set forward or back, in seconds. Zones that move across the date line
+    /// are the exception.
     private static let change: Int64 = 3 * 3_600
 
     private static func nextMatchingTime(
@@ -90,8 +91,9 @@ extension Schedule {
         return nil
     }
 
-    /// Returns the UTC times at which local clocks show the local time `place`, all in seconds since 1970. Unless `isHourly`, a
-    /// repeated local time counts once, and a skipped one maps to the clock change.
+    /// Returns the UTC times at which local clocks show the local time `place`. All times are in seconds since 1970. Unless
+    /// `isHourly` is true, a local time that occurs twice yields only its first occurrence, and a local time that clocks skip
+    /// yields the moment of the clock change.
     private static func utcTimes(
         forLocalTime place: Int64, isHourly: Bool, utcOffset offset: (Int64) -> Int64
     ) -> [Int64] {

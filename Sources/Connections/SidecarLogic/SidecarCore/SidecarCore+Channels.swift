@@ -2,13 +2,13 @@
 //
 // Theory of operation
 //
-//   A subscriber announces itself on its namespace's channel topic. A publisher watches the topics of the
-//   namespaces in `publishes`, and opens or reuses a session with each instance that may share a channel with
-//   it. A single flow per session carries all channels. Both ends authorize it (Authorizer+Channels), and it
-//   is reauthorized, recorded, counted and cut like any other flow.
+//   Each namespace has a discovery topic on which its subscribers announce themselves. A publisher watches that topic for each
+//   namespace in its `publishes` rules. The publisher opens or reuses a session with each instance that may share a channel with
+//   it. A single flow per session carries all channels. Both ends authorize that flow (Authorizer+Channels), and it is
+//   reauthorized, recorded, counted and cut like any other flow.
 //
-//   A subscriber that refuses is retried periodically, and whenever its announcement or the local
-//   authorization inputs change.
+//   If a subscriber refuses the flow, the publisher retries periodically. The publisher also retries whenever the subscriber's
+//   announcement or the publisher's own authorization inputs change.
 
 import Identity
 import Primitives
@@ -25,7 +25,7 @@ extension SidecarCore {
         var failures: UInt64 = 0
         /// Whether a flow or dial to this subscriber has failed and the retry isn't due yet.
         var isBackingOff = false
-        /// The decision epoch (the version of the authorization inputs) in which either end refused the channel flow.
+        /// The version of the authorization inputs at the time when either end refused the pub/sub flow to this subscriber.
         var refusedEpoch: DecisionEpoch?
     }
 
@@ -124,7 +124,8 @@ extension SidecarCore {
                 "ignoring instance \(id): more than \(Limits.channelListenersMaximum) subscribers")
         }
         channels.subscribers[id, default: Subscriber(provider: provider)].provider = provider
-        // Retry immediately. An announcement is either periodic or signals a change, and both cases justify a retry.
+        // Retry the connection to the subscriber immediately. A subscriber announces itself either periodically or after a
+        // change, and both cases justify a retry.
         resetBackoff(subscriber: id)
         connect(subscriber: id)
     }
@@ -198,7 +199,8 @@ extension SidecarCore {
             return openFlowToSubscriber(to: id, on: link)
         }
         guard subscriber.link.flatMap({ links[$0] }) == nil, !isOwnCertificateExpired else { return }
-        // If this instance is already being dialled as a callee, wait for that session, and retry later in case the dial fails.
+        // This sidecar may already be dialling the subscriber, because the workload also calls it. If so, wait for that session,
+        // and retry later in case the dial fails.
         let isDialled = callees.values.contains { $0.providers[id]?.link != nil }
         guard !isDialled else {
             return timers.set(.subscriberRetry(id), at: now.monotonic + Limits.redialDelayMaximum)

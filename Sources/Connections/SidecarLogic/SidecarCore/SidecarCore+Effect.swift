@@ -31,18 +31,19 @@ extension SidecarCore {
         case listen(IPAddress, ServicePort)
         case unlisten(IPAddress, ServicePort)
         indirect case dial(LinkID, PeerDialTarget)
-        /// Ask an instance that this sidecar can't reach to connect to this sidecar instead. Send the request that
-        /// `makeCallbackRequest` builds. When an inbound connection presents that request's number, start a handshake on the
+        /// Ask an instance that this sidecar can't reach to open the connection from its side. Send it the numbered request that
+        /// `makeCallbackRequest` builds. When an inbound connection presents the request's number, start a handshake on that
         /// connection.
         indirect case askForCall(LinkID, PeerDialTarget)
-        /// Answer a callback request: connect to the caller, send the request's number, and then treat the connection as inbound.
+        /// Connect to a caller that can't reach this sidecar and has asked to be called back. Send the number from the caller's
+        /// request, and then treat the connection as inbound.
         case callBack(CallbackID, [Endpoint])
         case closeLink(LinkID, CloseReason)
         case send(LinkID, ControlFrame)
         /// Open a stream for the workload's flow and start copying; reply with `streamOpened`.
         case openStream(FlowHandle, LinkID, FlowOpenRequest, FlowPermit)
-        /// Open a stream but hold the flow's data back, so that another instance can be tried. Reply with
-        /// `streamOpened` or `offerFailed`.
+        /// Open a stream to an instance of the callee, but don't send the flow's data yet, so that the flow can still move to
+        /// another instance. Reply with `streamOpened` or `offerFailed`.
         case offerStream(FlowHandle, LinkID, FlowOpenRequest, FlowPermit)
         /// Start copying the data of a flow that `offerStream` held back, because the callee instance has accepted the flow.
         case joinStream(FlowHandle)
@@ -55,7 +56,8 @@ extension SidecarCore {
         case deliverClient(FlowHandle, Endpoint, ServicePort, FlowPermit)
         /// Close a flow immediately and reset the workload's socket. The core has already notified the peer.
         case cut(FlowHandle, CloseReason)
-        /// The user-space stack may open flows to this endpoint, until the time given or permanently.
+        /// Let the user-space network stack open connections to this endpoint outside the mesh. The permission lasts until the
+        /// given time, or permanently if the time is nil.
         case allowEgress(Endpoint, until: MonotonicTime?)
         /// Revoke an `allowEgress` permission, and close open flows to the endpoint unless another permission covers them.
         case revokeEgress(Endpoint)
@@ -68,9 +70,11 @@ extension SidecarCore {
         case findPorts
         /// Check whether the workload listens on the port, without connecting to it.
         case probe(ServicePort)
-        /// Reply with `portsSeen` once the results of all earlier `findPorts` and `probe` effects have been reported.
+        /// Wait until the results of all earlier port checks (`findPorts` and `probe`) have been reported, and then reply with
+        /// `portsSeen`.
         case sayWhenSeen(LinkID)
-        /// Let a connection attempt that was paused by `dialHeld` proceed. The attempt is refused unless a listener now exists for it.
+        /// Resume a connection attempt that the I/O layer has held back and reported as `dialHeld`. The attempt is refused unless
+        /// a listener now exists for it.
         case releaseDial(HeldConnectionAttemptID)
         /// Another replica has become reachable or unreachable. Emitted only after `Input.stateBegan`.
         case replicaUp(InstanceID)

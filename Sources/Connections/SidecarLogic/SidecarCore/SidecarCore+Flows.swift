@@ -28,8 +28,8 @@ extension SidecarCore {
     mutating func routeOutboundFlow(_ id: FlowHandle, _ flow: Flow) {
         let name = flow.workload
         flows[id] = flow
-        // Limit the flows that wait for an instance of the callee, with two exemptions. Flows from published ports have their own
-        // limit, and flows from the HTTP process serve a connection that is already open.
+        // Limit the number of flows that wait for an instance of the callee. Flows from published ports are exempt, because they
+        // have their own limit. Flows from the HTTP process are exempt too, because they serve a connection that is already open.
         guard
             flow.publication != nil || flow.route.connection != nil
                 || (callees[name]?.waiting.count ?? 0) < Limits.waitingFlowsMaximum
@@ -41,14 +41,14 @@ extension SidecarCore {
         assignFlowToInstance(id)
     }
 
-    /// Returns whether discovery of the callee's instances has finished, and this sidecar has at least as many sessions with the
-    /// callee as it has announced instances.
+    /// Returns whether this sidecar has finished discovering the instances of the callee `name`, and has at least as many
+    /// sessions with the callee as there are announced instances.
     private func isConnectedToAllInstances(of name: WorkloadName) -> Bool {
         guard let callee = callees[name] else { return false }
         return callee.isWanted && callee.isSettled && callee.providers.count <= callee.sessions.count
     }
 
-    /// Authorizes an outbound flow and requests it from the instance at the other end of `link`.
+    /// Authorizes an outbound flow, and asks an instance of the callee to accept it. `link` is the connection to that instance.
     mutating func startOutboundFlow(_ id: FlowHandle, on link: LinkID) {
         guard let flow = flows[id] else { return }
         let decision: Decision =
@@ -62,8 +62,8 @@ extension SidecarCore {
         flows.modifyValue(id) { [now] in ($0.permit, $0.phase, $0.since) = (permit, .opening, now.monotonic) }
         attributeFlowToInstance(id, session: link)
         startFlowAcceptTimeout(for: id, port: flow.port)
-        // Time the callee's answer even if the callee has only one instance. If that instance doesn't answer, any instance that
-        // appears later is preferred immediately.
+        // Set a timeout for the callee's answer even if the callee has only one instance. If the timeout expires, that instance
+        // is marked as unresponsive, so any instance that appears later is preferred immediately.
         timers.set(.answer(id), at: now.monotonic + Limits.answerTimeout)
         var open = FlowOpenRequest(port: flow.port, sourcePort: flow.source.port)
         if flow.publication != nil, ingressRoute(of: flow).isOutside { open.client = flow.source }
@@ -77,7 +77,7 @@ extension SidecarCore {
     }
 
     /// Sets the timeout for a flow to be accepted. A TCP flow waits as long as the kernel would wait for a program with a full
-    /// listen backlog. A dead session is detected sooner, when its lease expires.
+    /// listen backlog. If the session with the peer is dead, the session's own timeout (its lease) detects that sooner.
     private mutating func startFlowAcceptTimeout(for id: FlowHandle, port: ServicePort) {
         let isConnection: Bool = port.protocol == .tcp && port != .channels
         timers.set(.wait(id), at: now.monotonic + (isConnection ? Limits.backlogTimeout : Limits.flowWait))
@@ -155,8 +155,8 @@ extension SidecarCore {
         effects.append(.deliver(id, source: source, localSource: local, open.port, permit))
     }
 
-    /// Closes the inbound UDP association from `source` to `port` on a session that has been replaced. Called when the caller
-    /// reuses that source port on the new session.
+    /// Closes the inbound UDP flow from `source` to `port` if the flow still uses a session that has been replaced. Called when
+    /// the caller reuses the same source port on the new session.
     private mutating func closeStaleUDPAssociation(_ source: Endpoint, _ port: ServicePort) {
         guard port.protocol == .udp, links.values.contains(where: \.isRetired) else { return }
         let former = flows.first { _, flow in
@@ -171,7 +171,7 @@ extension SidecarCore {
     ) {
         let reason = decision.isAllowed ? CloseReason.limit : decision.reason
         effects.append(.send(link, .reset(stream, reason)))
-        // Tell the peer which ports it may currently call, because it may have opened the flow without waiting for these verdicts.
+        // Tell the peer which ports it may currently call, because it may have opened the flow without waiting for that information.
         sendPortVerdicts(on: link)
     }
 
@@ -348,7 +348,8 @@ extension SidecarCore {
         return authorizer.policyDenialOfOutsideClient(forwardedBy: line, to: stated, at: now)
     }
 
-    /// Reauthorizes all live flows: confirms the permits that are still allowed, and cuts the other flows.
+    /// Checks again whether each live flow is authorized. A flow that is still allowed has its permission confirmed. The other
+    /// flows are closed.
     mutating func reauthorizeFlows() {
         var decisions: [AuthorizationCacheKey: Decision] = [:]
         var losers: [(FlowHandle, CloseReason)] = []

@@ -57,7 +57,8 @@ package enum FlowSpanEncoder {
     /// Returns the record's 16-byte trace ID. The ID must not be all zeros, which means no trace.
     package static func traceID(of record: FlowRecord, source: SpanSourceInstance) -> [UInt8] {
         if let flow = record.flow { return flow.bytes }
-        // This flow had no session, so its two ends share no flow ID. Derive a trace ID that only this end uses.
+        // No session between sidecars carried this flow, so the caller and the callee share no flow ID. Derive a trace ID that
+        // only this sidecar uses.
         let told =
             "\(record.time.milliseconds) \(record.direction.rawValue) \(record.port) "
             + "\(record.source.endpoint?.description ?? "") \(record.destination.endpoint?.description ?? "") "

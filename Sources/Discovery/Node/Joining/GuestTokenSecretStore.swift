@@ -4,8 +4,8 @@ import SidecarProtocol
 import SystemIO
 import Workloads
 
-/// The secrets of this manager's guest tokens. The secrets are stored for compatibility: guests built from commit `fbf1f80b` join
-/// with the secret itself.
+/// The secrets of the tokens that this manager has created for containers to join the domain (guest tokens). The secrets are
+/// stored for compatibility: a container whose mesh was built from commit `fbf1f80b` joins with the secret itself.
 struct GuestTokenSecretStore {
     private let paths: MeshPaths
     /// The secrets, keyed by the opaque ID that identifies each in a first handshake message.

@@ -1,11 +1,12 @@
-// Serves hosts that join with an invitation. The node talks to them, and its issuer decides.
+// Serves hosts that join with an invitation. The node talks to each joining host, and the node's issuer (certificate authority)
+// decides whether to admit the host.
 //
 // Theory of operation
 //
-//   `mesh invite` gives this process the invitation's secret, and gives the issuer its proof and its terms. A joining
-//   host that knows the secret establishes a session, sends its request, and receives the issuer's response. The secret
-//   is stored on disk while it can still be used, so that the join token survives a restart of this process. It then
-//   stays in memory for an hour, so that a late host can be told why it is refused.
+//   `mesh invite` gives this process the invitation's secret. The issuer gets the invitation's terms, and a proof that is derived
+//   from the secret. A joining host that knows the secret establishes a session, sends its request, and receives the issuer's
+//   response. The secret is stored on disk while it can still be used, so that the join token survives a restart of this process.
+//   The secret then stays in memory for an hour, so that a late host can be told why it is refused.
 
 import Glibc
 import Identity
@@ -49,7 +50,8 @@ final class JoinServer {
 
     /// Starts accepting joins with `secret`. Returns after the secret has been saved to disk.
     ///
-    /// - Parameter duration: the invitation's lifetime, or nil for a guest token, whose lifetime only the issuer checks.
+    /// - Parameter duration: the invitation's lifetime. Nil for a token with which containers join (a guest token), because only
+    ///   the issuer checks the lifetime of such a token.
     func addInvitation(_ secret: InvitationSecret, for duration: MonotonicTime.Duration?, at now: Now)
         throws(FileError)
     {
@@ -113,7 +115,8 @@ final class JoinServer {
         }
     }
 
-    /// Serves a connection whose first handshake message identifies an invitation or guest token and has a valid tag.
+    /// Serves the connection of a host or container that wants to join the domain. The connection's first handshake message has
+    /// identified a join token or guest token, and has a valid authentication tag.
     func serveConnection(_ socket: Int32, _ flight: InitialHandshakePacket, guests: GuestTokenService) {
         let place: TrustDomainID = flight.preamble.domain
         let connection: JoinConnection

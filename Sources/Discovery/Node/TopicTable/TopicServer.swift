@@ -1,4 +1,5 @@
-// The server on the node's topics socket. It passes client messages to the topic table, and performs the table's effects.
+// The node's server for discovery topics, through which sidecars find each other. The server passes its clients' messages to the
+// `TopicTable` state machine, and performs the actions that the table requests.
 
 import CLinuxShims
 import Glibc
@@ -80,7 +81,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         self.socket = socket
         passInputToTopicTable(.savedZone(ZoneFile.read(directory.paths, logger)))
         let logger = logger
-        // Give the channel a duplicate, so that our descriptor can still be polled for waiting clients before an idle exit.
+        // Accept connections on a duplicate of the listening socket. Before an idle node exits, it can then still poll the
+        // original descriptor for waiting clients.
         socket.startAccepting(on: fcntl(sockets.topics, F_DUPFD_CLOEXEC, 0)).whenFailure { error in
             logger.critical("cannot listen on the topics socket: \(error)")
             exit(NodeProgram.failure)
@@ -350,8 +352,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         }
     }
 
-    /// Sends the trust bundle's sequence number to `clients`, so that outdated sidecars renew at once. Does nothing unless the
-    /// bundle has manager statements.
+    /// Sends `clients` the sequence number of the trust bundle (the list of the domain's roots), so that outdated sidecars renew
+    /// their certificates at once. Does nothing unless the bundle contains signed changes to the set of managers.
     private func sendTrustBundleSequence(to clients: Set<TopicTable.ClientConnectionID>) {
         guard let bundle, !bundle.roster.statements.isEmpty else { return }
         for client in clients { perform(.send(client, .trust(sequence: bundle.sequence))) }
@@ -370,7 +372,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             }
             passInputToTopicTable(.saved(memories))
         } catch {
-            // Continue without the file. At worst, some exited instances reappear until their announcements expire.
+            // Continue without the saved state. At worst, some instances that have exited are listed again until their
+            // announcements expire.
             logger.error("ignoring \(directory.paths.nodeMemoryFile): \(error); starting without saved state")
         }
     }
@@ -429,8 +432,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         }
         neighbours?.disconnectRevokedNeighbours(keyIDs: table.revokedIssuers)
         neighbours?.startOrStopDHTDiscovery()
-        // Have the issuer recheck the manager statements (signed changes to the set of managers), because the new policy may make
-        // a takeover acceptable.
+        // Have the issuer recheck the signed changes to the set of managers. Under the new policy, a host's attempt to take over
+        // as manager may have become acceptable.
         neighbours?.scheduleStatementImport()
     }
 
@@ -452,8 +455,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
                 watched[token] = .launcher(instance)
                 isWatched = true
             } else if problem != .hasEnded {
-                // The launcher can't be watched, but may still be running. Leave the directory's removal to that launcher or to a
-                // later launch.
+                // This node can't watch the launcher process, which may still be running. So leave the removal of the instance's
+                // directory to that launcher or to a later launch.
                 return logger.warning("launcher \(launcher) \(problem)")
             }
         }

@@ -23,8 +23,8 @@ struct KubernetesServiceRelay {
         return workload
     }
 
-    /// If `configuration` is the relay's, restricts the relay to calling `callee`. If it is the callee's, makes the callee accept
-    /// the relay on each relayed port that the callee serves.
+    /// Adds the access rules for this relay. If `configuration` belongs to the relay, the relay may then call only `callee`. If
+    /// `configuration` belongs to `callee`, the callee then accepts the relay on each relayed port that it serves.
     func applyRelayAccessRules(to configuration: inout WorkloadConfiguration) {
         if configuration.workload == name {
             configuration.calls = ports.map { .init(target: callee, port: $0) }

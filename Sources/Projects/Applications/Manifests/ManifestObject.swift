@@ -122,8 +122,8 @@ package struct ManifestObjects: Sendable {
         all.append(object)
     }
 
-    /// The fields that must be mappings. A list in such a field would be read as an empty mapping. A policy would then select
-    /// either none of the intended Pods, or all Pods.
+    /// The fields that must be YAML mappings. A list in such a field would be read as an empty mapping. A Kubernetes policy with
+    /// that mistake would select either none of the intended Pods, or all Pods.
     private static let mappings: Set<String> = [
         "metadata", "spec", "labels", "matchLabels", "selector", "nodeSelector", "data", "stringData",
         "binaryData",

@@ -1,10 +1,12 @@
-// Assigns a role to each mount of a project. If in doubt, a mount is treated as data.
+// Assigns each mount of a project a role, which says how mesh treats the mount's files. If in doubt, a mount is treated as data.
 //
 // Theory of operation
 //
-//   The first matching rule applies: the file's `scratch:`, `shared:` and `local:`; system paths of the host; bind mounts that
-//   can't leave their host; per-instance mounts; data; read-only files and the project's read-only directories; other
-//   read-only bind mounts. Nested data bind mounts form one volume, rooted at the outermost. `BindVolumeNaming` names that volume.
+//   A mount gets the role of the first category that it matches: mounts that the project file lists under `scratch:`, `shared:`
+//   or `local:`; system paths of the host; bind mounts that can't leave their host; per-instance mounts; data; read-only files
+//   and the project's read-only directories; other read-only bind mounts.
+//
+//   If bind mounts with data are nested, they form one volume, rooted at the outermost mount. `BindVolumeNaming` names that volume.
 
 import Identity
 import Primitives
@@ -42,7 +44,7 @@ package struct MountRoleAssigner {
         /// Given the volume that backs a bind mount, returns the mount's directory on this host. If the volume has moved, returns
         /// the directory that it had before the move.
         package var bindDirectory: (_ title: String) -> String? = { _ in nil }
-        /// The directory from which this host last applied each of the project's services.
+        /// Maps each of the project's services to the directory from which `mesh apply` last deployed it on this host.
         package var serviceDirectories: [String: String] = [:]
         /// The specs of the currently deployed workloads of all projects.
         package var standing: [WorkloadSpec] = []
@@ -54,8 +56,8 @@ package struct MountRoleAssigner {
         package var kind: (String) -> FileKind = { _ in .directory }
         /// Returns the reason why a directory's files can't be distributed to other hosts, or nil if they can.
         package var obstacleToTravel: (String) -> String? = { _ in nil }
-        /// The host's writable bind mounts, which are also used to resolve the host's symbolic links. Initially these are the
-        /// mounts of the deployed workloads. The mounts of the services being applied are added later.
+        /// The writable bind mounts on this host. This value also resolves the host's symbolic links. The mounts of the deployed
+        /// workloads are present from the start, and the mounts of the services being applied are added later.
         package var binds = WritableBindMounts()
 
         package init() {}
@@ -65,15 +67,15 @@ package struct MountRoleAssigner {
 
     /// The mounts of each service, in the order of the services.
     package private(set) var mounts: [[Mount]]
-    /// Explains each mount role that mesh chose because the project file specified none. Keyed by the mount's path.
+    /// Maps a mount's path to the reason why mesh chose the mount's role. Covers mounts for which the project file specified no role.
     package private(set) var reasons: [String: String] = [:]
-    /// The volumes of existing bind mounts that lie inside a new bind mount and become part of it. Maps each volume to the new
-    /// mount's path.
+    /// An existing bind mount that lies inside a new bind mount becomes part of the new one. Maps the volume of each such inner
+    /// mount to the new mount's path.
     package private(set) var absorbed: [String: String] = [:]
 
     private let services: [Service]
     private let surroundings: HostAndDeploymentFacts
-    /// The project's existing bind mounts with the data role, keyed by the directory from which a service's definition is read.
+    /// The project's existing bind mounts that hold data. Keyed by the directory in which a service is defined.
     private var standingRoots: [String: BindMountRoots] = [:]
     /// The host paths to which the project's deployed services write directly. Each path is listed with the hosts that run the
     /// writing service.

@@ -1,4 +1,5 @@
-// Decides which workloads get a separate address for each instance, and chooses the salt from which those addresses are derived.
+// Decides which workloads get a separate virtual address for each instance. Also chooses the salt from which the instances'
+// addresses are derived.
 
 import AgentLogic
 import Applications
@@ -30,8 +31,8 @@ struct InstanceAddressingPlanner {
         let hosts: [HostStatusAndLiveness] = scope == .domain ? draft.facts.domain?.view.hosts ?? [] : []
         let name: WorkloadName = workload.spec.workload
         let isSeveral: Bool = workload.spec.placement.mayHaveSeveralInstances && !workload.spec.schedule.isSet
-        // By default, the instances of a workload that an earlier release deployed keep sharing one address. That address may be
-        // listed in a file such as pg_hba.conf.
+        // If an earlier release deployed the workload, its instances by default keep sharing one address, because a file such as
+        // pg_hba.conf may list that address.
         let isEarlier: Bool = former != nil && former?.addressing == nil
         guard
             let isWanted = workload.hasInstanceAddresses
@@ -58,8 +59,8 @@ struct InstanceAddressingPlanner {
             salt: book?.chooseInstanceAddressSalt(for: workload.spec, preferring: salt) ?? salt ?? 0,
             listNames: workload.compose?.listNames ?? [])
         book?.add(workload.spec)
-        // Allow only a server to call its own name. For any other workload, such a call rule would make the name resolve to the
-        // workload's other instances, as it does for `mesh run` (see `callsOwnInstances`).
+        // Add rules for calling the workload's own name only if the workload is a server. In any other workload, such a rule
+        // would make the name resolve to the other instances, as it does for `mesh run` (see `callsOwnInstances`).
         guard workload.configuration.isServer else { return }
         let calls: [WorkloadConfiguration.OutboundAccessRule] = workload.configuration.calls
         let own: [WorkloadConfiguration.OutboundAccessRule] = (workload.compose?.ownCalls ?? []).filter {

@@ -1,5 +1,5 @@
-// Finds the sockets and files of a running launcher by its process ID. The instance's directory is identified by the launch
-// record in it.
+// Finds the sockets and files of a running launcher by its process ID. To find the instance's directory, the locator looks for
+// that ID in the `launch` file of each directory.
 
 import Glibc
 import Identity

@@ -10,7 +10,7 @@ final class RunnerClientRegistry {
     private let listener: Int32
     private let poller: EventPoller
     private var listenerToken: UInt64 = 0
-    /// Open connections, those of watchers included.
+    /// The number of open connections, including the connections of clients that watch the runner's state.
     private var count = 0
     private var watchers = StateWatcherRegistry<RunnerStateSnapshot>()
 

@@ -1,4 +1,5 @@
-// A file's inode and modification time. The stamp changes when a file is written or replaced, or a directory gains or loses an entry.
+// A stamp for detecting changes, made of a file's inode and modification time. The stamp changes when a file is written or
+// replaced, or when a directory gains or loses an entry.
 
 import Glibc
 

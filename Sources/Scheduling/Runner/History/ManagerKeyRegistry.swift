@@ -1,5 +1,6 @@
-// Tracks the domain's manager hosts, using the signed record (`SignedAlertSettingsRecord`) that each manager publishes in the shared
-// store. Also holds this host's own key if this host is a manager.
+// Tracks the domain's manager hosts. Each manager publishes its public key and alert settings, signed, as a
+// `SignedAlertSettingsRecord` in the store that all hosts share. If this host is a manager, the registry also holds this host's
+// own key.
 
 import Identity
 import Orders
@@ -12,20 +13,20 @@ struct ManagerKeyRegistry {
     private(set) var own: ManagerSigningKey?
     /// The verified records that other managers have published, by host name.
     private(set) var records: [String: SignedAlertSettingsRecord] = [:]
-    /// The managers' records as received, before verification. These bytes are retained because a record can arrive before the
-    /// trust bundle with the root that verifies the record.
+    /// The signed data that each manager has published, as received and before verification. The bytes are retained because they
+    /// can arrive before the root certificate that verifies them.
     private var heard: [String: [UInt8]] = [:]
     private var trust: DeploymentOrderVerifier?
 
-    /// The managers' public keys, for which history and alert data is encrypted.
+    /// The public keys of the manager hosts. History and alert data is encrypted with these keys.
     var recipientKeys: [X25519PublicKey] {
         (records.values.map(\.sealKey) + (own.map { [$0.seal.publicKey] } ?? []))
             .sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
     }
 
-    /// Stores and verifies a manager's record.
+    /// Stores and verifies the signed key and alert settings that the manager `host` has published.
     ///
-    /// - Returns: the record if it is new and valid.
+    /// - Returns: the decoded data if it is new and valid.
     mutating func storeAndVerifyManagerRecord(_ bytes: [UInt8], of host: String) -> SignedAlertSettingsRecord?
     {
         guard heard[host] != bytes, WorkloadName.isDNSLabel(host),
@@ -93,6 +94,7 @@ struct ManagerKeyRegistry {
 }
 
 extension Limits {
-    /// The maximum total size of the retained manager records. The limit is needed because any host can write to the shared store.
+    /// The maximum total size of the retained keys and alert settings that managers have published. The limit is needed because
+    /// any host can write to the store in which they are published.
     static let managerRecordsBytesMaximum = 16 << 20
 }

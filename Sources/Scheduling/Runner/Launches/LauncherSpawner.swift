@@ -13,15 +13,17 @@ struct LauncherSpawner {
     let program: String
     /// The environment variables that the launcher inherits from the runner.
     let environment: [String]
-    /// The descriptor of the runner's lock, which the forked child holds until it has written its launch record.
+    /// The descriptor of the runner's lock. The forked child holds the lock until it has written the file that identifies its process.
     let lock: Int32
     let platform: any RunnerPlatform
 
     /// Forks a process that executes mesh-launch for `spec`, and returns the process ID.
     ///
     /// - Parameters:
-    ///   - isPlaced: whether the deployment order may come from another host. Such an order authorizes only this workload's name.
-    ///   - hasOthers: whether other instances of the workload run on this host. During an update, those may be of another version.
+    ///   - isPlaced: whether the order to run the workload may come from another host. Such an order authorizes only this
+    ///     workload's name.
+    ///   - hasOthers: whether other instances of the workload run on this host. During an update, the other instances may be of
+    ///     another version.
     func startLauncher(
         _ spec: WorkloadSpec, isDomainOrder isPlaced: Bool, hasOtherInstances hasOthers: Bool = false
     ) throws(RunnerFailure) -> pid_t {
@@ -97,14 +99,14 @@ struct LauncherSpawner {
         return max(0, number - 1)
     }
 
-    /// Discards an instance's writable layer (its changes to the image's files). A `mesh` command (`OrphanedLayerCleanup`) keeps
-    /// the volumes that the image declares under another name, and deletes the other files.
+    /// Discards an instance's writable layer (its changes to the image's files). A `mesh` command (`OrphanedLayerCleanup`) then
+    /// cleans up the layer. The command renames and keeps the volumes that the image declares, and deletes the other files.
     func discardImageChanges(of name: WorkloadName) {
         let paths = files.paths
         let directory = "\(paths.managedWritableLayersDirectory(of: name))/\(instanceNumber(of: name))"
         let left =
             "\(MeshPaths.leftChangesPrefix)\(name.namespace).\(name.name).\(UInt64.random(in: 0...(.max)))"
-        // Rename the directory immediately, so that the workload's next instance starts without the changes.
+        // Rename the directory immediately, so that the workload's next instance starts with the image's unchanged files.
         guard rename(directory, "\(paths.imageChangesDirectory)/\(left)") == 0 else { return }
         let places = ["MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)"]
         // The cleanup runs detached, because no process waits for it.

@@ -9,7 +9,8 @@ import SystemIO
 import Workloads
 
 extension HostRestoredFromBackupRecord {
-    /// Reads a restoration record. Returns nil if the file is unreadable, or doesn't belong to this host's current issuer.
+    /// Reads the signed file that says when this host was restored from a backup. Returns nil if the file is unreadable, or
+    /// doesn't belong to this host's current issuer (certificate authority).
     init?(in file: String, _ paths: MeshPaths) {
         guard
             let bytes = FileBytes.read(
@@ -46,8 +47,8 @@ final class DuplicateHostIdentityDetector {
     /// Set once another machine has been restored from this host's backup and has replaced this host. Holds that machine's signed
     /// record of the restore.
     private(set) var replacement: HostRestoredFromBackupRecord?
-    /// Detects another machine that runs from a copy of this host's disk. Nil in the host scope (`DeploymentOrderScope.host`), or if this
-    /// user can't read the host's key.
+    /// Detects another machine that runs from a copy of this host's disk. Nil when handling workloads that were deployed only to
+    /// this host (`DeploymentOrderScope.host`), or if this user can't read the host's key.
     private var clones: ClonedHostDetector?
 
     init(host: String, paths: MeshPaths, clones: ClonedHostDetector?) {
@@ -60,7 +61,7 @@ final class DuplicateHostIdentityDetector {
     /// The identity of this runner process, which is sent in its heartbeats.
     var ownMark: RunnerProcessIdentity? { clones?.own }
 
-    /// Handles a heartbeat that carries this host's name, and returns whether to answer with a broadcast.
+    /// Handles a received heartbeat whose sender has the same host name as this host. Returns whether to answer with a broadcast.
     func handleHeartbeatWithOwnHostName(_ mark: RunnerProcessIdentity) -> Bool {
         clones?.handleHeartbeatWithOwnHostName(from: mark) == true
     }

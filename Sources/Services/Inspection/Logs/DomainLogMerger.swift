@@ -25,8 +25,8 @@ final class DomainLogMerger {
 
     private static let holdMilliseconds = 250
     private static let batchBytes = 64 << 10
-    /// The largest value of `LogSelection.last` that is applied to the merged lines of all hosts. Each host applies a larger
-    /// value to its own lines separately.
+    /// The largest number of last lines (`LogSelection.last`) that is selected from the merged log of all hosts. If more lines
+    /// are requested, each host selects that many from its own log instead.
     private static let tailMaximum = 100_000
 
     /// Starts the queries, and returns once each host has reported which logs it has, or has failed.
@@ -51,7 +51,7 @@ final class DomainLogMerger {
         tail = LogTailFilter(keeping: last, of: lines)
     }
 
-    /// Prints the merged lines, and keeps printing new lines if following was requested.
+    /// Prints the merged lines. If the user asked to follow the logs, keeps printing new lines as they arrive.
     ///
     /// - Parameter goesOn: returns whether to keep following. Called when none of the logs is being written.
     func printMergedLines(to output: LogsReport.Output, shouldKeepFollowing goesOn: () -> Bool) throws {
@@ -75,8 +75,8 @@ final class DomainLogMerger {
                 usleep(50_000)
                 continue
             }
-            // The wait ends as soon as another host sends lines. So a short timeout is needed only to poll this host's own logs,
-            // and to print lines that were held back.
+            // The call below returns as soon as another host sends lines. So a short timeout is needed only to poll this host's
+            // own logs, and to print recent lines that were delayed in case another host had earlier ones.
             let isIdle: Bool = !isHeld && own?.origins.isEmpty != false
             receiveRemoteLines(
                 from: calls.hostsWithOpenCalls.filter { findOrCreateQueue(forHost: $0).lines.isEmpty },

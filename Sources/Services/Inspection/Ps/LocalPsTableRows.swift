@@ -47,7 +47,8 @@ struct LocalPsTableRows {
                 if known.isEmpty { rows.append(ManagedWorkload(work, .stopped)) }
                 continue
             }
-            // List unassigned instances only for host-local workloads. `WaitingWorkload` reports them for domain-wide workloads.
+            // List the instances that no host runs only if the workload was deployed to this host alone. For a workload that was
+            // deployed to the whole domain, `WaitingWorkload` reports such instances.
             let missing = hosts.scope == .domain ? [] : view.unassignedSlots(of: work.workload)
             rows.removeAll { !$0.isPlaced && missing.contains($0.slot) }
             rows += missing.map { ManagedWorkload(work, .waiting, number: $0.number) }

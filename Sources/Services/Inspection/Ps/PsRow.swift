@@ -49,8 +49,8 @@ package struct PsRow {
         return rows.sorted { ($0.kept.slot, $0.host ?? "") < ($1.kept.slot, $1.host ?? "") }
     }
 
-    /// For a row whose host is unreachable, returns whether the workload is still deployed, either in the domain or locally on
-    /// the unreachable host.
+    /// Returns whether the row's workload is still deployed, either to the whole domain or to the row's host alone. Used for a
+    /// row whose host is unreachable.
     private func isStillDeployed(_ files: [WorkloadName: String], _ hosts: [DomainHosts.Host]) -> Bool {
         files[kept.workload] != nil
             || hosts.contains {
@@ -58,8 +58,8 @@ package struct PsRow {
             }
     }
 
-    /// Returns the instances that a host's status report lists. Falls back on the host's assignments (the slots that it says it
-    /// runs), because hosts of earlier releases report only assignments.
+    /// Returns the instances that a host's status report describes. Adds any other instance that the report merely lists as
+    /// assigned to the host, because hosts of earlier releases report only those assignments.
     private static func instances(
         reportedIn status: HostStatus, reservedNamespaceUsers intruders: Set<WorkloadName>, at now: WallTime
     )
@@ -82,13 +82,13 @@ package struct PsRow {
             }
     }
 
-    /// Whether the row represents a stopped workload that has no instance on this host.
+    /// Whether the row is a placeholder for a stopped workload, rather than an actual instance on this host.
     package var isStoppedWithoutInstance: Bool {
         host == nil && kept.state == .stopped && kept.duration.nanoseconds == 0
     }
 
-    /// Whether the instance is waiting or unhealthy. False if the instance's host is unreachable; `WaitingWorkload` evaluates
-    /// such instances instead.
+    /// Whether the instance is waiting to start or is unhealthy. False if the instance's host is unreachable, because
+    /// `WaitingWorkload` evaluates the instances of unreachable hosts.
     var hasProblem: Bool { !isLost && (kept.state == .waiting || kept.health?.state == .unhealthy) }
 
     var stateAndDuration: [String] {

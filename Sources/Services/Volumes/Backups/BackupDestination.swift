@@ -8,12 +8,14 @@ import Placement
 import Workloads
 
 struct BackupDestination {
-    /// The time that each host gets to create the repository before the next host tries. Creation takes a few seconds.
+    /// Hosts that share a backup destination take turns at creating its repository. Each host gets this many seconds before the
+    /// next host tries. Creation takes a few seconds.
     private static let secondsPerTurn = 20
 
     private let group: VolumeGroup
     private let settings: BackupSettings
-    /// All volume groups that back up to this destination, including `group`, sorted by name.
+    /// All groups of services that back up to this destination, including `group`, sorted by name. The services of a group share
+    /// data or snapshots.
     private let users: [VolumeGroup]
     private let paths: MeshPaths
 
@@ -26,8 +28,8 @@ struct BackupDestination {
         }.sorted { $0.title < $1.title }
     }
 
-    /// The records of this host's volumes that were backed up to the destination. A `host:` destination has a separate repository
-    /// for each namespace, so only volumes in the same namespace count there.
+    /// The metadata of this host's volumes that were backed up to the destination. If the destination is another host (`host:`),
+    /// each namespace has its own repository there, so only the volumes in `group`'s namespace are included.
     private var backedUpVolumeRecords: [VolumeRecord] {
         VolumeRecordStore(paths: paths).all.filter { record in
             !record.isCopy && record.backups.emptiedIfDestinationOrKeyChanged(settings).hasRepository
@@ -38,16 +40,18 @@ struct BackupDestination {
     /// Whether the destination is known to have had a repository. If so, a missing repository is treated as lost and isn't recreated.
     var hadRepository: Bool { !backedUpVolumeRecords.isEmpty }
 
-    /// Whether the repository's id has been recorded, which happens only after it was opened and, if necessary, repaired.
+    /// Whether this host has recorded the repository's id. The id is recorded only after the repository was opened and, if
+    /// necessary, repaired.
     var wasOpened: Bool { backedUpVolumeRecords.contains(where: \.backups.hasRepositoryID) }
 
-    /// How many seconds this host waits before creating the repository, so that other services' home hosts can create it first.
+    /// How many seconds this host waits before creating the repository, so that other hosts that back up to the same destination
+    /// can create it first.
     var creationDelaySeconds: Int {
         Set(users.map(\.home).prefix { $0 != group.home }).count * BackupDestination.secondsPerTurn
     }
 
-    /// Returns the keys of the project's other services at this destination. Keys of other projects are excluded, because using
-    /// them would expose those projects' backups.
+    /// Returns the encryption keys with which the project's other services back up to this destination. Keys of other projects
+    /// are excluded, because using them would expose those projects' backups.
     func keysOfOtherProjectServices() -> [BackupKey] {
         var keys: [String: BackupKey] = [:]
         for user in users where user.namespace == group.namespace {
@@ -113,7 +117,8 @@ extension VolumeRecord.BackupStatus {
 
     var hasRepositoryID: Bool { !["", Self.unknownRepository].contains(repository) }
 
-    /// The backup state to pass to the volume's next home host, which must reuse this repository instead of creating another.
+    /// The backup status to pass on when the volume moves to another host. That host must reuse this backup repository instead of
+    /// creating another.
     var forNextHome: VolumeRecord.BackupStatus {
         var next = VolumeRecord.BackupStatus()
         guard hasRepository else { return next }

@@ -67,7 +67,7 @@ package struct BackupKey {
 
     // MARK: Fetching keys from other hosts
 
-    /// Whether this host may run the service, and lacks its key.
+    /// Whether this host may run the services in `group`, but doesn't have the encryption key for their backups.
     package static func isNeededButNotStored(for group: VolumeGroup, _ paths: MeshPaths) -> Bool {
         guard let settings = group.backups.first, !settings.keyID.isEmpty else {
             return false

@@ -8,9 +8,9 @@ import SystemIO
 import Workloads
 
 package struct ProjectBackups {
-    /// The backups at each destination, with the volumes to look for in them.
+    /// For each backup destination, the catalog of its backups, and the volumes to look for in those backups.
     private var sources: [(rules: BackupCatalog, volumes: [String])] = []
-    /// The volumes that deployed services back up; empty before the first apply.
+    /// The volumes for which a currently deployed service has backups configured. Empty before the first `mesh apply`.
     package private(set) var volumesInUse: [String] = []
 
     /// Lists the backups of `subject`.
@@ -49,8 +49,8 @@ package struct ProjectBackups {
 
     /// Returns the backups that a restore would use, each paired with one of the volumes that it contains.
     ///
-    /// A backup id selects the backup of one volume group. For the project's other groups, the backups made at about the same
-    /// time are selected. The result is empty if the id matches several backups.
+    /// A backup id selects one backup, which may hold only some of the project's volumes. For the other volumes, the backups made
+    /// at about the same time are selected. The result is empty if the id matches several backups.
     package func backupsToRestore(matching choice: BackupCatalog.BackupSelector) -> [(
         volume: String, backup: BackupCatalog.Backup
     )] {

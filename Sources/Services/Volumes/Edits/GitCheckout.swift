@@ -1,5 +1,5 @@
-// Detects directories that `git checkout` recreated. Git recreates a directory if all its files are renamed, and the new
-// directory has no volume marker.
+// Detects directories that `git checkout` recreated. Git recreates a directory if all its files are renamed. The new directory
+// lacks the extended attribute by which mesh recognizes a volume's directory.
 
 import HostSupport
 import SystemIO

@@ -2,12 +2,13 @@
 //
 // Theory of operation
 //
-//   Each service is stopped by a deployment order that is flagged as a pause. The flag outlives an interrupted command, so
-//   rerunning the command also resumes the services that the first run paused. Services that a user has stopped stay stopped.
+//   Each service is stopped by a stored decision (a deployment order) that is flagged as a pause. The flag outlives an
+//   interrupted command, so rerunning the command also resumes the services that the first run paused. Services that a user has
+//   stopped stay stopped.
 //
-//   A command that moves data also sends `resumptionOrders` to the volumes' home host, which submits those orders if the command
-//   is killed or disconnected. The home host discards the orders when it completes the last copy pass, because only then may
-//   another home host be assigned.
+//   A command that moves data also sends `resumptionOrders` to the host that currently stores the volumes. If the command is
+//   killed or disconnected, that host submits the orders to restart the services. The host discards the orders when it completes
+//   the last copy pass, because only then may the volumes be assigned to another host.
 
 import HostClient
 import HostSupport
@@ -18,7 +19,7 @@ import Workloads
 
 package struct TemporaryServiceStop {
     private let hosts: DomainHosts
-    /// The deployment orders of the services that were running when this value was created.
+    /// For each service that was running when this value was created, the stored decision to run that service.
     private let running: [PlacementOrder.DeploymentAction]
     private let time: WallTime
     /// The names of the services that `resume` starts again.
@@ -38,8 +39,8 @@ package struct TemporaryServiceStop {
         time = hosts.timestampForNextBatch(of: running)
     }
 
-    /// The signed deployment orders that restart the paused services. Their timestamp directly follows that of the orders that
-    /// paused the services, so any other change takes precedence.
+    /// The signed orders that restart the paused services. Each is timestamped just after the order that paused its service, so
+    /// any other change to the service takes precedence.
     var resumptionOrders: [[UInt8]] {
         running.compactMap { hosts.key?.signedDeploymentOrder(for: $0, issuedJustAfter: time) }
     }
@@ -55,7 +56,8 @@ package struct TemporaryServiceStop {
         }
     }
 
-    /// Starts the services that are still paused. A service's deployment order may name a different home host by now.
+    /// Starts the services that are still paused. Uses each service's current deployment, because the service's data may have
+    /// moved to another host since the pause.
     package func resume() throws {
         var failure: (any Error)?
         for name in names {
@@ -64,8 +66,8 @@ package struct TemporaryServiceStop {
                     try hosts.fetchDeploymentOrderFromRunner(.order(name))?.issuedAt == time
                 try hosts.changeDeploymentOrders([name], at: isUnchanged ? time + .milliseconds(1) : nil) {
                     order in
-                    // On a standalone host, also recognize a paused service by the content of its deployment order. The runner of
-                    // an earlier release doesn't store the order's pause flag.
+                    // The runner of an earlier release doesn't store whether a stop was a pause. So on a standalone host, also
+                    // treat a stopped service as paused if its deployment otherwise equals one in `running`.
                     let isOwn: Bool =
                         hosts.scope == .host && running.contains(order.subject.markedAsStopped(false))
                     return order.subject.isStopped && (order.isPause || isOwn)
@@ -89,8 +91,8 @@ package struct TemporaryServiceStop {
         do { try resume() } catch { UserNotices.send(Table.sanitized("mesh: \(CommandError(error))") + "\n") }
     }
 
-    /// Submits the deployment orders that restart paused services, which the volumes' home host has stored. The runner verifies
-    /// each order, and rejects an order that a later one has superseded.
+    /// Submits the signed orders that restart paused services. The host that stores the services' volumes has saved these orders.
+    /// The runner verifies each order, and rejects an order that a later one has superseded.
     package static func submitOrdersToResumeServices(_ orders: [[UInt8]], hosts: DomainHosts) {
         for order in orders { _ = try? hosts.sendToRunner(.place(order)) }
     }

@@ -1,4 +1,5 @@
-// The PostgreSQL write-ahead log that this host has received since the snapshot in its copy of a volume.
+// This host has a copy of another host's volume, made from a snapshot. This file stores the PostgreSQL write-ahead log that has
+// arrived since that snapshot.
 //
 // Theory of operation
 //
@@ -32,7 +33,8 @@ package struct StoredPostgresLog {
 
     private var stateFile: String { store.directory + "/state" }
 
-    /// Opens the log, and blocks until no other process uses it. If the copy's lock is also needed, take that lock first.
+    /// Opens the log, and blocks until no other process uses it. A caller that also needs to lock this host's copy of the volumes
+    /// must take that lock first.
     init(of volumes: [String], _ paths: MeshPaths) throws {
         self.volumes = volumes
         self.paths = paths
@@ -103,12 +105,13 @@ package struct StoredPostgresLog {
 
     /// Appends a batch of log pages. Ignores a batch that doesn't start where the stored log ends.
     ///
-    /// - Parameter lineages: the version histories of the home host's volumes. Empty if the batch has nothing new, or comes from
-    ///   an earlier release.
+    /// - Parameter lineages: the version history of each volume on the host that sent the batch. Empty if the batch has nothing
+    ///   new, or comes from an earlier release.
     func append(_ batch: PostgresWALPageBatch, lineages: [String: VolumeLineage] = [:]) throws {
         guard var state, var record else { return }
         if !lineages.isEmpty {
-            // Reject the batch if the home host's data was rolled back, because that host's log then doesn't continue this host's copy.
+            // Reject the batch if the sending host's data was rolled back. The sender's log then doesn't continue from this
+            // host's copy of the data.
             let continued: [String: VolumeLineage] = record.lineages.filter {
                 !record.hasSeveralParts || lineages[$0.key] != nil
             }
@@ -116,7 +119,7 @@ package struct StoredPostgresLog {
                 VolumeCopyRetentionRules.mayDeleteLocalData(withLineages: continued, remoteLineages: lineages)
             else { return }
             try DiskSpace.requireSpace(batch.pages.count * PostgresLog.pageBytes, at: store.directory)
-            // Store the lineages (version histories) even if the batch is ignored below. The home host treats this host's next
+            // Store the volumes' version histories even if the batch is ignored below, because the sender treats this host's next
             // response as an acknowledgment.
             record.lineages.merge(lineages) { $1 }
             try VolumeRecordStore(paths: paths).saveRecord(record)
@@ -166,7 +169,8 @@ package struct StoredPostgresLog {
 
     // MARK: Applying and removing the log
 
-    /// Moves the log into a snapshot that is about to become a volume. Safe to repeat after a crash.
+    /// Writes the log's pages into a snapshot that is about to become the live volume, if the log continues that snapshot. Then
+    /// deletes the log. Safe to repeat after a crash.
     func merge(intoSnapshotAt directory: String) throws {
         if FileStatus(stateFile) != nil, let cluster = try SnapshotPostgresCluster(in: directory),
             let state = storedStateIfLogContinues(cluster)
@@ -176,8 +180,8 @@ package struct StoredPostgresLog {
         remove()
     }
 
-    /// Preserves the logged writes that are newer than the snapshot, if there are any. The writes are applied to a duplicate of
-    /// the database's volume, which is then kept under another name.
+    /// Preserves any writes in the log that are newer than the snapshot. Duplicates the database's volume, applies the writes to
+    /// the duplicate, and keeps the duplicate under another name.
     func setAsideVolumeWithNewerWrites(snapshotDirectory directory: String, sourceHost source: String) throws
     {
         defer { remove() }
@@ -236,7 +240,7 @@ package struct StoredPostgresLog {
         store.deleteStoreDirectory()
     }
 
-    // MARK: Streaming from the home host
+    // MARK: Streaming from the host that runs the database
 
     /// Receives log batches from the copy's source host until that host disconnects.
     package static func receiveLogStream(

@@ -1,4 +1,5 @@
-// Finds the files that a volume's programs have open for writing. No event reports an AIO write until its file is closed.
+// Finds the files that a volume's programs have open for writing. The search is needed because no file system event reports an
+// asynchronous (AIO) write until the file is closed.
 
 import Glibc
 import HostSupport

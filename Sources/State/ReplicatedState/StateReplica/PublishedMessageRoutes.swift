@@ -2,9 +2,10 @@
 //
 // Theory of operation
 //
-//   A message on the channel `route` isn't forwarded. That message names this replica's host, followed by the hosts that should
-//   receive the next message. Replicas announce their hosts to each other on the channel `host`. A replica that hasn't announced
-//   its host, such as a replica of an earlier release, receives every message.
+//   A message on the channel `route` isn't forwarded, but selects the recipients of the next message. The route message lists
+//   this replica's host, followed by the hosts that should receive the next message. Each replica tells the others which host it
+//   runs on, using the channel `host`. A replica that hasn't done so, such as a replica of an earlier release, receives every
+//   message.
 
 import Primitives
 
@@ -15,7 +16,7 @@ struct PublishedMessageRoutes: Sendable {
     private var own: ArraySlice<UInt8>?
     private var recipients: Set<ArraySlice<UInt8>>?
     private var hosts: [InstanceID: ArraySlice<UInt8>] = [:]
-    /// The peers to which this replica has announced its host.
+    /// The peers that this replica has told which host it runs on.
     private var told: Set<InstanceID> = []
 
     func hasPeerAnnouncedHost(_ peer: InstanceID) -> Bool { hosts[peer] != nil }

@@ -27,31 +27,31 @@ struct TimestampedValue<Value: CRDTCellValue>: Sendable {
 }
 
 struct IncrementSum: Hashable, Sendable {
-    /// The dot (id) of the sum's first change, which identifies the sum.
+    /// The id of the first increment in this sum. This id also identifies the sum.
     var start: CompactChangeID
-    /// The dot (id) of the written value that the sum adds to, or `none` if there is no such value.
+    /// The id of the write whose value this sum of increments adds to, or `none` if there is no such write.
     var base: CompactChangeID
     var last: UInt64
     var total: UInt64
-    /// `floor` is the counter of the last increment that has been removed, and `floorTotal` is the sum's total at that increment.
-    /// Both are 0 if nothing was removed.
+    /// The part of this sum that has been removed. `floor` is the change number of the last removed increment, and `floorTotal`
+    /// is the sum's total up to and including that increment. Both are 0 if nothing was removed.
     var floor: UInt64 = 0
     var floorTotal: UInt64 = 0
 
     var isFullyRemoved: Bool { floor >= last }
 }
 
-/// A change's causal context: the changes that its origin had seen.
+/// A change's causal context: the changes that a replica had already seen when it made this change.
 struct CausalContext {
-    /// The highest seen counter of each replica, indexed like the store's replica table.
+    /// For each replica, the number of its latest change that the change's author had seen. Indexed like the store's replica table.
     var counters: [UInt64]
-    /// The indices of the replica that made the change, and of the replica that applies it.
+    /// Indices into the store's replica table. `actor` is the replica that made the change, and `own` is the replica that applies it.
     var actor: Int
     var own: Int
     /// Whether this replica made the change itself. If so, the change has seen everything that this replica holds.
     var isLocal = false
-    /// The state of each increment sum as seen by the replica that made the change. The key is the dot (id) of the sum's first
-    /// change. The sum may have grown since.
+    /// For each sum of increments, the last increment and the total that the change's author had seen. The sum may have grown
+    /// since. The key is the id of the sum's first increment.
     var resets: [CompactChangeID: (last: UInt64, total: UInt64)] = [:]
 
     func covers(_ dot: CompactChangeID) -> Bool {
@@ -106,8 +106,8 @@ enum CRDTCell<Value: CRDTCellValue>: Sendable {
         }
     }
 
-    /// Returns the increment sums that count toward the value that clients see. A sum counts if its base is the winning value, or
-    /// if its base value no longer exists.
+    /// Returns the sums of increments that count toward the value that clients see. Each sum adds to a written value. A sum
+    /// counts if that written value is the winning one or no longer exists, unless the sum has been fully removed.
     func sumsContributingToValue(replicas: ReplicaIndexTable) -> [IncrementSum] {
         guard case .many(let parts) = self, !parts.sums.isEmpty else { return [] }
         let shown = winningValue(replicas: replicas)?.dot ?? .none
@@ -117,8 +117,8 @@ enum CRDTCell<Value: CRDTCellValue>: Sendable {
         }
     }
 
-    /// Returns the current state of each of the cell's increment sums. An operation that removes the cell carries these states,
-    /// so that other replicas keep concurrent increments.
+    /// Returns the last increment and the total of each of the cell's sums of increments. An operation that removes the cell
+    /// carries this list, so that other replicas keep the increments that were concurrent with the removal.
     func currentSumStates(replicas: ReplicaIndexTable) -> [ObservedCounterTotal] {
         guard case .many(let parts) = self else { return [] }
         return parts.sums.map {
@@ -130,7 +130,7 @@ enum CRDTCell<Value: CRDTCellValue>: Sendable {
 // MARK: - Changes
 
 extension CRDTCell {
-    /// Removes the values and sums that the causal context covers.
+    /// Removes the values and increments that the author of a change had seen, according to the change's `context`.
     mutating func removeChanges(coveredBy context: CausalContext) {
         guard case .many(var parts) = self else {
             if case .one(let register) = self, context.covers(register.dot) {
@@ -154,15 +154,16 @@ extension CRDTCell {
         self = CRDTCell(parts)
     }
 
-    /// Returns the increment sum without the increments that the removal had seen, or nil if the whole sum can be dropped.
+    /// Returns what is left of `sum` after a removal, which deletes the increments that the removing replica had seen. Returns
+    /// nil if the whole sum can be dropped.
     private static func remainingSum(_ sum: IncrementSum, afterRemoving context: CausalContext)
         -> IncrementSum?
     {
         guard context.covers(sum.start) else { return sum }
         var sum = sum
         if context.covers(CompactChangeID(sum.start.replica, sum.last)) {
-            // A fully removed sum can be dropped if its owner is the removing replica or this replica. In both cases the owner
-            // knows of the removal, and begins a new sum.
+            // Only one replica, the owner, adds to a sum. A fully removed sum can be dropped if the owner is the removing replica
+            // or this replica. In both cases the owner knows of the removal, and begins a new sum.
             let begins = sum.start.replica == context.actor || sum.start.replica == context.own
             return begins ? nil : sum.fullyRemoved
         }
@@ -173,7 +174,7 @@ extension CRDTCell {
         return sum
     }
 
-    /// Applies an increment to its replica's sum. `dot` is the id of the change.
+    /// Adds an increment to a sum of the replica that made the increment. `dot` is the increment's change id.
     mutating func applyIncrement(_ increment: SumIncrement, base: CompactChangeID, dot: CompactChangeID) {
         var parts = parts
         let start = CompactChangeID(dot.replica, increment.start)
@@ -185,8 +186,8 @@ extension CRDTCell {
         } else {
             var sum = IncrementSum(start: start, base: base, last: dot.counter, total: total)
             if start != dot {
-                // This increment continues a sum whose earlier increments this replica has removed. Exclude those increments from
-                // the sum's value.
+                // The increment belongs to an existing sum, but this replica has already removed that sum's earlier increments.
+                // Exclude the earlier increments from the sum's value.
                 sum.floor = dot.counter - 1
                 sum.floorTotal = increment.before
             }

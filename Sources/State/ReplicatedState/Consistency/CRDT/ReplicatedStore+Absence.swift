@@ -2,15 +2,18 @@
 //
 // Theory of operation
 //
-//   Clean shutdown: the replica announces its last change (a farewell), and makes no more changes. A peer that has all of the
-//   replica's changes stops waiting for it, after a grace period for a restart. The absent replica then counts as having left,
-//   like a former epoch. That replica is sealed and retired (see ReplicatedStore+Seal.swift), and peers retain no data for it.
-//   Peers remember its latest id, so that they recognize the replica when it returns in its next epoch with all its data.
+//   A replica's id includes a restart counter (its epoch).
+//
+//   Clean shutdown: the replica announces its last change, and makes no more changes. A peer that has all of the replica's
+//   changes stops waiting for it, after a grace period for a restart. The absent replica then counts as having left, like an id
+//   with an outdated epoch. The peers agree on its final change and stop tracking it (see ReplicatedStore+Seal.swift), and retain
+//   no data for it. Peers remember its latest id, so that they recognize the replica when it returns in its next epoch with all
+//   its data.
 //
 //   Disappearance: a replica that has vanished may have changes that no peer has, and may return with them in the same epoch. So
 //   peers keep waiting for that replica, but limit the changes that they retain just for it. Beyond that limit, the replica needs
-//   a state transfer. A fully removed (hollow) sum of increments is dropped once all present replicas know of it, provided that
-//   the sum's owner is present. That is safe because no replica but the owner adds to a sum.
+//   a state transfer. A fully removed sum of increments is dropped once all present replicas know of it, provided that the
+//   replica that owns the sum is present. That is safe because no replica but the owner adds to a sum.
 
 import Primitives
 
@@ -25,7 +28,8 @@ struct AbsentReplicas: Sendable {
 
     /// The time since which each live replica has been absent, by replica index.
     private(set) var since: [Int: MonotonicTime] = [:]
-    /// The indices of the replicas that have been absent for so long that only minimal data is retained for them.
+    /// The indices of the replicas that have been absent for at least `Limits.replicaReturnDuration`. This store retains only
+    /// minimal data for those replicas.
     private(set) var away: Set<Int> = []
     var farewells: [ReplicaID: ShutdownNotice] = [:]
 
@@ -53,9 +57,9 @@ extension ReplicatedStore {
 
     // MARK: Clean shutdowns
 
-    /// Writes a last change before shutdown, which causally depends on every change that this replica has seen. Other replicas
-    /// keep waiting for this replica until they have applied that change. So they can't seal a third replica (declare its final
-    /// change) while they lack changes that only this replica holds.
+    /// Writes an empty last change before shutdown, which causally depends on every change that this replica has seen. Other
+    /// replicas keep waiting for this replica until they have applied the empty change. So they can't agree on a departed
+    /// replica's final change while they lack changes that only this replica holds.
     ///
     /// - Returns: the delta for the other replicas and the durable log; nil if this replica's previous change already depends on
     ///   every change seen.
@@ -78,7 +82,8 @@ extension ReplicatedStore {
         guard !absences.farewells.isEmpty else { return [] }
         var ended: [ReplicaID] = []
         for (name, farewell) in absences.farewells.sorted(by: { $0.key < $1.key }) {
-            // Discard the shutdown notice if the replica is no longer live, has a later epoch, or has made changes since the notice.
+            // Discard the shutdown notice if the replica is unknown or no longer live, has restarted under a newer id, or has
+            // made changes since the notice.
             guard let position = replicas.position(of: name), isLive(replicaAt: position),
                 isLatestEpoch(replicaAt: position),
                 seen[position] <= farewell.counter
@@ -103,7 +108,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// The replicas that have shut down cleanly, with their numbers of changes. Some peers may not know of their shutdown yet.
+    /// The replicas that have shut down cleanly, each with the number of changes that it made. Some peers may not know of these
+    /// shutdowns yet.
     var shutDownReplicas: [(name: ReplicaID, counter: UInt64)] {
         standings.indices.dropFirst().filter { standings[$0] == .left && mayRejoin(replicaAt: $0) }
             .map { (name: replicas.names[$0], counter: seen[$0]) }.sorted { $0.name < $1.name }
@@ -117,15 +123,16 @@ extension ReplicatedStore {
         return closings[position]?[other] != nil
     }
 
-    // MARK: Latest epochs of departed replicas
+    // MARK: Latest ids of departed replicas
 
-    /// Whether no later epoch of the replica is known.
+    /// Whether this is the replica's newest known id: no known id of the same replica has a higher restart counter (epoch).
     private func isLatestEpoch(replicaAt index: Int) -> Bool {
         let name = replicas.names[index]
         return !replicas.names.contains { name.isEarlierEpoch(of: $0) }
     }
 
-    /// Returns whether the replica has left without being removed permanently, so that it may return in a new epoch.
+    /// Returns whether the replica has left without being removed permanently, so that it may return with a higher restart
+    /// counter in its id.
     func mayRejoin(replicaAt index: Int) -> Bool {
         guard index != 0, isLatestEpoch(replicaAt: index), !removed.contains(replicas.names[index].hash)
         else {
@@ -133,14 +140,14 @@ extension ReplicatedStore {
         }
         switch standings[index] {
         case .left, .sealed: return true
-        // `horizon` is the cutoff time for forgotten replicas. A replica that was retired before that time would be rejected
-        // anyway if it returned.
+        // `horizon` is the cutoff time for replicas that the store has forgotten. If the store stopped tracking a replica before
+        // that time, it would reject the replica's return anyway.
         case .retired(let time): return time > horizon
         case .live, .free: return false
         }
     }
 
-    /// Whether no other epoch of the replica is known here.
+    /// Whether this store knows only one id of the replica. A replica's ids differ in their restart counter (epoch).
     func hasNoOtherKnownEpoch(replicaAt index: Int) -> Bool {
         let hash = replicas.names[index].hash
         return replicas.names.count { $0.hash == hash } == 1
@@ -148,9 +155,10 @@ extension ReplicatedStore {
 }
 
 extension Limits {
-    /// How long a replica may be absent before the others stop waiting for it, or retain less data for it.
+    /// The grace period for an absent replica. After this time, the other replicas stop waiting for a replica that shut down
+    /// cleanly, and retain less data for a replica that vanished.
     static let replicaReturnDuration = MonotonicTime.Duration.seconds(10)
-    /// The maximum memory for logged changes that only absent replicas lack.
+    /// The maximum memory for changes that stay in the log only because absent replicas haven't received them.
     static let absentLogBytesMaximum = 4 << 20
     /// A replica without peers garbage-collects unneeded changes each time that its log has grown by this many bytes.
     static let loneLogBytes = 1 << 20

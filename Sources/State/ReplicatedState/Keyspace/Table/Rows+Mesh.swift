@@ -1,4 +1,5 @@
-// Command table entries for mesh's own commands, with which operators manage a state from redis-cli.
+// Command table entries for the commands that mesh adds to Redis's. Administrators use them to manage a replicated store from
+// redis-cli.
 
 extension CommandTable {
     static let mesh: [RedisCommand] = [
