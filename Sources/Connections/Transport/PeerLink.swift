@@ -163,7 +163,8 @@ package final class PeerLink {
         case connecting
         case handshaking
         case established
-        /// `close` was called or the peer sent GOODBYE. Records that are already encrypted are still sent.
+        /// The link is closing, for example after `close`, a GOODBYE from the peer or an error. Records that are already
+        /// encrypted may still be sent.
         case closing
         case closed
     }

@@ -339,8 +339,8 @@ package final class UserSpaceStack {
         }
     }
 
-    /// Returns false if `address` belongs to this host and is allowed only for a limited time. Time-limited permissions come from
-    /// DNS answers, and the owner of a name could point the name at this host.
+    /// Returns false if `address` belongs to this host and is allowed only for a limited time. Time-limited permissions normally
+    /// come from DNS answers, and the owner of a name could point the name at this host.
     private func passesDNSRebindingCheck(for address: IPv4Address, allowedUntil until: MonotonicTime?) -> Bool
     {
         until == nil || mesh_is_own_address(address.number.bigEndian) == 0

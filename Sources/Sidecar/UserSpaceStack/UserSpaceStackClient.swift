@@ -276,7 +276,7 @@ package final class UserSpaceStackClient {
         return true
     }
 
-    /// Blocks new flows to `endpoint`, and resets the open ones.
+    /// Removes `endpoint` from the allow-list, and closes its open flows unless another entry allows them.
     package func revokeEgress(_ endpoint: Endpoint) {
         guard let endpoint = IPv4Endpoint(endpoint) else { return }
         for flowProtocol in [FlowProtocol.tcp, .udp] {

@@ -49,8 +49,8 @@ package struct MeshStatus {
         /// The policy's mode, or nil before the first policy has arrived.
         package var mode: PolicyDocument.EnforcementMode?
         package var ruleCount: Int
-        /// Whether the sidecar has seen two different policies with the same version number. If so, it accepts only a policy that
-        /// supersedes both.
+        /// Whether the sidecar holds several concurrently signed policies, for example two with the same version number. They are
+        /// enforced together until a new policy replaces them.
         package var isFrozen: Bool
         /// Whether connections are blocked because this sidecar's certificate requires a policy version that the sidecar hasn't
         /// received yet.
@@ -94,7 +94,7 @@ extension SidecarCore {
     /// The version number of the policy in force; 0 before the first policy arrives.
     package var policyEpoch: UInt64 { policyHead?.epoch ?? 0 }
 
-    /// The signed policy in force, for `mesh explain`.
+    /// The signed policy in force, or the first of them if there are several. The sidecar saves this policy for its replacement.
     package var signedPolicy: SignedPolicy? { exchange?.store.current }
 
     /// The peer of each established session, with the sequence number of its trust bundle, if known.

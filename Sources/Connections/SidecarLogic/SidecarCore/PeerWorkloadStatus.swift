@@ -23,7 +23,7 @@ package struct PeerWorkloadStatus: Sendable {
         /// Whether the peer has reported the same policy version (head) as this sidecar.
         package let isHeadEqual: Bool
         package let path: SessionConnectionKind
-        /// The reason why the session isn't a direct connection. Nil if this sidecar is the callee.
+        /// The reason why the session isn't a direct connection. Nil unless this sidecar opened the session to call the peer.
         package let obstacle: String?
     }
 
@@ -52,7 +52,7 @@ package struct PeerWorkloadStatus: Sendable {
     package let outbound: [PortAccess]?
     /// The ports that this workload serves, and whether the peer may call each.
     package let inbound: [PortAccess]
-    /// Why the last dial failed; nil once one has succeeded.
+    /// Why the last dial failed while the callee had no session; nil once there is a session.
     package let problem: String?
 }
 

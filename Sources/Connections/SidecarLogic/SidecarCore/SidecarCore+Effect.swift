@@ -19,8 +19,8 @@ extension SidecarCore {
         case persistAddresses([UInt8])
         /// Parse these bytes into a `ParsedPolicy` in the background, and reply with `policyRead`.
         case readPolicy([UInt8], as: PolicyEpochAndHash)
-        /// Store this signed policy, to be passed back as `Input.policy` at the next start. If different policies have the same
-        /// epoch (version number), all of them are kept.
+        /// Store this signed policy, to be passed back as `Input.policy` to a replacement sidecar. If several policies are in
+        /// force together, only `signedPolicy` is stored. A very large policy isn't stored.
         case persistPolicy([UInt8])
         /// Send a policy message to the host's node process. Any reply arrives as `Input.nodePolicy`.
         case tellNode(PolicyMessage)
@@ -54,7 +54,8 @@ extension SidecarCore {
             FlowHandle, source: Endpoint, localSource: Endpoint, ServicePort, FlowPermit)
         /// Like `deliver`, but for a client outside the mesh. A gateway sidecar has forwarded the client's address.
         case deliverClient(FlowHandle, Endpoint, ServicePort, FlowPermit)
-        /// Close a flow immediately and reset the workload's socket. The core has already notified the peer.
+        /// Close a flow. The workload's socket is reset immediately, unless the reason's `allowsDelivery` is true. The core
+        /// notifies the peer separately, if necessary.
         case cut(FlowHandle, CloseReason)
         /// Let the user-space network stack open connections to this endpoint outside the mesh. The permission lasts until the
         /// given time, or permanently if the time is nil.

@@ -266,7 +266,8 @@ extension SidecarCore {
         removeFlowAndEmitFinalRecord(id, reason: reason)
     }
 
-    /// Aborts a flow. No more data is transferred, and both workloads see a reset.
+    /// Aborts a flow. Both workloads normally see a reset. Bytes that are already buffered may still be delivered if
+    /// `reason.allowsDelivery` is true.
     mutating func cutFlow(_ id: FlowHandle, reason: CloseReason, notifyPeer: Bool) {
         guard let flow = flows[id] else { return cutBalancedConnection(id, reason) }
         flow.permit?.revoke()

@@ -14,7 +14,8 @@ extension SidecarCore {
         case renewalFailed(String)
         /// The persisted signed policy. Sent at startup, before or after the first certificate.
         case policy([UInt8])
-        /// A signed policy heartbeat has arrived. A policy with `freshness` allows connections only while these heartbeats arrive.
+        /// A signed policy heartbeat, passed in directly by a test. In a running sidecar, heartbeats arrive as `nodePolicy` or
+        /// `frame`. A policy with `freshness` allows connections only while these heartbeats arrive.
         case beacon([UInt8])
         /// The result of `Effect.readPolicy`: the parsed policy, or an error.
         indirect case policyRead(Result<ParsedPolicy, PolicyError>, as: PolicyEpochAndHash)
@@ -81,8 +82,8 @@ extension SidecarCore {
         indirect case egressEnded(
             source: Endpoint, destination: Endpoint, FlowProtocol, sent: UInt64, received: UInt64, CloseReason
         )
-        /// The result of `Effect.probe`: whether the workload's port is up. Before the program starts, the I/O layer also sends
-        /// this input with `isUp: false`, to mark the port as starting.
+        /// The result of `Effect.probe`: whether the workload's port is up. At startup, the I/O layer also sends this input for
+        /// each listed TCP port, which marks a port that isn't open yet as starting.
         case probed(ServicePort, isUp: Bool)
         /// The workload's replicated store has started. The sidecar emits no events about the store's replicas before this input.
         case stateBegan
@@ -110,7 +111,7 @@ extension SidecarCore {
         /// Close this workload's connections to the named workload and port. A nil port means all ports. This is requested when
         /// the clients that the program serves have lost their access to the named workload.
         case cutCalls(WorkloadName, UInt16?)
-        /// Whether the queue of the connection log is so full that entries are about to be dropped.
+        /// Whether entries of the connection log may soon be dropped, because their queue is filling up or the disk refuses writes.
         case recordsPressed(Bool)
         /// Whether the program is ready for callers.
         case readiness(Bool)

@@ -43,7 +43,7 @@ extension SidecarCore {
         flow.direction == .inbound && flow.port.protocol == .tcp && flow.port != .channels
     }
 
-    /// Whether the readiness check hides the program from callers.
+    /// Whether the program is hidden from callers, because it isn't ready or has exited.
     package var isHiddenUntilReady: Bool { isWithheld }
 
     // MARK: Replacement of a callee's instance

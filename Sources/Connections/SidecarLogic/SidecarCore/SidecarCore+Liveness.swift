@@ -42,7 +42,7 @@ extension SidecarCore {
     /// The addresses of both ends when a session began.
     struct AddressesAtSessionStart {
         var own: Set<IPAddress> = []
-        /// The addresses that the peer had announced when the session began. Empty if the peer opened the session.
+        /// The addresses that the peer had announced when the session began. Empty unless this sidecar dialled the peer as a callee.
         var theirs: Set<IPAddress> = []
     }
 

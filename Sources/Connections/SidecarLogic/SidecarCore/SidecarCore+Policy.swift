@@ -333,6 +333,6 @@ extension SidecarCore {
 extension Limits {
     /// How long to wait for the newer policy that a renewed certificate requires, before all connections are blocked.
     package static let policyArrivalDuration = MonotonicTime.Duration.seconds(2)
-    /// Extra time that is added once to `policyArrivalDuration` if the required policy has arrived but is still being parsed.
+    /// Extra time that is added once to `policyArrivalDuration` if a policy has arrived but is still being parsed.
     package static let policyReadingDuration = MonotonicTime.Duration.seconds(5)
 }

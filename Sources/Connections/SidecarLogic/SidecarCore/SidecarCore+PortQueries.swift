@@ -133,7 +133,7 @@ extension SidecarCore {
     }
 
     /// Resumes the connection attempts that waited for the current query for open ports, and starts the next query. Called once
-    /// all instances have replied or timed out.
+    /// all instances have replied or timed out, or no attempt is left waiting.
     mutating func finishPortQuery(forCallee name: WorkloadName) {
         timers.remove(.question(name))
         for dial in callees[name]?.held.asked ?? [] { effects.append(.releaseDial(dial.id)) }
@@ -157,7 +157,7 @@ extension CallerDeclaredPorts {
 }
 
 extension Limits {
-    /// The maximum number of paused connection attempts per callee.
+    /// The maximum number of paused connection attempts in a sidecar, and so also per callee.
     package static let heldDialsMaximum = 1_024
     /// How long connection attempts stay paused if the callee doesn't answer a port query. Equals the time that a program may
     /// take to open its first port.

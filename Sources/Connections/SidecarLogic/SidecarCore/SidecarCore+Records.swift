@@ -25,7 +25,8 @@ extension SidecarCore {
             since: flow.since)
     }
 
-    /// Whether new flows must be refused. That is the case if the config requires flow records and their queue is full.
+    /// Whether new flows must be refused. That is the case if the config requires flow records, and their queue is filling up or
+    /// the disk refuses them.
     var isBlockedByRecordQueue: Bool { isRecordingPressed && configuration.records == .required }
 
     mutating func setRecordQueueFull(_ isPressed: Bool) {

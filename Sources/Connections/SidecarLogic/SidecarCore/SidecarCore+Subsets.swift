@@ -28,10 +28,10 @@ extension SidecarCore {
     struct SubsetRoutingState {
         /// The subset's virtual address. Nil for `.ownHost`, whose flows arrive through a published port.
         var address: UInt32?
-        /// Whether the workload's program has looked up the subset's name or connected to its address.
+        /// Whether the subset is in use, for example because the workload's program has looked up its name or connected to its address.
         var isWanted: Bool
         var listeners: Set<ServicePort> = []
-        /// The ports on which new connections wait while one of these instances is being replaced. See `Callee.awaited`.
+        /// The ports on which new connections wait while one of these instances is being replaced. See `CalleeState.awaited`.
         var awaited: Set<ServicePort> = []
     }
 

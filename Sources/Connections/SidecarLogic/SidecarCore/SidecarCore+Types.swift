@@ -25,7 +25,7 @@ extension SidecarCore {
         /// When the oldest pending DNS query arrived.
         var askedAt: MonotonicTime?
         var waiting: [FlowHandle] = []
-        /// The error of the last dial, until one succeeds.
+        /// The error of the last dial that failed while the callee had no session. Cleared once there is a session.
         var problem: String?
         var routes = CalleeBalancingState()
         var held = PausedConnectionAttempts()
@@ -95,7 +95,8 @@ extension SidecarCore {
         /// workload, the peer's failure count is restored to this value.
         var earlierFailures: UInt64 = 0
         var path = SessionConnectionKind.direct
-        /// The reason why the session isn't a direct connection to the peer, or nil if it is one.
+        /// The reason why the session isn't a direct connection to the peer. Nil if it is one, or if this sidecar didn't open the
+        /// session to call the peer.
         var obstacle: String?
         /// Whether another session with the same instance has superseded this one; see `retireDuplicateSession`.
         var isRetired = false
@@ -141,7 +142,8 @@ extension SidecarCore {
         var permit: FlowPermit?
         /// Whether the flow's data is held back until an instance accepts the flow, so that another instance can be tried.
         var isOffered = false
-        /// The sessions to the callee instances that have refused this flow. `refusal` is the reason that the last of them gave.
+        /// The sessions to the callee instances that have refused this flow, or failed to accept it. `refusal` is the reason for
+        /// the last of them.
         var refusals: Set<LinkID> = []
         var refusal: CloseReason?
         var rule = ""

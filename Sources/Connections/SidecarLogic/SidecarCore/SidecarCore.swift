@@ -100,8 +100,8 @@ package struct SidecarCore {
     var chances: SeededRandom
     /// The number of callers that have been given a sequence number. The next caller gets this value as its number.
     var callerCount: UInt32 = 0
-    /// Whether the program is hidden from callers because it isn't ready. A replacement sidecar starts with
-    /// false, because its program is already running.
+    /// Whether the program is hidden from callers because it isn't ready or has exited. A replacement sidecar starts with false,
+    /// because its program is already running.
     var isWithheld: Bool
     /// Whether this instance is being replaced by a new one, and has notified its callers of that.
     var isLeaving = false
@@ -118,7 +118,7 @@ package struct SidecarCore {
     var readPolicy: ParsedPolicy?
     /// A policy that arrived before the first certificate.
     var earlyPolicy: [UInt8]?
-    /// Whether the queue of flow records is full, because the I/O layer can't write them as fast as they are produced.
+    /// Whether flow records may soon be dropped, because their queue is filling up or the disk refuses writes.
     package internal(set) var isRecordingPressed = false
     /// The workload's refused name lookups and connection attempts.
     package internal(set) var refusals = RefusedAttemptCounter()

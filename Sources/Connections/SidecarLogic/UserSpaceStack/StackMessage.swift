@@ -67,7 +67,7 @@ package enum UserSpaceStackCommand: Hashable, Sendable {
     /// Allow new flows to this endpoint until the time `until`. A nil `until` allows them until they are revoked. A nil `until`
     /// also means that the configuration lists this exact IP address, so it is allowed even if it is one of the host's own.
     case allow(IPv4Endpoint, FlowProtocol, until: MonotonicTime?)
-    /// Refuse new flows to this endpoint, and close its open flows immediately.
+    /// Remove this endpoint from the allow-list, and close its open flows immediately unless another entry allows them.
     case revoke(IPv4Endpoint, FlowProtocol)
     /// Like `allow` and `revoke`, for a range of addresses or ports, over both TCP and UDP.
     case allowRange(EgressRange, until: MonotonicTime?)
@@ -135,7 +135,7 @@ package struct UserSpaceStackFrameCounters: Hashable, Sendable {
     package var spoofed: UInt64 = 0
     /// The number of IPv4 fragments that were dropped because they weren't part of the workload's own UDP datagrams.
     package var fragments: UInt64 = 0
-    /// The number of unsupported frames: IPv6, other EtherTypes, multicast and broadcast.
+    /// The number of unsupported frames, such as IPv6, other EtherTypes, multicast and broadcast.
     package var unserved: UInt64 = 0
     package var refused: UInt64 = 0
     /// The number of refused egress attempts that no `EgressFlowReport` includes.

@@ -42,7 +42,7 @@ extension StackPacketFilter {
         let allowance = EgressAllowListKey(endpoint: endpoint, flowProtocol: flowProtocol)
         switch EgressAddressClass(endpoint.address) {
         case .never: return false
-        // A private, shared or link-local address is allowed only if the config lists it literally, and such an entry has no
+        // A private, shared or link-local address is allowed only if the config lists it or its network, and such an entry has no
         // expiry. So reject a new entry with an expiry for such an address. An expiry may only end an existing entry.
         case .inward where until != nil && allowances[allowance] == nil: return false
         case .inward, .outward: break

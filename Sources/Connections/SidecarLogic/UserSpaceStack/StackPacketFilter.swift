@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   Every frame from the TAP goes through `receive`, and libslirp sees only the frames that the gate forwards,
+//   Every frame from the TAP goes through `filterWorkloadFrame`, and libslirp sees only the frames that the gate forwards,
 //   because libslirp would connect to any address, including loopback and the host's own network.
 //
 //   A connection to a virtual address needs the sidecar's decision, unless the sidecar has approved the address
