@@ -45,7 +45,8 @@ extension Limits {
     package static let stateUnreadInputPart = 4
     /// Once a connection has this many bytes of unsent replies, its further requests wait for the next event loop iteration.
     package static let stateUnreadReplyBytesMaximum = 1 << 20
-    /// A reply may be as large as this value or as the store's `memory` setting, whichever is larger.
+    /// A reply may be as large as this value or as the store's `memory` setting, whichever is larger. If `memory` isn't set, the
+    /// limit is `stateRequestBytesMaximum`.
     package static let stateReplyBytesMinimum = 64 << 20
     /// The maximum size of the reply to a command that a script calls, not counting the reply's last string.
     package static let stateScriptReplyBytesMaximum = 48 << 20
@@ -98,7 +99,8 @@ extension Limits {
     package static let replicaClockSkew = MonotonicTime.Duration.seconds(300)
     /// The maximum total size of the encoded deltas that a store retains for replicas that lack them.
     package static let deltaLogBytesMaximum = 64 << 20
-    /// The maximum total size of deltas that arrived before the deltas that they depend on.
+    /// The maximum total size of deltas that arrived before the deltas that they depend on. The same limit applies to the
+    /// messages that are queued while the store is busy.
     package static let earlyDeltaBytesMaximum = 8 << 20
     /// The maximum size of a delta: Redis's largest value, plus some overhead.
     package static let deltaBytesMaximum = 528 << 20
@@ -119,7 +121,7 @@ extension Limits {
     package static let gossipDigestsMaximum = 16
     /// The maximum size of one key's record in an exported state.
     package static let stateRecordBytesMaximum = 1 << 30
-    /// The maximum size in bytes of a whole state that a replica imports.
+    /// The maximum size in bytes of a whole state that a replica fetches from another replica.
     package static let stateImportBytesMaximum = 4 << 30
     /// Timestamps below this value, in milliseconds since 1970, mark the changes that `mesh state import --anew` wrote. Ordinary
     /// changes can't be mistaken for those, because a clock that has been set never reports such an early time.

@@ -64,7 +64,7 @@ package struct Keyspace {
     var wait: BlockedCommandCondition?
     /// Keys with blocked clients that may now be served, for example because elements were added.
     var ready: [(database: Int, key: ByteString)] = []
-    /// Keyspace events, in order, if they are enabled; see `notify`.
+    /// Keyspace events, in order, if they are enabled; see `notifyKeyEvent`.
     var events: [KeyspaceNotification] = []
     /// Whether any client uses key tracking, in which case changed keys and flushes are recorded; see `ClientTrackingTable`.
     var isTracked = false

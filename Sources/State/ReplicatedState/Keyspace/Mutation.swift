@@ -65,8 +65,9 @@ package enum Mutation: Hashable, Sendable {
     case setElement(ByteString, index: Int, ByteString)
     case removeElements(ByteString, index: Int, count: Int)
 
-    /// A batch of many mutations. The keyspace produces this case only if its `large.isUnderstood` is set, which means that the
-    /// code that reads the mutations supports `LazyMutationBatch`.
+    /// A batch of many mutations. A command that runs in a background job records its changes in this form. A large copy or flush
+    /// does so only if the keyspace's `large.isUnderstood` is set, which means that the code that reads the mutations supports
+    /// such summaries.
     case large(LazyMutationBatch)
 }
 

@@ -52,7 +52,8 @@ extension StateLogContents {
         records.append(LogRecord(sequence: UInt64(records.count) + 1, type: type, payload: payload))
     }
 
-    /// Returns the store that a starting replica would recover from these contents.
+    /// Returns a store with the data that a starting replica would recover from these contents. Only the snapshot and the delta
+    /// records are replayed.
     func recoveredStore(
         _ replica: ReplicaID, _ hash: SeededHash, at now: Now
     ) throws(UnreadableStateError) -> ReplicatedStore {

@@ -9,7 +9,8 @@
 //   Another replica's large delta takes three steps. First, a job decodes the delta to find its keys. Next, writes to those keys
 //   wait while a second job merges the delta. Finally, reads wait too, while the delta is applied to the keyspace in parts.
 //
-//   All writers wait in two cases:
+//   All writers wait in these cases:
+//   - While a job's deltas keep the disk backlog above its limit.
 //   - While a follow-up job commits the changes made during the previous job, so that the chain of jobs ends.
 //   - Under `fsync: always`, until the job's deltas are on disk. Reads of other keys don't wait for the disk in this case.
 import Primitives

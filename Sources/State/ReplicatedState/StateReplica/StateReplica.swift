@@ -7,14 +7,14 @@
 //                       ▲                            ▲     │
 //                       └──────── mutations ─────────┘     └── delta ──▶ StateGossip ◀──▶ replicas
 //
-//   The I/O shell passes in events and performs the effects, and calls `runEndOfLoopIterationWork` after each turn of its loop. The clients'
-//   changes then become one delta, which goes to the log and to the other replicas. Replies are sent immediately or, under
-//   `fsync: always`, once the delta is on disk. Replies stay in order, so a waiting reply delays later ones.
+//   The I/O shell passes in events and performs the effects, and calls `runEndOfLoopIterationWork` after each turn of its loop.
+//   The clients' changes then become one delta, which goes to the log and to the other replicas. Replies are sent immediately or,
+//   under `fsync: always`, once the delta is on disk. Replies stay in order, so a waiting reply delays later ones.
 //
 //   Deltas from other replicas are merged, logged and made visible to clients. The log holds local and remote deltas, and merging
 //   a delta again has no effect. So a snapshot taken while deltas keep arriving, plus the later deltas, recreates the store after
-//   any crash. A whole state transferred from another replica is in no log record, so it triggers a snapshot, and replies wait
-//   for that too.
+//   any crash. A whole state transferred from another replica is in no log record, so it triggers a snapshot, and under `fsync:
+//   always`, replies wait for that too.
 //
 //   Each start uses a new epoch of the replica's ID, which is on disk before the first command runs. So no dot (change ID) is
 //   ever reused, even if the previous epoch's last deltas reached other replicas but not the disk. They come back as another
@@ -26,14 +26,14 @@ package struct StateReplica {
     package enum Effect {
         case perform(DiskJob)
         case send([UInt8], to: InstanceID)
-        /// A local client has published a message for other workloads.
+        /// A local client has published a message, which the sidecar may pass on to other workloads.
         case published(ByteString, to: ByteString)
         /// The replica is ready to serve clients.
         case ready
         /// Reports whether this replica is the leader of its Raft group. The value false has a second use: a replica that is
         /// shutting down sends it once the process may exit.
         case leads(Bool)
-        /// The log can't be opened or a change can't be saved, so the process must exit.
+        /// The process must exit, for example because the log can't be opened or a change can't be saved.
         case failed(String)
         case log(LogLevel, String)
         /// A message for the log, and also for the user's terminal if there is one.
@@ -115,7 +115,8 @@ package struct StateReplica {
     /// Decides which replicas receive each pub/sub message. Nil if every message goes to all replicas.
     var routes: PublishedMessageRoutes?
     var hooks: StateServerCallbacks
-    /// Whether a snapshot is needed, because the log has outgrown the last one or the store has data that isn't in the log.
+    /// Whether a snapshot is needed, because a client has asked for one, the log has outgrown the last one, or the store has data
+    /// that isn't in the log.
     var isSnapshotWanted = false
     var mergeKeeping = TransferredStateSaveStatus.kept
     /// The snapshot being read while the log opens.

@@ -1,5 +1,5 @@
-// The interface between the core and the disk: one directory of files, accessed by one thread in the sidecar, and simulated in
-// the tests.
+// The interface between the core and the disk: one directory of files, accessed by one thread at a time in the sidecar's state
+// process, and simulated in the tests.
 //
 // Theory of operation
 //

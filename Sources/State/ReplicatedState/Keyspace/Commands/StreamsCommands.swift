@@ -5,7 +5,8 @@
 //   Under `eventual` consistency, an entry is a value keyed by its ID, with the same observed-remove semantics as a hash field. A
 //   stream retains its last ID even if all entries are removed. That ID is stored under the ID 0-0, which no entry has, and is
 //   written when the entry that carried it is removed. IDs generated from the time (`*`) end in a number specific to the replica,
-//   so that no two replicas generate the same ID. If two replicas concurrently add the same explicit ID, the later entry wins.
+//   so that two replicas rarely generate the same ID. If two replicas concurrently add different entries with the same ID, the
+//   later entry keeps the ID. The other entry's replica moves that entry to a new ID.
 //
 //   Entries from other replicas have IDs from those replicas' clocks. So a reader that requests the entries after the last ID
 //   that it saw can miss such an entry. A consumer group doesn't; see `StreamConsumerGroup`.

@@ -1,7 +1,7 @@
 import Primitives
 
 /// The server's state for administrative commands, such as ACL, SLOWLOG and MONITOR. Ordinary commands don't access this state
-/// while `StateServer.isGuarded` is false.
+/// while `StateServer.isGuarded` is false, unless they are slow enough to be logged.
 final class AdminCommandState {
     // MARK: Users and function libraries, loaded from the state store
 

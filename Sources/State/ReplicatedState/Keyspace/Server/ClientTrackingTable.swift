@@ -78,7 +78,8 @@ struct ClientTrackingTable {
         }
     }
 
-    /// Removes a client and its prefixes. The keys that it has read stay in the table until they change or no tracking client is left.
+    /// Removes a client and its prefixes. The keys that it has read stay in the table until they change or are evicted, or no
+    /// tracking client is left.
     mutating func removeClient(_ client: ClientID, prefixes removed: [ByteString]) {
         clients.removeAll { $0 == client }
         for prefix in removed {

@@ -28,7 +28,8 @@ package struct StateConfiguration: Sendable {
     /// Work on at least this many elements runs in a background job. `Int.max` disables background jobs.
     package var largeElements = Int.max
     package var clientsMaximum = Limits.stateClientsMaximum
-    /// Whether commands with the `protected` flag may run. This is meant to enable DEBUG for tests.
+    /// Whether commands with the `protected` flag may run. Only tests set this, to enable DEBUG. However, no command has the
+    /// flag, so DEBUG runs regardless.
     package var allowsDebug = false
     package var keyspace = KeyspaceSettings()
     package var system = ServerClocksAndRandomness()

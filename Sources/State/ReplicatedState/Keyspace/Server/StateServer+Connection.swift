@@ -118,7 +118,8 @@ extension StateServer {
         keyspace.reply.writeBulk(String(now.wall.milliseconds % 1000 * 1000))
     }
 
-    /// Implements WAIT: replies with the number of replicas that have acknowledged all writes, without waiting for more.
+    /// Implements WAIT: replies with the number of replicas that have acknowledged all writes, without waiting for more. See
+    /// `StateServerCallbacks.acknowledgedReplicas`.
     mutating func executeWAIT() throws(RedisError) {
         _ = try keyspace.integerArgument(1)
         guard let timeout = keyspace.arguments[2].integer else {

@@ -12,8 +12,7 @@ extension StateServer {
         } else if word.equalsKeyword("object"), arguments.count >= 3 {
             try executeDebugObject(arguments[2])
         } else if word.equalsKeyword("sleep"), arguments.count == 3 {
-            // Implement the pause in the same way as DEBUG SLEEP. Sleeping is enough, because a test only needs a period in which
-            // no command runs.
+            // The server sleeps only if a test has set `hooks.sleep`. Otherwise the command replies immediately.
             try executeDebugSleep(arguments[2])
         } else if word.equalsKeyword("protocol"), arguments.count == 3 {
             try executeDebugProtocol(arguments[2])

@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   Commands that concern only the connection (PING, SELECT, SUBSCRIBE, MULTI) are answered immediately. All others are
+//   Commands that need no replicated data, such as PING, SELECT, INFO and MULTI, are answered immediately. The others are
 //   postponed, and the replica collects them at the end of the event loop turn (`takeRaftRequests`), in one batch per connection.
 //   If any request of a batch may write, the Raft leader runs them all (`executeForwardedCalls`) and sends back the answers
 //   (`deliverOrDeferLeaderReply`). If they only read, they run locally once this replica has applied all previously acknowledged

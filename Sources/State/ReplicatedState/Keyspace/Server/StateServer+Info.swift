@@ -1,4 +1,4 @@
-// INFO (server.c), with the sections that the sidecar adds.
+// INFO (server.c), with the sections that the replica adds.
 
 import Primitives
 

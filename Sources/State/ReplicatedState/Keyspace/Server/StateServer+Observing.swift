@@ -209,7 +209,7 @@ extension StateServer {
     }
 
     /// Queues a MONITOR line for a call of the current client. A forwarded call is shown on the replica that its client is
-    /// connected to, not on the leader.
+    /// connected to, not on the leader. The commands that a script calls are shown where the script runs.
     func queueMonitorLine(_ command: RedisCommand, _ words: ContiguousArray<ByteString>) {
         guard !administration.monitors.isEmpty, !command.flags.contains(.admin),
             current !== guest || keyspace.isInScript,

@@ -76,12 +76,13 @@ package struct StateServer {
     var isDeciding = false
     /// Clients that have requests for the Raft group, which are postponed until `takeRaftRequests` collects them.
     var askers: [ClientID] = []
-    /// A client without a connection, which the Raft leader uses to run requests that other replicas have forwarded. `guestWait`
-    /// is the condition on which this client's last command blocked.
+    /// A client without a connection, which the Raft leader uses to run the requests forwarded by any replica, including itself.
+    /// `guestWait` is the condition on which this client's last command blocked.
     let guest: StateClient
     var guestWait: BlockedCommandCondition?
     var wakeups = BlockedClientWakeups()
-    /// The index of the last Raft entry applied to the keyspace, and of the last committed entry.
+    /// The index of the last Raft entry applied to the keyspace, and of the last committed entry. Under eventual consistency,
+    /// `committed` is instead the last batch of changes whose replies may be sent.
     package var position: UInt64 = 0
     package var committed: UInt64 = .max
 
@@ -315,13 +316,14 @@ package struct StateServer {
     }
 }
 
-/// Callbacks through which the sidecar adds data to INFO and implements the commands that need it.
+/// Callbacks through which the replica adds data to INFO and implements the commands that need it.
 package struct StateServerCallbacks {
     /// Additional sections of INFO, each with its lower-case name, heading and fields.
     package var sections: [(name: String, heading: String, fields: () -> [(String, String)])] = []
-    /// Returns the number of replicas that have acknowledged all writes, which is the reply to WAIT.
+    /// Returns the number of replicas that have acknowledged all writes, which is the reply to WAIT. Under strong consistency,
+    /// this is the number of followers that a majority needs.
     package var acknowledgedReplicas: () -> Int = { 0 }
-    /// Returns the replicas of this state, sorted by name. Nil if the state isn't replicated.
+    /// Returns the replicas of this state, sorted by name. Nil unless the state is eventually consistent.
     package var replicas: (() -> [ReplicaDescription])?
     /// Permanently removes a replica, identified by the hash of its name. Returns an error message, or nil on success.
     package var forget: ((UInt64) -> String?)?

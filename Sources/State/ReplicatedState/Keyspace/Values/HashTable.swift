@@ -9,8 +9,8 @@
 //   allocated. Each change then migrates one bucket, and lookups check both arrays. Until a table first exceeds eight entries, it
 //   has no buckets and is searched linearly.
 //
-//   Order: while a table fits in one page, its entries are in insertion order, as in Redis's small hashes. In a larger table, the
-//   last entry fills the gap left by a removed one. The order depends on the operations performed, never on the hash seed.
+//   Order: until a table outgrows one page, its entries are in insertion order, as in Redis's small hashes. In a larger table,
+//   the last entry fills the gap left by a removed one. The order depends on the operations performed, never on the hash seed.
 //
 //   SCAN's cursor counts buckets in bit-reversed order (Redis's dictScan). Bucket b of a table with n buckets corresponds to the
 //   buckets b and b + n of a table twice as large, so a resize doesn't make the cursor skip buckets. Every entry that is present

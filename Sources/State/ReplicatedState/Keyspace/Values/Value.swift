@@ -337,8 +337,9 @@ package struct KeyspaceSettings: Sendable {
     /// The classes of keyspace events that are published.
     var events: KeyspaceNotificationFlags = []
 
-    /// This replica's offset in the sequence numbers of stream IDs, so that replicas generate different IDs. The offset is less
-    /// than `streamSequenceStep`. 0 means that there are no other writers, in which case sequence numbers increase by one.
+    /// This replica's offset in the sequence numbers of stream IDs, so that replicas normally generate different IDs. The offset
+    /// is less than `streamSequenceStep`. 0 means that there are no other writers, in which case sequence numbers increase by
+    /// one.
     package var streamSequence: UInt64 = 0
     /// The step between the sequence numbers of the stream IDs that one replica generates within a millisecond, if there are
     /// other writers.
