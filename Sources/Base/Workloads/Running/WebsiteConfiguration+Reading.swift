@@ -16,7 +16,7 @@ extension WebsiteConfiguration {
         fields.map { "\0\($0.key)\0\($0.text)" }.joined()
     }
 
-    /// Parses `app.example.com`, `example.com/api`, `http://app.lan`, or the result of `text(of:)`.
+    /// Parses `app.example.com`, `example.com/api`, `http://app.lan`, or the result of `joinFieldsWithNUL`.
     package init(parsing text: String) throws(ConfigurationError) {
         let parts = text.unicodeScalars.split(separator: "\0", omittingEmptySubsequences: false).map {
             String($0)

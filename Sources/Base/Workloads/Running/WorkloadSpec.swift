@@ -31,7 +31,7 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// Whether the program's output is logged even though its config doesn't request a log.
     package var keepsLog = false
     @Boxed package var health: HealthCheck?
-    /// The networks of a compose service. Only `mesh apply` reads them, and they aren't part of the spec's version.
+    /// The networks of a compose service. They aren't part of the spec's version.
     package var networks: [ComposeNetworkMembership] = []
     /// The conditions on other workloads that must hold before this one starts.
     package var needs: [StartDependency] = []
@@ -85,7 +85,7 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// The settings for running as a job. Changing them doesn't change the spec's version; nor does changing `appliedSource`,
     /// `imageOrigins` or `hasInit`.
     package var job = JobSettings()
-    /// The archive of the files that were applied; nil in specs of earlier releases.
+    /// The archive of the files that were applied; nil if no archive was made, as in specs of earlier releases.
     package var appliedSource: AppliedConfigArchiveReference?
     /// The architecture and registry details of each image, keyed by the image's full name. An image that was pulled by an
     /// earlier release has no entry.
@@ -94,7 +94,7 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// running under an init process.
     package var hasInit: Bool?
     /// Whether instances share the workload's address or have their own. Nil for a plain config, and for a service that an
-    /// earlier release created. Not part of the spec's version.
+    /// earlier release created, unless the config sets `instance-addresses`. Not part of the spec's version.
     package var addressing: InstanceAddressingMode?
     /// The compose project that the service belongs to; nil for other workloads, and in specs of earlier releases. Not part of
     /// the spec's version.

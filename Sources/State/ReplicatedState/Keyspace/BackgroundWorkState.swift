@@ -17,7 +17,7 @@ import Primitives
 /// Work that runs off the state's thread. `@unchecked Sendable`: between `takePendingJobs` and `markDone`, only `run` accesses a
 /// subclass's data.
 package class BackgroundJob: @unchecked Sendable {
-    /// Whether a client is waiting for this job. An urgent job isn't queued behind jobs that aren't urgent.
+    /// Whether clients may be waiting for this job. An urgent job isn't queued behind jobs that aren't urgent.
     package let isUrgent: Bool
     var isDone = false
 
@@ -97,14 +97,15 @@ struct BackgroundWorkState {
     var threshold = Int.max
     /// Whether the code that consumes the recorded mutations supports `LazyMutationBatch`.
     var isUnderstood = false
-    /// The total number of elements affected by the recorded `LazyMutationBatch` mutations.
+    /// An estimate of the elements that the recorded large changes affect, such as `LazyMutationBatch` mutations and removals of
+    /// large values.
     var elements = 0
     /// Whether a snapshot is sharing the store's collections, so that the first change to a collection copies it.
     var isSnapshotRunning = false
     /// Whether the last command returned without doing anything, and must be run again in a background job.
     var isDeferred = false
-    /// Numbers the batches of mutations that background jobs commit. A reply that depends on a batch isn't sent to the client
-    /// until that batch is committed; see `StateClient.seen`.
+    /// Numbers the batches of mutations that are committed, whether or not by a background job. A reply that depends on a batch
+    /// isn't sent to the client until that batch is committed; see `StateClient.seen`.
     var batch: UInt64 = 2
 
     /// `commandLock` has the keys locked by a command that is running in a background job. `storeLock` has the keys locked by a

@@ -94,8 +94,8 @@ extension CRDTKeyEntry.Contents {
             && expiry == nil
     }
 
-    /// Whether the entry holds data that clients can't see, such as a deleted value. Such data can be discarded once every
-    /// replica has seen it.
+    /// Whether the entry holds data that clients can't see, such as removed increments or a deleted key's expiry. Such data can
+    /// be discarded once every replica has seen it.
     var hasInvisibleData: Bool {
         (string.map { !$0.isVisible } ?? false) || hash.hollow > 0 || scores.hollow > 0
             || (expiry != nil && kind == nil)

@@ -18,7 +18,7 @@ extension StateGossip {
         /// received from the peer.
         var told: GossipMessage.Digest?
         var reported: VersionVector?
-        /// When this replica began waiting for the peer to answer a state summary. Any message from the peer resets this to nil.
+        /// When this replica began waiting for the peer to answer a state summary. Any gossip message from the peer resets this to nil.
         var askedAt: MonotonicTime?
         /// `checksAt` is when to check the peer's progress next. `stalls` counts the consecutive checks that found no progress.
         fileprivate var checksAt = MonotonicTime(nanoseconds: 0)
@@ -128,7 +128,8 @@ extension Limits {
     /// The default of `StateGossip.fewPeers`. This is also the most quiet peers that get a state summary in one round because
     /// their state differs from this replica's. A quiet peer is one whose liveness is checked without summaries.
     static let gossipFewPeers = 4
-    /// How many replicas at a time may forward deltas that they didn't create to any one peer.
+    /// If there are many peers, how many replicas at a time may forward deltas that they didn't create to any one peer. The limit
+    /// doesn't apply to a forwarder that isn't connected to the deltas' creator.
     static let gossipRelays = 3
     /// Peers whose state matches this replica's, and whose liveness is checked by other means, rarely need a state summary. At
     /// least this many gossip rounds pass between two summaries to such peers.

@@ -36,13 +36,13 @@ extension ReplicatedStore {
         return (mutations, doubtful)
     }
 
-    /// Restores a store from this replica's snapshot. The snapshot may have been written under a lower restart counter
+    /// Restores a store from this replica's snapshot. The snapshot may have been written under another restart counter
     /// (`ReplicaID.epoch`).
     ///
     /// The caller must then apply the deltas that follow the snapshot in the durable log, including this replica's own deltas,
     /// and finally call `finishRestoring`.
     ///
-    /// - Parameter replica: the replica's id. The id has a new restart counter unless it is certain that no change was lost.
+    /// - Parameter replica: the replica's id. A starting replica replaces this id afterwards, with `adoptReplicaID`.
     init(replica: ReplicaID, hash: SeededHash, restoring state: StateStreamDecoder)
         throws(DeltaApplicationError)
     {

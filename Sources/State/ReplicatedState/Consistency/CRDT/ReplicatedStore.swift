@@ -6,9 +6,9 @@
 //   version vector describes what a replica has seen of the whole keyspace, and a change that the vector covers but no cell holds
 //   has been removed. There are no tombstones.
 //
-//   `commit` creates a delta from the changes of local commands. `join` applies another replica's delta, immediately or when its
-//   dependencies have arrived, and returns the mutations that bring the keyspace up to date. Two stores with equal version
-//   vectors are equal, and so are their state hashes.
+//   `commitMutations` creates a delta from the changes of local commands. `mergeDelta` applies another replica's delta,
+//   immediately or when its dependencies have arrived, and returns the mutations that bring the keyspace up to date. Two stores
+//   with equal version vectors are equal, and so are their state hashes.
 //
 //   For each replica the store also tracks its causal context: the changes that it had seen when it last wrote, and that its
 //   removals have therefore observed. The minimum of all contexts is causally stable, so fully removed (hollow) sums and the
@@ -21,7 +21,7 @@ import Primitives
 package struct ReplicatedStore: Sendable {
     /// The entries by key. A copy of the store, such as a snapshot, shares all pages except those that change afterwards.
     var entries: HashTable<CRDTKeyEntry>
-    /// The total memory footprint of the entries, in bytes.
+    /// The estimated memory footprint of the entries that aren't plain strings, in bytes.
     var entryBytes = 0
     var replicas = ReplicaIndexTable()
     /// The highest counter seen from each replica, by replica index. Index 0 is this replica.
@@ -80,7 +80,8 @@ package struct ReplicatedStore: Sendable {
     /// Whether any list may contain elements that the command `mesh state import --anew` wrote. `HybridTimestamp.isReimported`
     /// identifies them.
     var hasReimportedLists = false
-    /// Whether the durable log is being replayed. Until `finishRestoring` is called, `join` also applies this replica's own deltas.
+    /// Whether the durable log is being replayed. Until `finishRestoring` is called, `mergeDelta` also applies this replica's own
+    /// deltas.
     var isRestoring = false
     @TestOnlyDefect package var mutant: InjectedDefect
 
@@ -196,7 +197,7 @@ extension ReplicatedStore {
         return true
     }
 
-    /// Queues the key for garbage collection if its entry holds data that clients can't see, such as a deleted value.
+    /// Queues the key for garbage collection if its entry holds data that clients can't see, such as removed increments.
     private mutating func trackForGarbageCollection(_ entry: CRDTKeyEntry, _ key: ByteString) {
         guard !entry.isPlain, entry.contents.hasInvisibleData else { return }
         unsettled.insert(key)
@@ -240,7 +241,7 @@ struct GarbageCollectionQueue: Sendable {
 
     mutating func deferCollection(_ key: ByteString) { kept.insert(key) }
 
-    /// Queues the keys in `kept` for garbage collection again. Called once all unreachable replicas have returned.
+    /// Queues the keys in `kept` for garbage collection again. Called once all unreachable replicas have returned or have left.
     mutating func resumeDeferredCollection() {
         guard !kept.isEmpty else { return }
         open.formUnion(kept)

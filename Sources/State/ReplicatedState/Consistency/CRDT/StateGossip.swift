@@ -27,7 +27,8 @@ package struct StateGossip: Sendable {
 
     package enum Effect: Equatable, Sendable {
         case send(InstanceID, [UInt8])
-        /// This delta was merged into the store. Append the delta to the durable log before performing the next `apply` effect.
+        /// This delta was merged into the store, or the store wrote it itself. Append the delta to the durable log before
+        /// performing the next `apply` effect.
         case joined([UInt8])
         /// Persist the store's whole state, because it was merged with another replica's.
         case reconciled

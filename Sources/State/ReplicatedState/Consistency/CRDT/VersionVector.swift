@@ -2,9 +2,9 @@
 
 import Primitives
 
-/// Identifies a replica until its next unclean start. The ID consists of a hash of the replica's identity and data directory, and
-/// a restart counter (`epoch`). The restart counter is incremented whenever the replica may have lost the number of its latest
-/// change.
+/// Identifies a replica until its next start. The ID consists of a hash of the replica's identity and data directory, and a
+/// restart counter (`epoch`). The restart counter increases at every start, because the replica may have lost the number of its
+/// latest change.
 package struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertible {
     package let hash: UInt64
     package let epoch: UInt32
@@ -25,7 +25,7 @@ package struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertibl
         left.hash != right.hash ? left.hash < right.hash : left.epoch < right.epoch
     }
 
-    /// Returns whether `other` is the same replica with a higher restart counter, as after an unclean start.
+    /// Returns whether `other` is the same replica with a higher restart counter, as after a restart.
     func isEarlierEpoch(of other: ReplicaID) -> Bool { hash == other.hash && epoch < other.epoch }
 
     package var description: String {

@@ -45,7 +45,7 @@ struct RaftClientSessions: Hashable {
         return requestID.number == max(row.lastRequestNumber, requestID.settled) + 1 ? .next : .dropped
     }
 
-    /// Removes the sessions of all replicas except `nodes`. A replica that has left never returns under the same ID.
+    /// Removes the sessions of all replicas except `nodes`. A removed replica that joins again gets a new session.
     mutating func removeSessions(except nodes: [RaftNodeID]) { rows.removeAll { !nodes.contains($0.node) } }
 
     /// Records a request and its answer. Returns false if the request isn't the next in sequence, for example because it has

@@ -174,7 +174,7 @@ extension RaftCore {
         return now < MonotonicTime(nanoseconds: heard) + configuration.electionTimeout * 2
     }
 
-    /// Transfers the leadership to the most up-to-date voter, before a shutdown. Requests wait meanwhile.
+    /// Transfers the leadership to the most up-to-date voter, for example before a shutdown. Requests wait meanwhile.
     package mutating func transferLeadership(at now: MonotonicTime) {
         guard let leaderState, leaderState.transfer == nil else { return }
         let members = log.members

@@ -104,7 +104,7 @@ extension RaftCore {
 // MARK: - Leader
 
 extension RaftCore {
-    /// Appends an entry to the leader's log. `flush` sends it to the followers.
+    /// Appends an entry to the leader's log. `flushOutgoingMessages` sends it to the followers.
     mutating func appendEntry(_ content: RaftEntry.Content) {
         let entry = RaftEntry(term: hardState.currentTerm, content)
         log.append(entry)

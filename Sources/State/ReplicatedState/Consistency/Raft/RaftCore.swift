@@ -4,7 +4,8 @@
 // Theory of operation
 //
 //   The state machine performs no I/O. Its inputs are messages, disk completions, requests and the time; its outputs are effects.
-//   The owner passes in all inputs of one event loop turn, calls `flushOutgoingMessages`, and performs the effects from `takeEffects` in order.
+//   The owner passes in all inputs of one event loop turn, calls `flushOutgoingMessages`, and performs the effects from
+//   `takeEffects` in order.
 //
 //   **Disk writes** complete asynchronously. Each record has the log's sequence number. A message that needs a durable record (a
 //   vote, an acknowledgement, a candidacy) is `held` under that number. So this replica sends the same messages as with an
@@ -15,7 +16,7 @@
 //   term), so a partitioned replica causes no disruption when it returns. A follower with a leader votes for no other replica,
 //   and a leader steps down if a majority doesn't answer it.
 //
-//   **Entries** hold changes, never commands. The leader's owner runs a request immediately on its own state (`execute`), and
+//   **Entries** hold changes, never commands. The leader's owner runs a request on its own state (`execute`), and
 //   proposes the resulting changes together with the answer. The replica that received the request answers when it has committed
 //   the entry. So answers need no separate message, and a retry finds its entry.
 //

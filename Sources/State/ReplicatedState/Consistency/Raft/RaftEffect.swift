@@ -12,9 +12,10 @@ package enum RaftEffect: Hashable, Sendable {
     case becameLeader(term: UInt64)
     /// This replica now follows the given leader, which is nil if no leader is known.
     case becameFollower(RaftNodeID?)
-    /// Run this request. Whether or not it succeeds, the next call to `RaftCore` must be `propose` with the request's ID.
+    /// Run this request, and pass its ID and answer to `proposeEntry` whether or not it succeeds. The owner may queue requests,
+    /// but must propose them in order, and must drop the queued ones if this replica stops being the leader.
     case execute(RaftRequestID, [UInt8])
-    /// A request passed to `submit` was committed, with this answer.
+    /// A request passed to `submitRequest` was committed, with this answer.
     case answered(number: UInt64, [UInt8])
     /// The reads with these IDs may now run on the committed state.
     case readable([UInt64])

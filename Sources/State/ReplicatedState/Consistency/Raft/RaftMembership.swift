@@ -16,7 +16,7 @@ package struct RaftMembership: Hashable, Sendable {
     package var voters: [RaftNodeID]
     /// The previous voters while a membership change is in progress; otherwise empty.
     package var outgoing: [RaftNodeID]
-    /// Learners become voters once they have caught up.
+    /// Learners may become voters once they have caught up.
     package var learners: [RaftNodeID]
     package var witness: RaftNodeID?
 

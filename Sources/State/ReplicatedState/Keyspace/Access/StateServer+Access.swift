@@ -8,8 +8,9 @@
 //   A new or lagging replica may not know yet that the default user was disabled or given a password. So a connection that gave
 //   no password loses its access when that update arrives. Only the connection that made the change keeps its access.
 //
-//   With strong consistency, the leader checks the calls that it runs. Each call is forwarded with the prefix `MESH.AS name`,
-//   which a leader of release 0.1.0 rejects. Calls without that prefix run as the default user without a password.
+//   With strong consistency, the leader checks the calls that it runs. A call is forwarded with the prefix `MESH.AS name`,
+//   which a leader of release 0.1.0 rejects. The default user's calls have no prefix while that user's ACL is unmodified. Calls
+//   without that prefix run as the default user without a password.
 
 import Primitives
 
