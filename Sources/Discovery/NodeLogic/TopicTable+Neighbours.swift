@@ -143,7 +143,8 @@ extension TopicTable {
     }
 
     /// Stores and forwards a tombstone (an instance's signed exit notice). The certificate chain of its signer must have arrived
-    /// first. Tombstones from other hosts aren't saved to disk, because the neighbouring nodes send them again after this node
+    /// first. Tombstones from other hosts aren't saved to disk on arrival, because the neighbouring nodes send them again after
+    /// this node
     /// restarts.
     ///
     /// - Parameter neighbour: the sender; nil if a container that joined without being a host left the tombstone with this node.

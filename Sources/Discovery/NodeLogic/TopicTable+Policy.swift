@@ -165,7 +165,7 @@ extension TopicTable {
         }
     }
 
-    /// Sends the reason for a rejection to a client. Other nodes aren't notified, because they would only log it.
+    /// Sends the reason for a rejection to a client. Other nodes aren't notified, because a host's node would ignore the refusal.
     private func sendPolicyRefusal(_ reason: String, to peer: PolicyExchangePeer, effects: inout [Effect]) {
         guard case .client(let client) = peer else { return }
         effects.append(.send(client, .refused("policy refused: \(reason)")))

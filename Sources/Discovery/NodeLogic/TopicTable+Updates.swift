@@ -7,8 +7,8 @@
 // sends anything else first, or nothing, doesn't support IDs and is sent everything.
 //
 // With up to about 20 hosts, every neighbour is sent everything. Above that, a new neighbour is sent only the updates that its
-// checksums show to be missing. Each new update is then pushed along a tree of connections, and neighbours outside the tree
-// receive only its ID.
+// checksums show to be missing. A new update is still pushed to the neighbours at once, unless it only renews known data. Such a
+// renewal is pushed along a tree of connections, and neighbours outside the tree receive only its ID.
 //
 // In a large domain, all hosts store the announcements of every topic that any host subscribes to, so that any two hosts can
 // compare their inventories. An update's own signature and ordering decide whether it is accepted; its ID only identifies the
@@ -58,7 +58,7 @@ extension TopicTable {
     }
 
     /// Adapts gossip after the number of hosts has changed. With few hosts, every neighbour is sent each update in full. With
-    /// many hosts, some neighbours are sent only the update's ID.
+    /// many hosts, some neighbours are sent only the ID of an update that renews known data.
     mutating func adaptGossipModeToHostCount(at now: MonotonicTime) {
         let count = store?.hostAnnouncements.count ?? 0
         let least = Limits.hostsAllConnected - (updates.usesDigests ? Limits.hostsSparedLess : 0)

@@ -7,7 +7,8 @@
 //   sidecar's process exits. A closed connection isn't enough, because the sidecar may be alive and reconnect. The I/O layer
 //   therefore reports both events: `disconnected` when the connection closes, and `processEnded` when the process exits.
 //
-//   Subscribers immediately receive the stored announcements, and then each change, as the original bytes. Each client is sent a
+//   Subscribers immediately receive the stored announcements, and then each change, as the original bytes. Each client is
+//   normally sent a
 //   certificate chain once, before the announcement that needs it.
 //
 //   If a process has exited and its instance hasn't registered again after `Limits.instanceReturnDelay`, the I/O layer is
@@ -39,7 +40,8 @@ package struct TopicTable: Sendable {
         case connected(ClientConnectionID, userID: UInt32)
         case message(ClientConnectionID, ClientMessage)
         case disconnected(ClientConnectionID)
-        /// A registered client's process has exited. Reported once per client, either before or after `disconnected`.
+        /// A client's process has exited, or a client whose process isn't watched has disconnected. May be reported before or
+        /// after `disconnected`, and more than once.
         case processEnded(ClientConnectionID)
         /// Sets the domain whose certificates are trusted. Sent before the first registration, and whenever the trust bundle changes.
         case trust(TrustBundle, DiscoveryKey)

@@ -6,7 +6,7 @@ extension Limits {
     /// that it initiated above the maximum.
     package static let overlayLinksMinimum = 6
     package static let overlayLinksMaximum = 9
-    /// The maximum numbers of candidate peers for new links, and of lost peers that are retried periodically.
+    /// The default maximum number of candidate peers for new links, and the maximum number of lost peers that are retried periodically.
     package static let overlayCandidatesMaximum = 30
     package static let overlayLostMaximum = 8
     /// The first value is the interval at which a node drops surplus neighbour connections. The second is the average interval

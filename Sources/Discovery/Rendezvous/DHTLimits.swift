@@ -11,7 +11,7 @@ package enum DHTLimits {
     static let transactionBytesMaximum = 32
     static let tokenBytesMaximum = 64
     static let nodesOfAnswerMaximum = 16
-    /// The maximum number of peers read from one response: as many as a domain may have hosts. Some nodes send more.
+    /// The maximum number of peers read from one response. Some nodes send more.
     static let peersOfAnswerMaximum = 128
 
     // MARK: Sending queries

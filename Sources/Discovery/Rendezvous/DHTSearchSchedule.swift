@@ -28,7 +28,7 @@ package struct DHTSearchSchedule: Sendable {
 
     /// Records whether hosts are missing, and schedules an early search if that has just become true.
     ///
-    /// - Parameter isMissing: whether a known host isn't connected, or no host is known yet.
+    /// - Parameter isMissing: whether a wanted connection to a known host is missing, or no host is known yet.
     package mutating func recordWhetherHostsAreMissing(_ isMissing: Bool, at now: MonotonicTime) {
         guard isMissing != self.isMissing else { return }
         self.isMissing = isMissing

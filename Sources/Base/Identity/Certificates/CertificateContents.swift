@@ -12,9 +12,10 @@ package struct CertificateContents: Hashable, Sendable {
         case leaf = 2
         /// The certificate of a host's node process, signed by that host's certificate authority (its issuer).
         case host = 3
-        /// A policy key's certificate, signed by a root; it signs policies and nothing else.
+        /// A policy key's certificate, signed by a root; the key signs policies, but not certificates or deployments.
         case policy = 4
-        /// An operator key's certificate, signed by a root. The operator key may sign only deployment orders, and only for
+        /// An operator key's certificate, signed by a root. The operator key signs deployment orders and some records, such as
+        /// alert settings. The key may deploy only
         /// workloads that match the certificate's `names`.
         case placement = 5
     }
@@ -77,7 +78,8 @@ package struct CertificateContents: Hashable, Sendable {
     package var executable: AttestedExecutable?
     /// The patterns of the workloads that an issuer may certify (in addition to its own host), or that an operator key may deploy.
     package var names: [IdentityPattern] = []
-    /// Set in the certificate of a policy key or an operator key. Holds the key ID of the issuer (certificate authority) on the
+    /// Normally set in the certificate of a policy key or an operator key. Holds the key ID of the issuer (certificate authority)
+    /// on the
     /// host that has the certified key. Revoking that issuer revokes the certified key too.
     package var hostKeyID: [UInt8]?
 

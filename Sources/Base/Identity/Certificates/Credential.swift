@@ -1,6 +1,6 @@
 import Primitives
 
-/// The certificates and keys that prove a sidecar's identity; replaced at every renewal.
+/// The certificates and keys that prove a sidecar's or node's identity; replaced at every renewal.
 package struct Credential: Sendable {
     package var certificate: Certificate
     /// The intermediate certificates, from the leaf's issuer upward, without the root.

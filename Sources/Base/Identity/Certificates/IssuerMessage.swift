@@ -26,7 +26,8 @@ package struct IssuerRequest: Hashable, Sendable {
     package var staticKey: X25519PublicKey
     package var signingKey: SigningPublicKey
     package var workloadVersion: String
-    /// The SHA-256 hash of the configuration's canonical form. Instances of the same workload name must have the same hash.
+    /// The SHA-256 hash of the configuration's canonical form. Instances of the same workload name normally need the same hash;
+    /// `CertificateIssuancePolicy` describes the exceptions.
     package var configurationHash: [UInt8]
     /// Whether the instance may run alongside instances of the same name that have a different configuration (`--join`).
     package var joins: Bool

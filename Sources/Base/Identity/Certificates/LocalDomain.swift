@@ -11,7 +11,8 @@ package struct IssuerKeyMaterial: Sendable {
     package var issuerCertificate: Certificate
     /// The key pair of the domain's first root. Set only on the host that created a local domain.
     package var rootKey: SigningKeyPair?
-    /// This host's own root key pair, if the host has joined a domain. The key may sign once the domain's list of trusted roots
+    /// This host's own root key pair, if the host has joined a domain and may run all workloads. The key may sign once the
+    /// domain's list of trusted roots
     /// names it as the key of a manager (a host that administers the domain).
     package var managerKey: SigningKeyPair?
 

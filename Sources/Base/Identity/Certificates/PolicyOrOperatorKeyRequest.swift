@@ -3,7 +3,7 @@
 //
 // If the root key is offline, the person who has it signs each request manually, as for a host's certificate authority (see
 // TrustExchange), but returns only the certificate. If a host stores the root key, that host automatically signs the requests of
-// the hosts that it admitted (see HostRegister).
+// the hosts that it admitted (see HostRegistry).
 
 import Primitives
 
@@ -13,7 +13,7 @@ package struct PolicyOrOperatorKeyRequest: Hashable, Sendable {
     package let domain: TrustDomainID
     package let key: SigningPublicKey
     /// Identifies the host that stores `key`, by the public key of the host's certificate authority (issuer). The encoded request
-    /// carries the issuer's signature of `key`. Nil in requests of earlier releases.
+    /// carries the issuer's signature of `key`. Nil in requests of earlier releases, or if the requester couldn't read an issuer key.
     package let host: SigningPublicKey?
     /// The kind of certificate requested; nil lets the signer decide.
     package let kind: CertificateContents.Kind?

@@ -22,7 +22,7 @@ package struct TrustBundle: Hashable, Sendable {
     /// The bundle's version number, which starts at 1 and increases with each change.
     package let sequence: UInt64
     package let id: TrustDomainID
-    /// The root certificates, including removed roots that still certify some keys. Use `root(of:)` to check whether a
+    /// The root certificates, including removed roots that still certify some keys. Use `signingRoot(of:)` to check whether a
     /// certificate is trusted.
     package let roots: [Certificate]
     package let roster: ManagerRoster

@@ -21,7 +21,8 @@ extension Limits {
     package static let issuerLifetime = MonotonicTime.Duration.seconds(90 * 86_400)
     /// The clock skew allowed when verifying a peer's certificate. None is allowed for a sidecar's own certificate.
     package static let peerClockSkew = MonotonicTime.Duration.seconds(30)
-    /// The maximum number of root certificates in a domain's trust bundle (its list of trusted roots).
+    /// The maximum number of root certificates in the `roots` field of a domain's trust bundle. The bundle's roster of managers
+    /// may hold more.
     package static let trustBundleRootsMaximum = 8
     package static let trustBundleBytesMaximum = 9216
     package static let announcementBytesMaximum = 600

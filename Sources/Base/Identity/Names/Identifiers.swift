@@ -26,7 +26,7 @@ package struct LinkID: SequentialIdentifier, Comparable {
 }
 
 /// Identifies a connection or UDP association of the workload within one sidecar. The I/O layer numbers both incoming and
-/// outgoing flows from 1, and never reuses a number.
+/// outgoing flows from 1, and never reuses a number. The core logic numbers outgoing channel flows itself, in a separate range.
 package struct FlowHandle: SequentialIdentifier, Comparable {
     package let number: UInt64
     package init(number: UInt64) { self.number = number }

@@ -6,7 +6,7 @@
 //   `mesh invite` gives this process the invitation's secret. The issuer gets the invitation's terms, and a proof that is derived
 //   from the secret. A joining host that knows the secret establishes a session, sends its request, and receives the issuer's
 //   response. The secret is stored on disk while it can still be used, so that the join token survives a restart of this process.
-//   The secret then stays in memory for an hour, so that a late host can be told why it is refused.
+//   The secret then stays in memory for at least an hour, so that a late host can be told why it is refused.
 
 import Glibc
 import Identity

@@ -6,7 +6,7 @@
 //   policy/policy.key, .cert      the policy key, which signs locks, revocations and rules
 //   policy/….next                 a key whose certificate was requested and hasn't arrived yet
 //
-//   The issuer generates the keys, which never leave the host, and attests to that with its own signature. Its node
+//   The issuer generates the keys on this host, and attests to that with its own signature. Its node
 //   forwards the request to its neighbours, and a manager signs it. The first host signs its own once other hosts have
 //   joined. Certificates are requested again after half of their lifetime. Keys that an operator created manually are
 //   left alone while their certificates are valid.

@@ -8,7 +8,7 @@
 //
 //   The node doesn't read the session's traffic. A sidecar receives only connections for the static keys that it has
 //   announced, because the kernel identifies the process that registered them. A replaced key keeps receiving
-//   connections until its certificate expires.
+//   connections at least until its certificate expires.
 
 import Glibc
 import Identity

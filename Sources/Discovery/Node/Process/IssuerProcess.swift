@@ -1,4 +1,5 @@
-// The issuer child process, which alone reads the issuer key. It is started with the node, and restarted if it dies.
+// The issuer child process, which reads the issuer key so that the node needn't. The issuer is started with the node, and
+// restarted if it dies.
 
 import CLinuxShims
 import Glibc

@@ -2,8 +2,8 @@
 //
 // Theory of operation
 //
-//   `SearchPlan` decides when to search. The process `mesh-node rendezvous` runs the search, and reports the results.
-//   `FoundEndpoints` collects the results, and passes a few at a time to `Neighbourhood`.
+//   `DHTSearchSchedule` decides when to search. The process `mesh-node rendezvous` runs the search, and reports the results.
+//   `DiscoveredAddressScheduler` collects the results, and passes a few at a time to `NodeConnectionPlanner`.
 //
 //   While no DHT node is known, the `bootstrap` names are looked up before each search. The mesh node does that itself, because
 //   it may use the DNS resolver. DHT nodes that have responded are saved to disk. Results are used only while a host is missing.

@@ -13,7 +13,7 @@ import Transport
 final class DHTProcessHandle {
     /// The descriptor number of the control channel in the child process. The child's UDP sockets have the next numbers.
     static let channel: Int32 = NodeSubprocess.firstDescriptor
-    /// The maximum size of a control message. The longest one lists 64 endpoints.
+    /// The maximum size of a control message. The longest one lists 128 endpoints.
     static let frameBytesMaximum = 4_096
 
     private let eventLoop: any EventLoop
