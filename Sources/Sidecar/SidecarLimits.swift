@@ -25,7 +25,7 @@ extension Limits {
     package static let nameConnectionsMaximum = 1024
     /// The maximum number of flow records queued for writing to disk.
     package static let recordQueueMaximum = 16_384
-    /// The size at which a flow record file is rotated.
+    /// The default size at which a flow record file is rotated. A sidecar derives the size from its retention limit instead.
     package static let recordFileBytesMaximum = 16 << 20
     /// The maximum number of peer sessions per sidecar, including unauthenticated ones.
     package static let linksMaximum = 1024

@@ -207,8 +207,8 @@ final class PeerSessions: PeerLinkDelegate {
     /// Notifies callers that this instance is leaving, before the program is stopped or the sidecar is replaced.
     ///
     /// Each session gets a VERDICTS frame and then a PING, so every OPEN in flight arrives before the PONG. A peer may send the
-    /// PONG before its core has processed the VERDICTS in the same packet, so a second PING follows. The launcher waits at most
-    /// `Limits.leavingDuration` for the `left` message.
+    /// PONG before its core has processed the VERDICTS in the same packet, so a second PING follows. Except with `--beside`, the
+    /// launcher waits at most `Limits.leavingDuration` for the `left` message.
     func announceDeparture(then done: @escaping () -> Void) {
         driver.submitToCore(.leaving)
         let deadline = MonotonicTime.current() + Limits.leavingDuration

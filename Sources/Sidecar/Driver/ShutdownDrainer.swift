@@ -48,7 +48,7 @@ final class ShutdownDrainer {
     private static let closingBytesInterval = MonotonicTime.Duration.milliseconds(500)
 
     private let driver: SidecarDriver
-    /// The progress of delivering the program's remaining data, or nil until the program has exited.
+    /// The progress of delivering the remaining data, or nil until draining starts, normally when the program exits.
     private var drain: DrainState?
 
     /// Whether the sidecar has started telling the workload's clients to use other instances.
@@ -91,7 +91,7 @@ final class ShutdownDrainer {
         }
     }
 
-    /// Starts draining after the program or the launcher has exited.
+    /// Starts draining after the program or the launcher has exited, or after a replaced gateway has served its last clients.
     func startDraining() {
         guard driver.stage != .stopping, drain == nil else { return }
         guard driver.stage == .ready else {

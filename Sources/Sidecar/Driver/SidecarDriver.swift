@@ -33,7 +33,8 @@ final class SidecarDriver {
     let launch: SidecarStartParameters
     let paths: MeshPaths
     let workload: WorkloadName
-    /// Whether this sidecar is a gateway: it opens the host's published ports to outside clients, and runs without a program.
+    /// Whether this sidecar runs without a program or network namespace of its own. True for a gateway, which opens the host's
+    /// published ports to outside clients, and with `--beside`.
     let isGateway: Bool
     /// Whether the sidecar runs with `--beside`, sharing its network namespace with a program that mesh didn't start.
     let isBeside: Bool

@@ -46,7 +46,8 @@ final class LoopbackSocketPairFactory: @unchecked Sendable {
         Socket.set(.socketLevel(SO_RCVBUF), to: bufferBytes, on: socket)
     }
 
-    /// Returns a new pair of non-blocking sockets that reset on close, or nil if descriptors or ports are exhausted.
+    /// Returns a new pair of non-blocking sockets that reset on close, or nil on failure, for example if descriptors or ports are
+    /// exhausted.
     func makeSocketPair() -> (caller: Int32, inspected: Int32)? {
         guard let socket = try? sockets.takePooledSocket(kind) else { return nil }
         Self.configureSocket(socket)

@@ -1,9 +1,9 @@
 // Tracks the inbound UDP associations by the peer's source address and port.
 //
 // A peer may send from a port on which it also listens, or from one port to several of the workload's ports. The workload must
-// see the same source port each time. So the sockets that deliver the datagrams, in the mesh-side namespace, share that port. All
-// but one of them are connected to a workload port. The kernel gives each connected socket its own replies, and the unconnected
-// one everything else. With `slirp`, this table routes replies from the TAP device in the same way.
+// see the same source port each time. So the sockets that deliver the datagrams, in the mesh-side namespace, share that port. At
+// most one of them isn't connected to a workload port. The kernel gives each connected socket its own replies, and the
+// unconnected one everything else. With `slirp`, this table routes replies from the TAP device in the same way.
 
 import Identity
 import Primitives

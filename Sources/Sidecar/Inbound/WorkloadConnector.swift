@@ -82,8 +82,8 @@ final class WorkloadConnector {
         start()
     }
 
-    /// Returns the next route over which to connect to the program. While the program is starting, the IPv6 fallback routes are
-    /// tried only in every eighth round of attempts, to leave more CPU time for the program.
+    /// Returns the next route over which to connect to the program. While the program is starting, the fallback routes are tried
+    /// only in every eighth round of attempts, to leave more CPU time for the program.
     private func nextRoute() -> WorkloadDialRoute? {
         if let route = routes.popFirst() { return route }
         guard !triedRest, round % 8 == 0 || .now() >= retryDeadline else { return nil }

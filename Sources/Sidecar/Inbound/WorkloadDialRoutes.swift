@@ -44,14 +44,15 @@ struct WorkloadDialRoute {
 }
 
 struct WorkloadDialRoutes {
-    /// The primary routes: to the workload's own address, then to 127.0.0.1 for programs that listen only there.
+    /// The primary routes. For a peer, they normally lead to the workload's own address, then to 127.0.0.1 for programs that
+    /// listen only there.
     var first: [WorkloadDialRoute]
-    /// Returns the fallback routes, for programs that listen only on IPv6. These routes are computed lazily, because one of the
-    /// routes in `first` works for nearly every program.
+    /// Returns the fallback routes, for example for programs that listen only on IPv6. These routes are computed lazily, because
+    /// one of the routes in `first` normally works.
     var rest: () -> [WorkloadDialRoute] = { [] }
 
-    /// The caller as the workload addresses it: the caller's virtual IP and source port. Nil if the caller is outside the mesh,
-    /// or if the workload has no address of its own.
+    /// The caller as the workload addresses it: the caller's virtual IP and source port. Nil if there is none, for example for a
+    /// caller outside the mesh, or if the workload has no address of its own.
     var caller: Endpoint?
 
     init(_ first: [WorkloadDialRoute]) { self.first = first }

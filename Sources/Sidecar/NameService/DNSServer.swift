@@ -32,7 +32,8 @@ final class DNSServer {
         /// The reply is sent through the user-space network stack to this endpoint of the workload.
         case frames(Endpoint, ([UInt8]) -> Void)
 
-        /// The endpoint of the querying resolver. Nil with `slirp`, which supports only one address family.
+        /// The endpoint of the querying resolver. Nil if the query came through the user-space stack, which supports only one
+        /// address family.
         var clientEndpoint: Endpoint? {
             switch self {
             case .datagram(_, let address): Endpoint(address)

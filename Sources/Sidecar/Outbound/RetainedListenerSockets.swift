@@ -16,7 +16,7 @@ final class RetainedListenerSockets {
     private var isKeeping = false
     private var isLeftOpen = false
     private var open: [String: Int32] = [:]
-    /// The sockets inherited from the previous sidecar that haven't been claimed by `open` yet.
+    /// The sockets inherited from the previous sidecar that haven't been claimed by `claimOrBindSocket` yet.
     private var left: [String: Int32] = [:]
 
     private static let backlog: Int32 = 4096
@@ -34,7 +34,7 @@ final class RetainedListenerSockets {
         self.tell = tell
     }
 
-    /// Returns a socket bound to `endpoint`, which is listening if it is a TCP socket. Release it with `close`.
+    /// Returns a socket bound to `endpoint`, which is listening if it is a TCP socket. Release a TCP socket with `closeTCPListener`.
     func claimOrBindSocket(at endpoint: Endpoint, purpose use: SocketKind.SocketPurpose = .streams)
         throws(SystemError) -> Int32
     {

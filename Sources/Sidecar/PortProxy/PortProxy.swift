@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //       data:     client ──▶ socket of `publish` ──▶ rules ──▶ connection to the workload ──▶ bytes, both ways
-//       control:  SidecarCore ──▶ PortProxyRules ──▶ port proxy ──▶ PortProxyReport ──▶ SidecarCore ──▶ records
+//       control:  SidecarCore ──▶ PortProxyAdmissionRules ──▶ port proxy ──▶ OutsideClientEventReport ──▶ SidecarCore ──▶ records
 //
 //   The event loop carries the mesh's flows, which thousands of outside clients must not delay. So the port proxy authorizes
 //   clients with rules that the core has precomputed, forwards the data itself, and reports to the core in batches. `epoch` is
@@ -68,7 +68,7 @@ final class PortProxy: @unchecked Sendable {
     var rules = PortProxyAdmissionRules()
     private var seenEpoch: UInt64 = 0
     var listeners: [Listener] = []
-    /// Whether accepting has stopped permanently, because the listeners now belong to the next sidecar.
+    /// Whether accepting has stopped permanently, because the sidecar is being replaced or the program has exited.
     private var hasStopped = false
     let substitutes: SharedSubstituteAddressTable
     var reports: [OutsideClientEventReport] = []
@@ -133,7 +133,7 @@ final class PortProxy: @unchecked Sendable {
     /// Applies `rules` to new and existing clients.
     ///
     /// - Parameters:
-    ///   - sockets: one for each entry in `rules`, or -1 if it couldn't be opened.
+    ///   - sockets: one for each entry in `rules`, or -1 if it isn't open or the event loop serves it.
     ///   - unused: sockets that the port proxy should close.
     func applyRules(_ rules: PortProxyAdmissionRules, _ sockets: [Int32], closing unused: [Int32] = []) {
         epoch.add(1, ordering: .releasing)

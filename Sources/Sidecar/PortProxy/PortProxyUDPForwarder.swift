@@ -24,8 +24,8 @@ final class PortProxyUDPForwarder {
         let since: MonotonicTime
         /// The client's address, and the host address from which replies are sent.
         var ends: mesh_datagram_ends
-        /// The socket and destination for sending to the program with the addressing mode in `route`. Nil if that mode was
-        /// refused or its socket couldn't be opened.
+        /// The socket and destination for sending to the program with the addressing mode in `route`. Nil until a socket has been
+        /// opened for that mode.
         var delivery: (socket: LocalUDPDeliverySocket, destination: Endpoint)?
         var route = PortProxyAddressingMode.standIn
         /// Whether the program has replied over the current route.

@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   event loop ── append ──▶ backlog ── take ──▶ the writer's thread ──▶ RecordFile ──▶ disk
+//   event loop ── append ──▶ backlog ── take ──▶ the writer's thread ──▶ FlowRecordFileAppender ──▶ disk
 //
 //   A slow disk never slows a flow: the event loop only appends to a queue, under a lock that the thread doesn't hold while
 //   writing. Failed writes are retried every second. When the backlog is full, lost records are counted and recorded as a gap.
@@ -28,7 +28,7 @@ final class FlowRecordWriter: @unchecked Sendable {
         var written: UInt64 = 0
         /// The number of lines written to disk, including signature lines and the lines that mark lost records.
         var lines: UInt64 = 0
-        /// The number of records lost because the queue was full.
+        /// The number of records lost because the queue was full or the writer was closing.
         var dropped: UInt64 = 0
         /// The number of records lost because writes were still failing at shutdown.
         var failed: UInt64 = 0

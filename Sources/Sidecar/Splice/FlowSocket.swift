@@ -3,13 +3,13 @@
 // Theory of operation
 //
 //       workload ── recv ──▶ link.write          back-pressure: when the link is full, nothing is read
-//                                                until it calls becameSendable
+//                                                until it calls streamDidBecomeWritable
 //       workload ◀── send ── receive             back-pressure: the peer gets credit for bytes only
 //                                                once the socket has accepted them
 //
-//   A FIN is forwarded and leaves the other direction open. Any other close resets both workloads, after the data that was sent
-//   before it: a failed socket is drained first, and a peer's reset goes through a `LingeringSocket`. Only a cut by the policy is
-//   immediate.
+//   A FIN is forwarded and leaves the other direction open. A workload's reset is forwarded after the data that was sent before
+//   it: a failed socket is drained first, and a peer's reset goes through a `LingeringSocket`. Other closes, such as a cut by the
+//   policy, may reset the connection immediately.
 //
 //   Data that the workload sends before its flow has a stream stays in the socket. Readiness is edge-triggered, so `hasInput`
 //   remembers it until a read finds nothing more.

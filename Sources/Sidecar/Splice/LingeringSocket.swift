@@ -32,7 +32,8 @@ final class LingeringSocket {
     /// Returns whether the remaining data may still be delivered. Called before each write, so that the access policy continues
     /// to apply.
     var isAllowed: () -> Bool = { true }
-    /// Called once, when the socket is closed, with the number of bytes that were dropped because delivery stalled.
+    /// Called once, when the socket is closed, with the number of bytes that were dropped because delivery stalled. `abort`
+    /// doesn't call this closure.
     var completion: (_ lostBytes: Int) -> Void = { _ in }
 
     private let events: SocketEventDispatcher

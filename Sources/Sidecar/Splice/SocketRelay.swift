@@ -209,7 +209,8 @@ final class SocketRelay {
         for side in [caller, callee] {
             side.unsent.clear()
             guard side.descriptor >= 0 else { continue }
-            // Remove the client's socket from epoll explicitly. Closing it wouldn't do that, because another sidecar also has it open.
+            // Remove the client's socket from epoll explicitly. Closing it wouldn't do that, because another sidecar may also
+            // have it open.
             if side.isWatched, side === caller {
                 events.unwatch(side.descriptor)
             } else {

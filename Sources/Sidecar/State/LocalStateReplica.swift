@@ -70,8 +70,7 @@ final class LocalStateReplica {
         }
     }
 
-    /// Starts the replica. Called when `SidecarCore` requests the listener for `state.mesh`, which may be before the network
-    /// namespaces exist.
+    /// Starts the replica. Called when `SidecarCore` requests the listener for `state.mesh` and the network namespaces exist.
     func start() {
         guard let state, state.settings == nil, let stateSlot,
             let domain = driver.identity.credentials?.current.bundle.id,

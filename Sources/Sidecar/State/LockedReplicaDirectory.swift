@@ -5,8 +5,8 @@ import StateFiles
 import SystemIO
 import Transport
 
-/// A replica's numbered subdirectory (`slot-N`) in the workload's data directory, locked until this process exits. Each
-/// additional replica of the workload on this host takes the next free number.
+/// A replica's numbered subdirectory (`slot-N`) in the workload's data directory, locked until the replica releases it or this
+/// process exits. Each additional replica of the workload on this host takes the next free number.
 ///
 /// `@unchecked Sendable`: `directory` is handed from one thread to another together with this value.
 struct LockedReplicaDirectory: @unchecked Sendable {

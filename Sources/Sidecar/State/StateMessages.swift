@@ -56,7 +56,8 @@ enum StateProcessRequest: Equatable {
 
 /// A report from the state process to its sidecar.
 enum StateProcessReport: Equatable {
-    /// The first report, sent before the process reads any input. The format of this report is the same in all releases.
+    /// The first report, unless the sandbox can't be entered. Sent before the process reads any input. The format of this report
+    /// is the same in all releases.
     case began(version: UInt64, process: UInt64, confinementFailures: UInt64)
     case send([UInt8], to: InstanceID)
     case published(channel: [UInt8], text: [UInt8])

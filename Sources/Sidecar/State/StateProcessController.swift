@@ -214,7 +214,8 @@ final class StateProcessController: SocketHandler, LoopIterationEndHandler {
 
     // MARK: Sending
 
-    /// Queues a request for the state process. The request is dropped if no process is running, or before `begin` has been called.
+    /// Queues a request for the state process. The request is dropped if no process is running, or before `sendSettings` has been
+    /// called.
     func send(_ request: StateProcessRequest, descriptor: Int32 = -1) {
         guard let channel, settings != nil else { return }
         channel.enqueue(request.frame, descriptor: descriptor)

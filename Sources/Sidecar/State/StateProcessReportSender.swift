@@ -4,8 +4,8 @@ import Glibc
 import SystemIO
 import Transport
 
-/// Sends reports to the sidecar, blocking while the channel is full so that nothing accumulates or is lost. The sidecar never
-/// blocks on the state process.
+/// Sends reports to the sidecar, blocking while the channel is full so that nothing accumulates or is lost. The sidecar blocks on
+/// the state process only while closing it.
 ///
 /// `@unchecked Sendable`: the channel's sending half is used only under `lock`, and its receiving half only by the state thread.
 final class StateProcessReportSender: ScriptProcessStarter, @unchecked Sendable {

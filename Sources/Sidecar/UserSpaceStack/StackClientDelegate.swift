@@ -10,7 +10,8 @@ import Workloads
 /// Receives the traffic that the workload sends through its TAP device. All methods are called on the `UserSpaceStackClient`'s event loop.
 package protocol StackClientDelegate: AnyObject {
     /// Called when the workload opens a TCP connection to a virtual IP. The connection stays pending until the delegate calls
-    /// `answer`. The delegate has `Limits.stackAnswerTime` to do so, or `Limits.stackWaitTime` if it calls `wait`.
+    /// `answerConnectionQuery`. The delegate has `Limits.stackAnswerTime` to do so, or `Limits.stackWaitTime` if it first answers
+    /// `wait`.
     func stack(
         _ stack: UserSpaceStackClient, asks id: UserSpaceStackConnectionID, from source: Endpoint,
         to destination: Endpoint)
@@ -23,7 +24,7 @@ package protocol StackClientDelegate: AnyObject {
         to destination: Endpoint)
     /// Called when the workload has closed its side of a connection. `isClean` is true for a FIN and false for a reset.
     func stack(_ stack: UserSpaceStackClient, ended id: UserSpaceStackConnectionID, isClean: Bool)
-    /// Called when the workload sends a datagram to a virtual IP. The delegate may respond with `send` or `refuse`.
+    /// Called when the workload sends a datagram to a virtual IP. The delegate may respond with `send` or `sendPortUnreachable`.
     func stack(
         _ stack: UserSpaceStackClient, received datagram: [UInt8], from source: Endpoint,
         to destination: Endpoint)

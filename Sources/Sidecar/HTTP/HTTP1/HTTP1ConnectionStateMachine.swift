@@ -315,6 +315,6 @@ final class HTTP1ConnectionStateMachine {
 }
 
 extension Limits {
-    /// The size of one read in the HTTP process, which also bounds a connection's buffers.
+    /// The maximum size of one read in the HTTP process, which also bounds a connection's buffers.
     static let httpReadBytes: Int = 64 << 10
 }

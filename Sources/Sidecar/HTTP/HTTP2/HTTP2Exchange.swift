@@ -26,7 +26,7 @@ final class HTTP2Exchange {
     var ticket: RequestBalancer.PendingRequest?
     var replay: RetryBuffer?
     var moveCount: Int = 0
-    /// The rule name that labels this request's metrics, or nil once the request has been counted.
+    /// The rule name that labels this request's metrics, or nil once the request has been counted or is excluded from the metrics.
     var rule: String? = RequestDecision.noRule
     /// The outcome and latency of the final response, or nil until it starts.
     var response: (outcome: RequestOutcome, latency: MonotonicTime.Duration)?

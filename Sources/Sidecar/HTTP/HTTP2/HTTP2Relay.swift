@@ -1,8 +1,8 @@
 // Relays HTTP/2 stream by stream. In the server's sidecar it authorizes each request, and in the client's sidecar it chooses an
 // instance for each.
 //
-// The client receives SETTINGS only after the program has sent its own, and gets the program's stream limit. So a client sees a
-// missing or full server as it would without mesh, and waits or opens another connection.
+// The client normally receives SETTINGS only after the program has sent its own, and gets the program's stream limit. So a client
+// sees a missing or full server as it would without mesh, and waits or opens another connection.
 
 import NIOCore
 import NIOHPACK
@@ -24,7 +24,7 @@ final class HTTP2Relay: HTTPMessageRelay {
     private var pings = HTTP2PingForwarder()
     private var restartCount: Int = 0
     /// The deadline for the current instance's first SETTINGS frame. If it passes, the client's connection moves to another
-    /// instance. Nil if there is no alternative.
+    /// instance. Nil if no move is possible or needed.
     private var settingsDueAt: MonotonicTime?
 
     var deadline: MonotonicTime? {
@@ -310,7 +310,8 @@ final class HTTP2Relay: HTTPMessageRelay {
             outcome: closure == .unprocessed || closure == .reset(.cancel) ? .cancelled : .failed)
         detachFromUpstream(call)
         if call.isResponseComplete { return caller.stopClientUpload(of: call.stream) }
-        // If the server's sidecar loses the connection to its program, that sidecar resets the stream with INTERNAL_ERROR.
+        // If the server's sidecar loses the connection to its program, that sidecar resets the stream with INTERNAL_ERROR, unless
+        // the request is a gRPC call.
         let isUnanswered: Bool = closure == .connectionLost || closure == .reset(.internalError)
         if let request = call.replay, call.moveCount < Self.movesMaximum,
             closure == .unprocessed && upstream.pipe.isOpened
@@ -371,7 +372,7 @@ final class HTTP2Relay: HTTPMessageRelay {
         fail(call, .refused(refusal, caller: inspection.grant.caller))
     }
 
-    /// Refuses a request that no program has seen, so that the client retries it. The request isn't counted in metrics.
+    /// Refuses a request that no program has processed, so that the client retries it. The request isn't counted in metrics.
     private func refuseSoClientRetries(_ call: HTTP2Exchange) {
         call.rule = nil
         declined.append(call.stream)

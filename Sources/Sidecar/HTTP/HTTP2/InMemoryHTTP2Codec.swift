@@ -18,7 +18,7 @@ final class InMemoryHTTP2Codec {
     // The pending output and events. `HTTP2Connection` removes them once it has sent or handled them.
     var output = ByteBuffer()
     var events: [Event] = []
-    /// The error code once the peer has violated the protocol; otherwise nil.
+    /// The error code once the codec has stopped, for example because the peer violated the protocol; otherwise nil.
     private(set) var failure: HTTP2ErrorCode?
 
     private let channel = EmbeddedChannel()

@@ -7,7 +7,8 @@ import SidecarProtocol
 /// The HTTP process's end of one stream, which behaves like a non-blocking socket.
 final class HTTPProcessStream {
     let id: UInt32
-    /// The connection to schedule when a frame arrives, or nil after `halfCloseAndDiscardInput`.
+    /// The connection to schedule when a frame arrives. Nil after `halfCloseAndDiscardInput`, or once this process has reset the
+    /// stream.
     var connection: HTTPConnection?
     /// For an upstream stream, the instance that the request goes to. Until `isOpened` is set, this is the preferred instance.
     /// Afterwards, this is the instance that was actually reached.
