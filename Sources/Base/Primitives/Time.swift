@@ -1,6 +1,6 @@
 // Time types for the core logic, which receives the time as an argument and never reads a clock.
 
-/// A time in nanoseconds on a clock that never jumps: CLOCK_BOOTTIME in real processes, and virtual time in the simulator.
+/// A time in nanoseconds on a clock that never jumps: normally CLOCK_BOOTTIME in real processes, and virtual time in the simulator.
 package struct MonotonicTime: Hashable, Comparable, Sendable {
     package var nanoseconds: UInt64
 

@@ -1,10 +1,10 @@
 // A system call that a process may make, with the reason. Each table of calls is defined next to the code that needs them.
 // docs/reference/system-calls.md lists them all, and a test keeps it up to date.
 //
-// An unlisted call fails with EPERM, and the kernel logs it: `dmesg` shows `type=1326 … syscall=N`, and `comm` is the thread's
-// name. To allow a call, add a row to the table next to the code that makes it, either in one of `SystemCalls+….swift` or in a
-// new table that the process's `Confinement` includes. Allow only the arguments that the code uses. Then run DocumentTests with
-// MESH_WRITE_TABLES=1.
+// An unlisted call normally fails with EPERM, and the kernel logs it: `dmesg` shows `type=1326 … syscall=N`, and `comm` is the
+// thread's name. To allow a call, add a row to the table next to the code that makes it, either in one of `SystemCalls+….swift`
+// or in a new table that the process's `Confinement` includes. Allow only the arguments that the code uses. Then run
+// DocumentTests with MESH_WRITE_TABLES=1.
 
 import CLinuxShims
 import Glibc

@@ -7,8 +7,8 @@ extension Socket {
 
     /// Makes the socket's last close send a reset, including the close that the kernel performs when this process dies.
     ///
-    /// Every socket that forwards another connection's bytes has this option until the other connection's FIN is forwarded. A
-    /// truncated stream therefore never looks complete to its receiver.
+    /// A socket that forwards another connection's bytes normally has this option until the other connection's FIN is forwarded.
+    /// A truncated stream then doesn't look complete to its receiver.
     package static func setResetOnClose(_ socket: Int32, _ isOn: Bool = true) {
         var value = linger(l_onoff: isOn ? 1 : 0, l_linger: 0)
         setsockopt(socket, SOL_SOCKET, SO_LINGER, &value, socklen_t(MemoryLayout<linger>.size))

@@ -51,7 +51,7 @@ package struct ConfigurationKey: Sendable {
         /// The next start applies the value, and a reload ignores it.
         case atNextStart
         /// The value is for the runner, the process that starts and restarts workloads. A change takes effect through `mesh
-        /// apply`; `mesh-launch` ignores the value.
+        /// apply`; `mesh-launch` ignores most such values.
         case ofKeeping
     }
 
@@ -109,7 +109,7 @@ package struct ConfigurationKey: Sendable {
     /// The separator inside a list entry: `=` in `TZ=UTC`, `:` in `db:5432`.
     package var entrySeparator: String { example.first { "=:".contains($0) } == "=" ? "=" : ":" }
 
-    /// Whether the key's values contain workload names.
+    /// Whether the key's values contain workload names that may include a trust domain.
     package var containsWorkloadNames: Bool { name == "calls" || form == .callers || form == .channels }
 
     package static func named(_ name: String) -> ConfigurationKey? { all.first { $0.name == name } }

@@ -360,7 +360,7 @@ extension ConfigurationKey {
             }),
     ]
 
-    /// The keys that only `mesh apply` uses.
+    /// The keys that take effect only under `mesh apply`.
     private static let keeping: [ConfigurationKey] = [
         .singleValueKey(
             "health", \.health, form: .health, .ofKeeping, example: "http://localhost:8080/health",

@@ -117,7 +117,7 @@ package enum SidecarMessage: Hashable, Sendable {
     /// The reply to `LauncherMessage.leave`: the workloads that call this instance have been notified that it is stopping.
     case left
     /// Asks the launcher for the socket of the host port that this `publish` entry names. Used by a sidecar that the launcher
-    /// runs without a program.
+    /// runs without a program, and by the sidecar of the workload that serves sites.
     case openPort(PortPublication)
     /// Tells the launcher that the sidecar still needs the host ports of these `publish` entries, and no others.
     case keepPorts([PortPublication])
@@ -127,7 +127,8 @@ package enum SidecarMessage: Hashable, Sendable {
     /// start the next sidecar now, alongside this one.
     case handsOver
     /// The sidecar still has this many of the exited program's bytes to deliver, but holds nothing that a new launch of the
-    /// workload would need. Sent every second after `LauncherMessage.finish`.
+    /// workload would need. Sent every second after `LauncherMessage.finish`, once the sidecar has released the workload's name
+    /// and state store.
     case draining(bytes: UInt64)
     /// Some of the program's last bytes weren't delivered. The launcher prints the text.
     case undelivered(String)

@@ -126,7 +126,8 @@ package struct MeshPaths: Hashable, Sendable {
     package var issuerDirectory: String { domain + "/issuer" }
     package var issuerKeyFile: String { issuerDirectory + "/issuer.key" }
     package var issuerCertificateFile: String { issuerDirectory + "/issuer.cert" }
-    /// The file with the key for which `mesh trust request` has requested a certificate, while that request is unanswered.
+    /// The file with the key for which `mesh trust request` or `mesh join` has requested a certificate, while that request is
+    /// unanswered.
     package var requestedKeyFile: String { domain + "/requested.key" }
     package var policyDirectory: String { domain + "/policy" }
     /// The lock file that keeps the issuer from reading the domain's files while they are being changed.
@@ -166,7 +167,7 @@ package struct MeshPaths: Hashable, Sendable {
 
     package var nodeConfigurationFile: String { config + "/node.yaml" }
 
-    /// Returns a managed workload's directory, which holds `spec`, the config file for mesh-launch, `launch` and `output`.
+    /// Returns a managed workload's directory, which holds the stored spec, the config file for mesh-launch, `launch` and `output`.
     package func managedWorkloadDirectory(_ workload: WorkloadName) -> String {
         "\(managedDirectory)/\(workload.namespace)/\(workload.name)"
     }

@@ -20,7 +20,8 @@ package struct PortPublication: Hashable, Sendable {
     package var expectsHeader = false
     /// The workload that connections are forwarded to; nil for this workload itself.
     package var callee: WorkloadName?
-    /// Whether `mesh forward` opened the port. Its clients count as the local user, rather than as outside clients.
+    /// Whether `mesh forward` opened the port. On a loopback address, the port's clients count as the local user, rather than as
+    /// outside clients.
     package var isForwarded = false
     /// Whether connections are forwarded only to an instance on the same host as the port.
     package var isOnOwnHost = false

@@ -169,6 +169,6 @@ extension WorkloadConfiguration {
 }
 
 extension Limits {
-    /// The first port of the range from which the kernel assigns ports to UDP sockets that don't request one.
+    /// The first port of the range from which the kernel by default assigns ports to UDP sockets that don't request one.
     package static let ephemeralPortsBegin: UInt16 = 32_768
 }

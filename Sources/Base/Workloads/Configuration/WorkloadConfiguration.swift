@@ -41,7 +41,8 @@ package struct ServicePort: Hashable, Sendable, Comparable, CustomStringConverti
 
 package struct WorkloadConfiguration: Hashable, Sendable {
     package enum User: Hashable, Sendable {
-        /// The same as the case `root` if the root user starts the workload. Otherwise the same as the case `keep`.
+        /// The same as the case `root` if the root user starts the workload. Otherwise the same as the case `keep`. A program in
+        /// an image runs as the image's default user instead.
         case automatic
         case keep
         case root
@@ -131,7 +132,8 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var recordBound = FlowRecordRetentionLimits()
     /// The collector that receives a span for each flow; nil for none.
     package var telemetry: TelemetryEndpoint?
-    /// How much of the program's output is retained when it has no terminal; nil to retain none.
+    /// How much of the program's output is retained when it has no terminal. If nil, a managed workload gets the default, and
+    /// other workloads retain none.
     package var log: OutputRetention?
     @Boxed package var health: HealthCheck?
     package var restart = WorkloadSpec.RestartPolicy.always

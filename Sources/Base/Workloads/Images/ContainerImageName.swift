@@ -99,7 +99,8 @@ package struct ContainerImageName: Hashable, Sendable {
         repository.split(separator: "/").last.map(String.init) ?? repository
     }
 
-    /// Whether the registry is `localhost` or a loopback address. Only such a registry may use plain HTTP.
+    /// Whether the registry is `localhost` or a loopback address. Other registries may use plain HTTP only if registries.conf
+    /// marks them as insecure.
     package var hasLocalRegistry: Bool {
         let host: Substring = registry.prefix { $0 != ":" }
         let parts: [Substring] = host.split(separator: ".", omittingEmptySubsequences: false)

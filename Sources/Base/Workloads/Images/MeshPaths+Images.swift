@@ -67,8 +67,8 @@ extension MeshPaths {
     /// volumes.
     package static let ownFilesSubcommand: String = "mark-own-files"
 
-    /// Returns the path of a file that marks the workload as having data outside its volumes. While the file exists, the
-    /// workload's first instance waits for this host to reboot instead of moving to another host.
+    /// Returns the path of a file that marks the workload as having data outside its volumes. If the file exists, the workload's
+    /// first instance waits a limited time for this host to reboot instead of moving to another host.
     package func dataOutsideVolumesMarkerFile(of workload: WorkloadName) -> String {
         managedWritableLayersDirectory(of: workload) + "/0/has-data"
     }
@@ -80,11 +80,11 @@ extension MeshPaths {
         "\(changes)/volumes/\(SHA256.hash(Array(target.utf8)).prefix(8).hex)"
     }
 
-    /// The environment variable with a launch's instance number, set if a runner manages several instances.
+    /// The environment variable with a launch's instance number. A runner sets it for every instance that it starts.
     package static let instanceNumberName = "MESH_INSTANCE_NUMBER"
 
-    /// The environment variable with the host's name. The variable is set if the workload runs one instance on each host, because
-    /// those instances all have the same instance number.
+    /// The environment variable with the host's name. The variable is set if a domain's workload has an image and runs one
+    /// instance on each host, because those instances all have the same instance number.
     package static let instanceHostName = "MESH_INSTANCE_HOST"
 
     /// The environment variable with the digests of the images that the launcher must run. Set if the deployment pins its images.

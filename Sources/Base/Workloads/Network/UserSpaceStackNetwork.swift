@@ -11,7 +11,7 @@ package enum EgressAddressClass: Hashable, Sendable {
     /// 0/8, 127/8, 198.18/15, multicast, reserved and broadcast addresses. These either belong to the mesh, or could reach the
     /// host itself through libslirp.
     case never
-    /// Private, shared and link-local ranges. Cloud metadata services are link-local.
+    /// Private, shared and link-local ranges. Most cloud metadata services are link-local.
     case inward
     case outward
 

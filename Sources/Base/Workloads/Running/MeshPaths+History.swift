@@ -6,8 +6,8 @@ extension MeshPaths {
     package var ownHistoryDirectory: String { historyDirectory + "/own" }
     /// The directory with one subdirectory per other host, which holds that host's journal pages as received.
     package var otherHistoriesDirectory: String { historyDirectory + "/hosts" }
-    /// The file to which launchers append a line for each refused call, and which the runner consumes. A line has the
-    /// milliseconds since 1970, the workload and a text.
+    /// The file to which the launchers of managed workloads append refused calls, at a limited rate, and which the runner
+    /// consumes. A line has the milliseconds since 1970, the workload and a text.
     package var refusedCallsFile: String { historyDirectory + "/refused" }
     package var alertsDirectory: String { state + "/alerts" }
     /// The file with the alert settings, including the receivers' addresses and passwords.

@@ -209,7 +209,7 @@ extension WorkloadSpec.RestartPolicy {
 
 extension Limits {
     package static let workloadProgramsMaximum = 32
-    /// The time that the remaining programs get to exit once the workload is stopping.
+    /// The time that the remaining programs get to exit once the programs that `ends` names have finished.
     package static let programsEndingDuration = MonotonicTime.Duration.seconds(10)
 }
 

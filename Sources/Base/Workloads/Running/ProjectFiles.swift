@@ -9,7 +9,8 @@ import Primitives
 /// An archived read-only directory of a project, as it was when the project was applied.
 package struct ArchivedProjectDirectory: Hashable, Sendable {
     package var digest: String
-    /// The host on which the project was applied. That host mounts the original directory instead of the archive.
+    /// The host on which the project was applied. That host mounts the original directory instead of the archive, unless the
+    /// directory is missing or empty.
     package var host: String
     /// The directory's absolute path on `host`.
     package var path: String
