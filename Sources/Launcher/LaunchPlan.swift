@@ -35,7 +35,7 @@ struct LaunchPlan {
     /// Whether the runner restarts the program after every exit.
     var isService = false
     /// Whether the launcher started as root and has switched to another user. That user's permission to use the workload's name
-    /// is kept only in the running node (the host's certificate daemon).
+    /// is kept only by the node (the host's certificate daemon), in memory and in the node's runtime directory.
     var isForOtherUser = false
     /// The signal that the program gets in place of SIGTERM.
     var stopSignal = SIGTERM
@@ -45,7 +45,7 @@ struct LaunchPlan {
     var published: [Int32] = []
     /// The descriptors for the program's stdout and stderr if its output is logged; otherwise empty.
     var output: [Int32] = []
-    /// Reports the program's exit to the runner. Nil if the launch isn't managed by a runner.
+    /// Reports the program's exit to the runner. Nil if no runner passed a FIFO for that, or if the FIFO can't be opened.
     var exitNotice: ProgramExitNoticeWriter?
     /// The control groups that limit the workload's processes; nil for no limits.
     var limited: WorkloadCgroups?

@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   The launcher opens the command's file once, before anything else, and hashes that descriptor. The workload's process executes
+//   The launcher opens the command's file once, early in the launch, and hashes that descriptor. The workload's process executes
 //   the descriptor (execveat(2)), so a file that replaces it in the meantime isn't run. A file that is modified in place isn't
 //   run either.
 //

@@ -50,7 +50,7 @@ struct ImageLaunchPlan {
 /// A volume that is mounted into an image's tree.
 struct MountedVolume: Equatable {
     enum Source: Equatable {
-        /// A directory that mesh manages, and populates from the image on first use.
+        /// A path that mesh manages. A volume directory is normally populated from the image on first use.
         case kept(String)
         /// A path on the host, with symlinks resolved.
         case host(String)

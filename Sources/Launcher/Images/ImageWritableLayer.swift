@@ -101,8 +101,8 @@ struct ImageWritableLayer {
         try prepareOverlay(over: "")
     }
 
-    /// Opens and locks the directory with a managed workload's persistent file changes. Each instance number has a directory, and
-    /// the first number that isn't running is used.
+    /// Opens and locks the directory with a managed workload's persistent file changes. Each instance number has a directory. If
+    /// this instance's directory is in use, the next free one is used.
     ///
     /// - Parameter base: identifies the current image and volumes. Changes made to a different image or volumes are discarded.
     init(keptOf workload: WorkloadName, over base: String, in paths: MeshPaths) throws(LaunchFailure) {

@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   The request is a single D-Bus call on systemd's private socket, with no bus daemon involved. systemd moves the process, even
-//   out of a login session, which a non-root user can't do. An external program wouldn't work, because it could only move itself.
+//   out of a login session, which a non-root user can't do. Running `systemd-run` wouldn't work, because it only moves itself.
 
 import Glibc
 import SystemIO

@@ -1,9 +1,9 @@
-// The cgroups that enforce a workload's resource limits. Mesh's own processes stay outside them.
+// The cgroups that enforce a workload's resource limits. The launcher and the sidecar stay outside them.
 //
 // Theory of operation
 //
-//   The launcher creates the cgroups first, before it switches users, and opens their `cgroup.procs` files. The workload's first
-//   process joins them before doing anything else, and all other workload processes descend from it. The sidecar and launcher
+//   The launcher creates the cgroups first, before it switches users, and opens their `cgroup.procs` files. The workload's init
+//   process joins them before it sets up anything, and all other workload processes descend from it. The sidecar and launcher
 //   stay outside, so that the OOM killer never kills them for the program's memory use.
 
 import Glibc
@@ -117,7 +117,7 @@ final class WorkloadCgroups {
         }
     }
 
-    /// Sets the process limit. The limit is raised by one, because the workload's first process belongs to mesh.
+    /// Sets the process limit. The limit is raised by one, because mesh's init process is in the cgroup too.
     private func setProcessLimit(in directory: String) throws(LaunchFailure) {
         try WorkloadCgroups.writeControlFile(directory + "/pids.max", to: "\(limits.processes + 1)")
     }
@@ -143,7 +143,7 @@ final class WorkloadCgroups {
 
     // MARK: Joining, monitoring and removing
 
-    /// Moves the calling process into the cgroups. The workload's first process calls this before it uses any resources.
+    /// Moves the calling process into the cgroups. The workload's init process calls this before it uses any resources.
     func addCurrentProcess() {
         for entry in entries where write(entry, "0", 1) < 0 {
             StandardStreams.printError(

@@ -3,9 +3,9 @@
 //
 // Theory of operation
 //
-//   An update has two phases. `prepare` runs in a mount namespace where the host's files are visible, and creates detached mounts
-//   for whatever is missing. `attachPendingMounts` attaches them in the workload's mount namespace: first the views of /run, then masks, then
-//   bind mounts. The initial setup and later updates (`HostChangeMonitor`) use the same code.
+//   An update has two phases. `prepareMounts` runs in a mount namespace where the host's files are visible, and creates detached
+//   mounts for whatever is missing. `attachPendingMounts` attaches them in the workload's mount namespace: first the views of
+//   /run, then masks, then bind mounts. The initial setup and later updates (`HostChangeMonitor`) use the same code.
 //
 //   The workload can modify its tree, and init may be root. So all paths are opened relative to descriptors, without following
 //   symlinks.
@@ -129,7 +129,7 @@ final class MaskedMountTree {
     private func isBindMountMissingOrStale(_ bind: PathMaskPlan.BindMount, in plan: PathMaskPlan) -> Bool {
         guard let wanted = MaskedMountTree.fileStatus(ofHostPath: bind.source) else { return false }
         let place: Int32 = openInWorkloadTree(hostPath: bind.target)
-        // Mount points are never created in the host's own directories. So if the mount point is missing, mount only if the
+        // This class creates no mount points in the host's own directories. So if the mount point is missing, mount only if the
         // target lies under a mask (a mount that hides the host's files).
         guard place >= 0 else { return plan.isPathMasked(bind.target) }
         defer { close(place) }

@@ -17,7 +17,8 @@ import Workloads
 struct ProgramOutputLogger {
     /// The read ends of the stdout and stderr pipes. Each becomes -1 at end of file.
     private(set) var readers: [Int32] = [-1, -1]
-    /// The write ends of the stdout and stderr pipes. The launcher closes them once the program has inherited them.
+    /// The write ends of the stdout and stderr pipes. The launcher closes them once the program has inherited them. In a workload
+    /// with several programs, the launcher keeps each program's write ends open for that program's later runs.
     let writers: [Int32]
     private var files: RotatingLogFiles
     private let buffer: UnsafeMutableRawBufferPointer

@@ -2,8 +2,8 @@
 // closes these sockets at the sidecar's request. The sockets stay open while the sidecar is replaced.
 //
 // `mesh forward` opens its own sockets instead, and sends each one with its `publish` entry to the launcher's standard input,
-// which is a socket. The launcher sends back one byte for each client that wasn't served. The launch exits when `mesh forward`
-// closes its end of that socket.
+// which is a socket. The launcher sends back one byte when it is ready, and one for each client that wasn't served. The launch
+// exits when `mesh forward` closes its end of that socket.
 
 import Glibc
 import Primitives

@@ -1,5 +1,5 @@
-// The runtime directory of a single launch. It is created before any process starts, populated once the plan is complete, and
-// deleted after all processes have exited.
+// The runtime directory of a single launch. It is created before the sidecar starts, populated once the plan is complete, and
+// deleted after the workload and the sidecar have exited.
 
 import Glibc
 import Primitives

@@ -42,8 +42,8 @@ struct InstanceDirectoryRecovery {
     {
         next = nil
         // Don't retry after a failure if root launched the workload for another user. That user's permission to use the
-        // workload's name is also gone from the host's node process. The runner notices the missing directory, and restarts the
-        // launch instead.
+        // workload's name is also gone from the host's node process. For a managed service with `restart: always`, the runner
+        // notices the missing directory, and restarts the launch instead.
         guard !hasFailed || !plan.isForOtherUser else { return nil }
         notice.stopWatchingAll()
         notice.watchDirectory(at: directory.path, for: .deleted)

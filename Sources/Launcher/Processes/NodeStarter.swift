@@ -6,10 +6,10 @@
 //   startup, because a node may exit at any time. The launcher doesn't wait for a new node; the sidecar retries until it
 //   responds. If several nodes start concurrently, a lock lets only one survive.
 //
-//   All of a user's launches share the node, so it inherits nothing from the launch that started it: neither environment
-//   (`MeshProcessEnvironment`) nor limits, priority or CPU affinity. Only root can raise some of these again, so a later launch with
-//   better values replaces the node, a few times at most. A node run by a systemd unit isn't replaced, because its successor
-//   would get the same limits.
+//   All of a user's launches share the node, so it inherits little from the launch that started it: its environment is filtered
+//   (`MeshProcessEnvironment`), and its limits, priority and CPU affinity are reset. Only root can raise some of these again, so
+//   a later launch with better values replaces the node, a few times at most. A node run by a systemd unit isn't replaced,
+//   because its successor would get the same limits.
 
 import CLinuxShims
 import Glibc

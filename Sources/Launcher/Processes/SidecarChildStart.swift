@@ -1,5 +1,5 @@
-// Starts child processes on behalf of a sidecar, whose seccomp filter forbids exec: the user-space network stack, the state store
-// and the script runner.
+// Starts child processes on behalf of a sidecar, whose seccomp filter forbids exec: the user-space network stack, the state
+// store, the script runner and the HTTP process.
 
 import CLinuxShims
 import Glibc

@@ -6,9 +6,10 @@ import Workloads
 
 enum MeshProcessEnvironment {
     enum TargetProcessKind {
-        /// The sidecar, the node or the config compiler, which inherit the basic variables and all `MESH_` variables.
+        /// A process such as the sidecar, the node or the config compiler, which inherits the basic variables and all `MESH_`
+        /// variables.
         case ordinary
-        /// A sandboxed child process, which reads none of the `MESH_` environment variables.
+        /// A sandboxed child process, which inherits only the variables that MESH_ENVIRONMENT lists.
         case confined
     }
 

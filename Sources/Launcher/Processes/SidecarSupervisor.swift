@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   first: EarlyLaunch ──► ready ──► exited ──► backoff ──► started by the launcher ──► ready …
+//   first: EarlySpawnedSidecar ──► ready ──► exited ──► backoff ──► started by the launcher ──► ready …
 //
 //   A sidecar that exits while the workload is running is restarted with the next incarnation number, and receives the same
 //   messages and descriptors as the first sidecar. The backoff doubles from 10 ms to 1 s, and resets once a sidecar has been
@@ -343,7 +343,7 @@ struct SidecarSupervisor {
         sendToSidecar(.network(network.message), descriptors: network.descriptors)
     }
 
-    /// Sends a message. A failure means that the sidecar is exiting, which is handled when it is reaped.
+    /// Sends a message. A failure normally means that the sidecar is exiting, which is handled when it is reaped.
     func sendToSidecar(_ message: LauncherMessage, descriptors: [Int32] = []) {
         guard control >= 0 else { return }
         UnixSocketPacket.send(message.encoded(), descriptors: descriptors, to: control)

@@ -188,8 +188,8 @@ final class AdminServer {
         return .text(200, "cut")
     }
 
-    /// Marks the program as ready or unready, which decides whether callers may discover it. The request comes from the runner,
-    /// the process that supervises the host's workloads.
+    /// Marks the program as ready or unready, which decides whether callers may discover it. The request normally comes from the
+    /// runner, the process that supervises the host's workloads. An upgrade that replaces the sidecar may also send it.
     private func setReadiness(_ body: [UInt8]) -> AdminResponse {
         let word = String(decoding: body, as: UTF8.self)
         guard ["ready", "unready"].contains(word) else {

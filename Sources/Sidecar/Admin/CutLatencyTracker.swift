@@ -8,7 +8,7 @@ import Workloads
 /// Measures how long it takes to cut connections (close them after they lose authorization), and attributes cuts to policy changes.
 final class CutLatencyTracker {
     private(set) var latencies = CutLatencyHistograms()
-    /// The most recent policy change, or nil if the current policy is the first that this sidecar has seen.
+    /// The most recent policy change, or nil until this sidecar adopts a signed policy. The first policy counts as a change too.
     private(set) var policyChange: PolicyClosedFlowsReport?
     /// The connections that a peer has closed because they lost their authorization, oldest first. Cleared at each policy change.
     private var recentCuts: [(flow: FlowID?, time: MonotonicTime)] = []

@@ -12,7 +12,8 @@ struct SidecarCounters {
     var failedHandshakes: UInt64 = 0
     var renewals: UInt64 = 0
     var renewalFailures: UInt64 = 0
-    /// The number of the workload's connections that were closed immediately because a limit was reached.
+    /// The number of the workload's and outside clients' connections that were closed immediately, for example at a limit or
+    /// during shutdown.
     var refusedConnections: UInt64 = 0
     /// The number of denied attempts to connect to destinations outside the mesh.
     var egressRefusals: UInt64 = 0

@@ -112,8 +112,7 @@ struct IdentityHandler {
         }
     }
 
-    /// Returns the certificates of this workload and its peers, for `mesh policy test`. No private keys are
-    /// included.
+    /// Returns the certificates of this workload and its peers, for commands such as `mesh policy test`. No private keys are included.
     func certificatesResponse() -> AdminResponse {
         .json { json in
             json.member("leaf", hex: driver.identity.credentials?.current.certificate.encoded)
