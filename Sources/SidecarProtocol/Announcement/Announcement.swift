@@ -28,7 +28,7 @@ package struct Announcement: Hashable, Sendable {
     /// A bit set of the features that the sender supports, such as accepting containers that join without being hosts
     /// (`acceptsGuests`).
     package var capabilities: UInt64 = 0
-    /// The instance's load, in thousandths of its capacity.
+    /// The instance's load, in thousandths of its capacity. This release leaves the value at 0.
     package var load: UInt16 = 0
     package var extensions: [String: [UInt8]] = [:]
     /// The `Certificate.hash` of the announcer's leaf certificate.

@@ -7,9 +7,11 @@
 //   dropped if that queue is full.
 //
 //   For each instance the highest incarnation wins, and on each topic the highest sequence number. A tombstone
-//   cancels exactly one incarnation, up to its sequence number. Incarnations and tombstones are remembered, also
-//   across restarts of the node, for as long as any host may still hold the announcements that they cancel. An
-//   instance that may not announce on any topic leaves no state, so past instances add no cost for running ones.
+//   cancels exactly one incarnation, up to its sequence number. Incarnations and tombstones are remembered for as
+//   long as any host may still hold the announcements that they cancel. The node saves its own instances' tombstones
+//   across restarts.
+//
+//   An instance that may not announce on any topic leaves no state, so past instances add no cost for running ones.
 //
 //   The time to live is measured on this host's monotonic clock, from the time of receipt.
 

@@ -1,7 +1,8 @@
 // The external names that the workload has looked up, and the DNS queries that wait for their addresses.
 //
-// A program may resolve a name once at startup and use that address for as long as it runs. Each such name is therefore resolved
-// again periodically, and its addresses stay allowed while they are in the answer, and for some time afterwards.
+// A program may resolve a name once at startup and use that address for as long as it runs. Each name that `egress` lists is
+// therefore resolved again periodically, and its addresses stay allowed while they are in the answer, and for some time
+// afterwards.
 
 import Identity
 import Primitives
@@ -103,7 +104,7 @@ package struct EgressLookupTable: Sendable {
 }
 
 extension Limits {
-    /// The interval at which an external name is resolved again, and the retry delay after a failed lookup.
+    /// The interval at which a name listed in `egress` is resolved again, and the retry delay after a failed lookup.
     package static let egressLookupInterval = MonotonicTime.Duration.seconds(60)
     package static let egressLookupRetry = MonotonicTime.Duration.seconds(10)
     /// How long an address stays allowed after it last appeared in a DNS answer. Large services rotate their addresses, and list

@@ -6,7 +6,8 @@ import Primitives
 
 package struct GuestTokenStore: Equatable, Sendable {
     package let domain: TrustDomainID
-    /// The stored tokens. Inactive tokens are retained while there is room, so that their guests can be told why they are refused.
+    /// The stored tokens. Inactive tokens are retained for a while if there is room, so that their guests can be told why they
+    /// are refused.
     package private(set) var records: [SharedGuestToken] = []
 
     package init(domain: TrustDomainID) { self.domain = domain }

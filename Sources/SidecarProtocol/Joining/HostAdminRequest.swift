@@ -1,4 +1,4 @@
-// Requests about the domain's other hosts, which `mesh invite` and the node send to the issuer over its Unix socket.
+// Requests about the domain's other hosts, which the node and commands such as `mesh invite` send to the issuer over its Unix socket.
 //
 // Each is encoded as an array of a kind and its fields. The issuer refuses them from any user other than its own and root.
 

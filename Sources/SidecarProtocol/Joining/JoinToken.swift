@@ -20,7 +20,8 @@ package struct JoinToken: Hashable, Sendable {
         case name(String, port: UInt16)
     }
 
-    /// The addresses at which the inviting host's node listens, in order of preference.
+    /// The addresses at which the inviting host's node listens, in order of preference. A guest token may also list other hosts'
+    /// addresses.
     package let addresses: [Address]
     private let bundle: [UInt8]
     package let secret: InvitationSecret

@@ -8,15 +8,15 @@ import Workloads
 package struct DHTSearchStatus: Hashable, Sendable {
     /// Why this host can't search; empty if it can.
     package var problem = ""
-    /// The number of completed searches.
+    /// The number of successful searches.
     package var searches: UInt64 = 0
-    /// The number of DHT nodes that responded during the last search.
+    /// The number of DHT nodes that responded during the last successful search.
     package var answered: UInt64 = 0
-    /// The number of DHT nodes that have stored this host's address since the last search.
+    /// The number of DHT nodes that stored this host's address during the last successful search.
     package var kept: UInt64 = 0
     /// The number of addresses that were found in the DHT and are still remembered. Anyone could have published these addresses.
     package var found: UInt64 = 0
-    /// The number of addresses from the DHT at which this host has connected to another host of its domain.
+    /// The number of addresses from the DHT at which this host is now connected to another host of its domain.
     package var met: UInt64 = 0
 
     package init() {}

@@ -48,10 +48,11 @@ package enum ClientMessage: Hashable, Sendable {
 
 /// A message from the node to a client or to another node.
 package enum NodeMessage: Hashable, Sendable {
-    /// An announcement, in the bytes that its author signed. The receiver requests the certificate separately, by hash. Between
-    /// nodes, `age` is how long other nodes have held the announcement, and is subtracted from the announcement's time to live.
+    /// An announcement, in the bytes that its author signed. The certificate travels separately, and can be requested by hash.
+    /// Between nodes, `age` is how long other nodes have held the announcement, and is subtracted from the announcement's time to
+    /// live.
     case announcement([UInt8], age: MonotonicTime.Duration = .seconds(0))
-    /// The certificate chain that was requested by hash.
+    /// A certificate chain that was requested by hash, or that a node sends ahead of an announcement or tombstone.
     case certificate(leaf: [UInt8], issuer: [UInt8])
     case tombstone([UInt8])
     /// The last message was rejected, for the given reason.
@@ -69,8 +70,8 @@ package enum NodeMessage: Hashable, Sendable {
     /// The answer to `probe`: whether the test connection succeeded. `seenAt`, if present, is the address and port at which the
     /// answering node sees the asking node.
     case probed(port: UInt16, isReached: Bool, seenAt: Endpoint? = nil)
-    /// Between nodes: an encoded `IssuerCertificateRequest`, with which a host asks to renew its issuer certificate. The reply is
-    /// `renewed`.
+    /// Between nodes: an encoded `IssuerCertificateRequest` or `PolicyOrOperatorKeyRequest`, with which a host asks for a
+    /// certificate or offers a root key. The reply, if any, is `renewed`.
     case renewal(request: [UInt8])
     case renewed(certificate: [UInt8])
     /// Between nodes: a gossip control message, which offers changes by their IDs, requests changes, or compares the nodes' changes.
@@ -132,7 +133,8 @@ package struct NodeStatus: Hashable, Sendable {
     package var seenAt: Endpoint?
     /// The status of the search for other hosts on the internet, or nil if this node doesn't search.
     package var internet: DHTSearchStatus?
-    /// The hosts that other nodes report as running, but that have no connection with this host in either direction.
+    /// The hosts that other nodes report as running, but that have no connection with this host in either direction. Always empty
+    /// in a large domain.
     package var unlinked: [String] = []
 
     package init(

@@ -10,7 +10,7 @@ package struct ActivePolicySet: Sendable {
     /// When the policy was adopted. Adding the monotonic time that has passed since then gives a clock that ignores wall-clock
     /// adjustments.
     private let adoptedAt: Now
-    /// The time until which the latest signed policy heartbeat keeps the policy fresh. Nil before the first heartbeat.
+    /// The time until which the latest signed policy heartbeat keeps the policy fresh. Nil before the first heartbeat or grace period.
     package var freshUntil: MonotonicTime?
 
     package init(_ policy: CompiledPolicy, at now: Now) {

@@ -15,6 +15,7 @@ package struct ParsedPolicy: Sendable {
 }
 
 extension Limits {
-    /// The maximum size of a policy that is parsed on the event loop. Larger ones are parsed in the background.
+    /// The maximum size of a policy that a sidecar parses on its event loop after fetching it. The sidecar parses larger ones in
+    /// the background.
     package static let policyReadAtOnceBytesMaximum = 32 << 10
 }

@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   A domain has one policy at a time, numbered by its epoch. An operator writes it and signs it with a policy key
+//   A domain normally has one policy, numbered by its epoch. An operator writes it and signs it with a policy key
 //   that a root certifies. It spreads between sidecars and between nodes, which compare its head (epoch and hash).
 //   The policy applies in addition to the configurations at both ends of a flow: a deny rule overrides what they
 //   allow, and an allow rule is also required if `unmatched` says so. It can never allow what they don't.
@@ -47,7 +47,7 @@ package struct PolicyDocument: Hashable, Sendable {
     }
 
     package var trustDomain: TrustDomainID
-    /// The policy's version number, starting at 1. A higher epoch replaces a lower one.
+    /// The policy's version number, starting at 1. A higher epoch normally replaces a lower one.
     package var epoch: UInt64
     package var issuedAt: WallTime
     package var mode: EnforcementMode
@@ -62,7 +62,8 @@ package struct PolicyDocument: Hashable, Sendable {
     /// The keys that may sign policy heartbeats. If there are any keys, connections are allowed only while the latest heartbeat
     /// is younger than `Limits.lease`.
     package var freshnessKeys: [SigningPublicKey] = []
-    /// The epoch and hash of each earlier policy that this document replaces, including policies that conflicted with each other.
+    /// The epoch and hash of earlier policies that this document replaces, including policies that conflicted with each other. At
+    /// most `Limits.policySettlesMaximum` are listed.
     package var settles: [PolicyEpochAndHash] = []
     /// The traffic splits between workload versions. Added in a later schema, and skipped by older readers.
     package var splits: [TrafficSplit] = []
@@ -99,7 +100,7 @@ package struct PolicyDocument: Hashable, Sendable {
 }
 
 extension PolicyDocument {
-    /// The ids of revoked issuers, policy keys and operators' keys; empty in audit mode.
+    /// The ids of revoked issuers, policy keys, operators' keys and guest tokens; empty in audit mode.
     package var revokedKeyIDs: Set<[UInt8]> {
         guard mode == .enforce else { return [] }
         return Set(revocations.compactMap { if case .issuer(let keyID) = $0.subject { keyID } else { nil } })
@@ -111,7 +112,8 @@ package struct PolicyRevocation: Hashable, Sendable {
     package enum Subject: Hashable, Sendable, CustomStringConvertible {
         case identity(WorkloadName)
         case instance(InstanceID)
-        /// The key id (16 bytes) of a host's certificate authority or of a key that signs policies. May also be the ID of a token
+        /// The key id (16 bytes) of a host's certificate authority or of a key that signs policies or deployments. May also be
+        /// the ID of a token
         /// with which containers join the domain.
         case issuer(keyID: [UInt8])
         /// A single certificate, by its serial number.

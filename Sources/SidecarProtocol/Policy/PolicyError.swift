@@ -24,7 +24,8 @@ package enum PolicyError: VersionedFieldsDecodingError, Equatable, Sendable, Cus
     /// The issue time is this far in the future, beyond the allowed clock skew.
     case notYetIssued(milliseconds: Int64)
     case olderEpoch(UInt64, held: UInt64)
-    /// Two different policies have the same epoch (version number). Until a policy replaces both, no other is accepted.
+    /// A conflict between the stored policies must be resolved first. Either two policies from earlier releases have the same
+    /// epoch (version number), or too many policies were signed concurrently.
     case frozen(epoch: UInt64)
     case revokedKey(keyID: [UInt8])
     /// The received policy doesn't have the version number and hash that were requested.

@@ -5,7 +5,7 @@
 //   All parties report their policy heads (epoch and hash), and a party that sees a head that it needs requests the
 //   policy from the sender. One policy is fetched at a time, from one peer; other offers wait. The received policy is
 //   verified as a whole, adopted, and reported in turn. If a peer doesn't respond, is too slow, or sends invalid
-//   data, the next peer is tried. A policy that was rejected for its contents isn't requested again.
+//   data, the next peer is tried. A policy that was rejected for its contents isn't requested again for a while.
 //
 //   If parsing a large policy must not block other work (`readsAside`), its bytes are handed to the caller, which
 //   returns the result through `finishParsing`. The transfer remains active until then.

@@ -1,4 +1,4 @@
-// The policies that a sidecar, node or issuer holds, and the rules for replacing them.
+// The policies that a sidecar or node holds, and the rules for replacing them.
 //
 // Theory of operation
 //
@@ -197,7 +197,7 @@ extension [SignedPolicy] {
         count < 2 ? self : filter { !isSignerRevoked(of: $0, ignoring: [$0.head]) }
     }
 
-    /// The ids of revoked issuers, policy keys and operators' keys.
+    /// The ids of revoked issuers, policy keys, operators' keys and guest tokens.
     package var revokedKeyIDs: Set<[UInt8]> {
         validPolicies.reduce(into: []) { $0.formUnion($1.document.revokedKeyIDs) }
     }

@@ -16,7 +16,7 @@ package struct PeerDialTarget: Hashable, Sendable {
     package var topic: TopicID
     /// The wire protocol versions that the peer's announcement lists.
     package var versions: ClosedRange<UInt8>
-    /// The ID of the instance to dial. Set if the instance may be running on this host, where its Unix socket could be used.
+    /// The ID of the instance to dial. If the ID is set and the instance runs on this host, its Unix socket can be used.
     package var instance: InstanceID?
 
     package init(

@@ -52,7 +52,7 @@ extension Session {
     /// Returns the number of bytes that the stream's flow-control window still allows it to send.
     package func availableSendCredit(on id: StreamID) -> Int { streams[id.number]?.sendCredit ?? 0 }
 
-    /// Queues a control frame. Streams are opened with `open` and half-closed with `finish` instead.
+    /// Queues a control frame. Streams are opened with `openStream` and half-closed with `finishStream` instead.
     package func send(_ frame: ControlFrame) {
         switch frame {
         case .reset(let stream, let reason): resetStream(stream, reason)

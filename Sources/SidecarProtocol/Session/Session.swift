@@ -3,8 +3,8 @@
 // Theory of operation
 //
 //   The session does no I/O. Its owner (`PeerLink`, or a test) collects `nextMessageByteCount` bytes from the connection,
-//   passes them to `receive`, which decrypts them into the owner's buffer, and then calls `nextEvent` until it
-//   returns nil. For sending, the small frames of all streams accumulate in `pending`, and `flush` encrypts them
+//   passes them to `receiveHandshakeMessageOrRecord`, which decrypts them into the owner's buffer, and then calls `nextEvent`
+//   until it returns nil. For sending, the small frames of all streams accumulate in `pending`, and `flush` encrypts them
 //   into the owner's buffer once per event loop iteration. A large payload is encrypted directly from the buffer
 //   that it was read into, with its header passed separately, so that it is never copied.
 //

@@ -41,7 +41,7 @@ package enum SessionError: Error, Equatable, Sendable {
     case malformedMessage(CBORError)
     /// Another host's node process has sent encrypted records faster than the session's rate limit allows.
     case tooManyRecords
-    /// A session between nodes has reached its maximum age, and must be replaced.
+    /// A session between nodes has reached its maximum age, or the peer's certificate has expired. The session must be replaced.
     case over
 
     package var closeReason: CloseReason {

@@ -26,7 +26,7 @@ package enum SendOutcome: Hashable, Sendable {
     case sent(taken: Int, written: Int)
     /// The stream is no longer authorized to send. The stream was reset, and the peer will be notified.
     case notPermitted
-    /// The stream doesn't exist, or its sending direction is closed.
+    /// Nothing was sent, for example because the stream doesn't exist or its sending direction is closed.
     case gone
 }
 

@@ -5,8 +5,7 @@
 //   policy/replaced-1, …        the last policy of each other signing key; restored if the key of the policy that
 //                               replaced it is revoked
 //
-// Policies are public, and only their signatures make them trusted. The files are still private to their owner, like everything
-// in the state directory.
+// Policies are public, and only their signatures make them trusted. The files are still private to their owner.
 
 import Identity
 import Primitives

@@ -1,4 +1,4 @@
-// `mesh-node issuer`: the only process that reads the issuer key.
+// `mesh-node issuer`: the process that holds the issuer key and signs certificates with it.
 
 import CLinuxShims
 import Glibc

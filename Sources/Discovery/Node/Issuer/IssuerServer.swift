@@ -179,7 +179,7 @@ final class IssuerServer: ServerConnectionDelegate {
         return RunAsWorkloadGrant.taken
     }
 
-    /// Logs a warning once 66 % of the issuer certificate's lifetime has passed, because an operator must then get the
+    /// Logs a warning once 66 % of the issuer certificate's lifetime has passed, because an operator may then have to get the
     /// certificate renewed. Warns at most once an hour.
     private func warnIfRenewalOverdue(of issuer: Certificate, at now: Now) {
         let life = CertificateLifetime(of: issuer)

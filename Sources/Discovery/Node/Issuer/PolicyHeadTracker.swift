@@ -55,7 +55,7 @@ struct PolicyHeadTracker {
             + " see `mesh policy show`"
     }
 
-    /// Returns whether the policy revokes the issuer, operator or policy key with this ID.
+    /// Returns whether the policy revokes the issuer, operator key, policy key or guest token with this ID.
     func isKeyRevoked(_ keyID: [UInt8]) -> Bool { revocations[.issuer(keyID: keyID)] != nil }
 
     private mutating func loadSavedPolicyHead() throws(FileError) {
