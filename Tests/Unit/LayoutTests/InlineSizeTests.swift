@@ -12,7 +12,7 @@ struct InlineSizeTests {
     private static let exceptions: [String: Int] = [
         // These state machines and their parts change in place for each request or packet. A box would add checks to that path.
         "NodeLogic.TopicTable": 1200,
-        "PlacementDecision.HostPlacer": 1200,
+        "Placement.HostPlacer": 1200,
         "ReplicatedState.RaftCore": 768,
         "ReplicatedState.RaftStorage": 1200,
         "ReplicatedState.StateGossip.Peer": 640,
@@ -21,7 +21,7 @@ struct InlineSizeTests {
         "ReplicatedState.StateServer": 2000,
         "ReplicatedState.StrongReplica": 4900,
         "SidecarLogic.SidecarCore": 1600,
-        "SidecarLogic.SidecarCore.Link": 640,
+        "SidecarLogic.SidecarCore.PeerConnectionState": 640,
         "SidecarProtocol.NodeSession": 640,
         // ArgumentParser stores the options of a command inline, and no other type contains a command.
         "MeshCommand.Apply": 640,

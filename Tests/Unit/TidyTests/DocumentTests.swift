@@ -100,7 +100,7 @@ struct DocumentTests {
     @Test("the architecture says what is in each directory of the core")
     func directoriesAreExplained() throws {
         let text = try #require(SourceTree.text(of: "docs/internals/architecture.md"))
-        let core = ["DeduplicationKey", "Workloads", "SidecarProtocol", "SidecarLogic", "ReplicatedState"]
+        let core = ["Identity", "Workloads", "SidecarProtocol", "SidecarLogic", "ReplicatedState"]
         let directories = Set(
             SourceTree.sources.filter { $0.moduleParts.count > 2 && core.contains($0.moduleParts[0]) }
                 .map { "\($0.moduleParts[0])/\($0.moduleParts[1])" })

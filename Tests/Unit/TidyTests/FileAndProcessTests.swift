@@ -36,7 +36,7 @@ struct FileAndProcessTests {
     @Test("trees are removed by removeTree")
     func removals() {
         expectNone(
-            #""rm", "-r|\brm -rf -- "#, use: "removeTree or UserNamespaceCommands.removeTrees",
+            #""rm", "-r|\brm -rf -- "#, use: "removeTree or UserNamespaceRunner.removeTrees",
             except: [
                 "UserNamespaceRunner": "files of subordinate ids",
                 "SnapshotUnpacker": "a step of a script that runs with those ids",

@@ -7,14 +7,14 @@ struct SwiftCodeTests {
     func literalsAreBlanked() {
         let code = SwiftCode(
             #"""
-            let a = "import { \(b ? "CredentialTask" : "}") {" // Task {
+            let a = "import { \(b ? "Task" : "}") {" // Task {
             /* Task /* { */ } */ let c = """
                 Task { " \(d)
                 """
             let e = ##"Task "# {"## + "\"{"
             Task.detached {}
             """#)
-        #expect(code.lines(holding: "CredentialTask") == [6])
+        #expect(code.lines(holding: "Task") == [6])
         #expect(code.lines.joined().filter { $0 == "{" }.count == 1)
         #expect(code.lines.count == 6)
     }

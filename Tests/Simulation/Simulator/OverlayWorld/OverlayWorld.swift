@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   Each node runs the product's PeerViews and Gossip; this world is their shell: it connects, carries what they say and
+//   Each node runs the product's OverlayPeerSelector and Gossip; this world is their shell: it connects, carries what they say and
 //   keeps what is new, as an AnnouncementStore does, without the signatures. Packets take as long as between the cities of
 //   LatencyMap. Nodes speak by TCP: a lost packet comes later. A node that dies says nothing, which its neighbours notice
 //   after 45 s; the same goes for a partition.
