@@ -20,7 +20,7 @@ package struct VolumeJobExecutor {
     ///
     /// - Parameters:
     ///   - groups: the groups of services that share volumes, whether deployed on this host alone or in the domain.
-    ///   - domain: nil if this host is not in a domain.
+    ///   - domain: nil if this host is not in a domain, or hasn't received the domain's state yet.
     package mutating func desiredJobs(
         for groups: [VolumeGroup], _ domain: DomainHosts?, _ view: VolumePlacementView?
     )

@@ -53,7 +53,8 @@ extension VolumeGroup {
             ?? 0
     }
 
-    /// Returns the data volumes that are in no backup at the current destination, such as one that was added since the last backup.
+    /// Returns the data volumes that are in no backup at the current destination, such as one that was added since the last
+    /// backup. Backups that an earlier host of the volume made don't count.
     package func volumesWithoutBackup(_ record: (String) -> VolumeRecord?) -> [String] {
         backups.isEmpty ? [] : dataVolumes.filter { lastBackupTime(of: record($0)) == 0 }
     }

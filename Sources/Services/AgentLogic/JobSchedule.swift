@@ -21,7 +21,8 @@ package struct JobSchedule<Key: Hashable> {
     /// - Parameters:
     ///   - retry: the delay after a failure.
     ///   - interval: the shortest time between two starts, after a success.
-    ///   - pause: how long the job may pause a service. The job isn't repeated until ten times the pause has passed.
+    ///   - pause: how long the job may pause a service. The job isn't repeated until ten times the pause has passed, or ten times
+    ///     the job's duration if that is shorter.
     /// - Returns: whether the job should be started now.
     package mutating func markRunningIfDue(
         _ key: Key, retryDelay retry: MonotonicTime.Duration,

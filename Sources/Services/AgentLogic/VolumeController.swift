@@ -85,7 +85,7 @@ package struct VolumeController {
         package var lineages: [String: VolumeIdentityRecord] = [:]
         /// The volumes whose directories exist.
         package var present: Set<String> = []
-        /// The volumes that running programs are writing to.
+        /// The local volumes of each group whose home is another host, if a running program is writing to any of them.
         package var written: Set<String> = []
         /// The workloads for which this host has a key to sign deployments.
         package var operated: Set<WorkloadName> = []
@@ -106,7 +106,8 @@ package struct VolumeController {
         }
     }
 
-    /// The interval between copies: a little less than a minute, so that a copy is rarely older than a minute.
+    /// The interval between runs of most jobs, and normally the longest interval between copies. A little less than a minute, so
+    /// that a copy is rarely older than a minute.
     package static let renewalInterval = MonotonicTime.Duration.seconds(58)
     /// Hosts that could make the same change to a deployment act one after another instead of at once. This is the delay from one
     /// host to the next, in seconds.

@@ -28,8 +28,8 @@ package struct VolumeDataRanking {
         var epoch: UInt64?
         /// The description of the copy, if this location holds a copy; nil if this location holds the volumes themselves.
         package var held: VolumeRecord?
-        /// Whether the volumes were created from a copy and haven't been used since. The volume move or automatic failover that
-        /// created the volumes may have been interrupted.
+        /// Whether the volumes were created from a copy, restored or accepted, and haven't been used since. A volume move or
+        /// automatic failover that created the volumes may have been interrupted.
         var isAdopted = false
         /// The random IDs that identify the volumes' data. Omits the volumes that `VolumeDirectoryVerifier` has blocked from use.
         var ids: Set<UInt64> = []
@@ -191,8 +191,8 @@ package struct VolumeDataRanking {
         all.first { $0.standing == .here && $0.host != host }
     }
 
-    /// Returns whether a restore or a failover has prepared the volumes on a host other than `host`, and no service has used them
-    /// there yet.
+    /// Returns whether the volumes were prepared on a host other than `host`, for example by a restore or a failover, and no
+    /// service has used them there yet.
     package func hasDataPreparedForStart(excludingHost host: String) -> Bool {
         all.contains { $0.isAdopted && $0.host != host }
     }

@@ -39,7 +39,8 @@ package struct VolumeMoveController {
         case doesNotEnd
     }
 
-    /// Copy passes are repeated until one takes less than this, because each pass leaves less to copy while the service is stopped.
+    /// Copy passes are repeated, up to `passesMaximum`, until one takes less than this. Each pass leaves less to copy while the
+    /// service is stopped.
     private static let shortPass = MonotonicTime.Duration.seconds(1)
     private static let passesMaximum = 4
     /// How long to wait for the programs to exit, in addition to their own stop timeout.

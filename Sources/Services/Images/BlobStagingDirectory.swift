@@ -54,7 +54,8 @@ struct BlobStagingDirectory {
     /// Hard-links downloaded layers into the shared directory, including layers from skopeo runs that were killed or are still
     /// running. That is safe because a layer's file gets its final name only when it is complete.
     private func hardLinkLayersIntoSharedBlobs() {
-        // Skip entries with a dot in their name. They are unpacked file trees or converted OCI layouts, not staging directories.
+        // Skip entries with a dot in their name, such as unpacked file trees and converted OCI layouts. They aren't staging
+        // directories.
         for copy in FileBytes.entryNames(inDirectory: paths.incomingImagesDirectory) where !copy.contains(".")
         {
             let directory = "\(paths.incomingImagesDirectory)/\(copy)/blobs/sha256"

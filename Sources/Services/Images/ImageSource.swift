@@ -23,7 +23,8 @@ package struct ImageSource {
     /// If set, the image is fetched from the domain's other hosts instead of from `reference`.
     package var domain: PeerImageFetcher?
 
-    /// Whether the image is fetched because a deployed workload needs it, rather than because a user asked for the image.
+    /// Whether the image is fetched from its registry by the digest that a deployment specifies. Such an image doesn't count as
+    /// chosen by a user.
     var isOrdered = false
 
     /// Creates a source for an image in a registry.
@@ -163,7 +164,8 @@ package struct ImageSource {
             + " \(FileBytes.entryNames(inDirectory: layout + "/blobs/sha256").count)"
     }
 
-    /// Returns the image's configuration before skopeo converts it to OCI, which drops the health check. Returns null if there is none.
+    /// Returns the image's configuration before skopeo converts it to OCI, which drops the health check. Returns null if there is
+    /// none, or if the image comes from another host.
     func imageConfigBeforeOCIConversion() throws(CommandError) -> JSON {
         guard domain == nil else { return .null }
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + timeout * 1_000

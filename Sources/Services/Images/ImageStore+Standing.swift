@@ -20,8 +20,8 @@ extension ImageStore {
 
     /// Records the digests of the deployed images that the newly stored image `name` is meant to replace.
     ///
-    /// - Parameter isChosen: true if a user pulled, imported or built the image. False if mesh fetched the image for a
-    ///   deployment, in which case it replaces nothing.
+    /// - Parameter isChosen: true if the image was pulled by its name, imported or built. False if mesh fetched the image by a
+    ///   deployed digest, in which case it replaces nothing.
     func recordDeployedDigestsToReplace(of name: ContainerImageName, isChosenByUser isChosen: Bool)
         throws(CommandError)
     {
@@ -88,7 +88,8 @@ extension ImageStore {
         )
     }
 
-    /// Returns whether the image that is now stored as `name` was pulled from a registry.
+    /// Returns whether the image that is now stored as `name` was pulled from a registry. An image that was fetched from another
+    /// host counts too.
     package func wasPulledFromRegistry(_ name: ContainerImageName) -> Bool {
         var target = [CChar](repeating: 0, count: 128)
         let count = readlink(originSymlinkPath(name), &target, target.count)

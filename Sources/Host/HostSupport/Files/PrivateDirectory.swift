@@ -1,5 +1,5 @@
-// Creates the subdirectories of the state directory that hold images and volumes. They may contain setuid programs and any user's
-// data, so only their owner may enter them, regardless of the umask.
+// Creates private subdirectories of the state directory, such as those that hold images and volumes. They may contain setuid
+// programs and any user's data, so only their owner may enter them, regardless of the umask.
 
 import Glibc
 import SystemIO

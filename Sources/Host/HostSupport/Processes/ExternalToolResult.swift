@@ -1,4 +1,4 @@
-// Runs the external programs that `mesh image` uses: skopeo, umoci and system tools.
+// Runs external programs, such as skopeo, umoci, curl and system tools, and captures their output.
 
 import CLinuxShims
 import Glibc

@@ -16,7 +16,7 @@ package enum SpellingSuggestions {
         SpellingSuggestion.closestMatch(to: word, in: known)
     }
 
-    /// Splits a command line into words, honouring simple quotes as a shell would. The result is used only in suggestions.
+    /// Splits a command line into words, honouring simple quotes as a shell would. Backslashes and variables aren't interpreted.
     package static func splitCommandLine(_ text: String) -> [String] {
         var words: [String] = []
         var word: String?

@@ -383,7 +383,8 @@ final class VolumeRequestHandler {
         try CommandError.withHostPrefix(host) { try sender.offerAndSendSnapshot(over: link) }
         if isLast {
             // Write a receipt file, which records that the destination has received all data. Ignore errors, because the disk may
-            // be full. Without the receipt, this host keeps the moved volumes under another name instead of removing them.
+            // be full. Without the receipt, this host removes a moved volume only if it is unchanged since the last acknowledged
+            // snapshot, and otherwise keeps the volume under another name.
             try? KeyFiles.writeAtomically(
                 VolumeCopySender.volumeMoveReceiptPath(group, paths),
                 sender.volumeMoveReceiptContents(from: host))

@@ -10,9 +10,10 @@ import Workloads
 struct SidecarReplacer {
     let instance: Instance
     let process: pid_t
-    /// Whether the workload has other instances, which can serve callers while this sidecar is replaced.
+    /// Whether the workload is a server and has other instances, which can serve callers while this sidecar is replaced.
     let hasOthers: Bool
-    /// The sidecar's response to `GET /replace`. Nil for a sidecar of an earlier release, which can be replaced only by killing it.
+    /// The sidecar's response to `GET /replace`. Nil if the request failed, as it does for a sidecar of an earlier release. The
+    /// sidecar is then replaced by killing it.
     private let facts: JSON?
     private let launcher: pid_t
     /// The launcher's children, before the replacement.
