@@ -16,8 +16,8 @@ package struct WorkloadToApply {
     package var isUnchecked = false
     /// Whether a secret or config file that mesh generated for the workload differs from what the applied file now specifies.
     package var hasStaleFiles = false
-    /// The names of the volumes in which mesh stores the files that it generates for the workload. Nil if the workload was read
-    /// from a stored deployment.
+    /// The names of the volumes in which mesh stores the files that it generates for the workload. May be nil if the workload was
+    /// read from a stored deployment.
     package var generatedVolumes: Set<String>?
     /// The value of the config key `instance-addresses`, if set.
     package var hasInstanceAddresses: Bool?

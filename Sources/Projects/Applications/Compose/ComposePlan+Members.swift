@@ -132,7 +132,8 @@ extension ComposePlan {
         if own.restart != other.restart {
             joined.configuration.restart = [own.restart, other.restart].contains(.always) ? .always : .never
         }
-        // The merged services must agree on the `init` setting, because their programs share one init process or all run without one.
+        // Combine the services' `init` settings, because their programs share one init process or all run without one. If any
+        // service asks for an init process, all get it.
         joined.configuration.hasInit = own.hasInit == true ? true : other.hasInit ?? own.hasInit
         joined.stopTimeout = [joined.stopTimeout, guest.stopTimeout].compactMap { $0 }.max()
         joined.limits += guest.limits.filter { limit in

@@ -7,13 +7,15 @@ package struct ComposePlan {
     package let project: ComposeProject
     /// The namespace of all of the workloads.
     package let namespace: String
-    /// The workloads of all services that weren't rejected.
+    /// The workloads of the enabled services that weren't rejected.
     package internal(set) var workloads: [ComposeWorkload] = []
-    /// The findings about the project's keys, sorted by file and line.
+    /// The findings about the project's keys, sorted by file and line. A few findings that involve several services may follow at
+    /// the end.
     package internal(set) var findings: [ComposeFinding] = []
     /// Suggestions for the user that require no action.
     package private(set) var offers: [FileLineDiagnostic] = []
-    /// A Caddyfile equivalent to the project's Traefik labels, or empty if there are none.
+    /// A Caddyfile equivalent to the project's Traefik labels. Empty if there are none, or if the project's own Traefik reads
+    /// them through the Docker API.
     package private(set) var caddyfile = ""
 
     package init(

@@ -302,7 +302,7 @@ extension ComposeKey {
         ComposeKey($0)
     }
 
-    /// Keys for the service's privileges.
+    /// Keys for the service's privileges, resource limits, devices and input.
     private static let rights: [ComposeKey] = [
         ComposeKey(
             "mem_limit", .asWritten, "a program that exceeds it is killed, and `mesh ps` reports it",

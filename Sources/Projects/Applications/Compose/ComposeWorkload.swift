@@ -1,4 +1,4 @@
-// The workload made from a compose service, and the prerequisites of its start.
+// The workload made from a compose service or a Kubernetes object, and the prerequisites of its start.
 
 import Identity
 import Primitives
@@ -110,7 +110,7 @@ package struct ComposeWorkload: Sendable {
     /// if they start in a fixed sequence, which already makes them update one at a time.
     package var parallelSet: String?
     /// The access rules (`calls` entries) that let the workload's instances connect to each other. The rules take effect once
-    /// each instance has its own address.
+    /// each instance has its own address, and only if the workload is a server.
     package var ownCalls: [WorkloadConfiguration.OutboundAccessRule] = []
     /// The DNS names that resolve to a list of the workload's instances. Each name is given by its part before the first dot. See
     /// `InstanceAddressAndDNSInfo.listNames`.

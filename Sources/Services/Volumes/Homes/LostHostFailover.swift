@@ -197,6 +197,7 @@ package struct LostHostFailover {
     }
 
     /// Returns the services that must run elsewhere once `host` is declared lost. Jobs are excluded, because they aren't rerun.
+    /// Scheduled workloads and those that run on each host are excluded too.
     package static func servicesToRestart(fromHost host: String, _ hosts: DomainHosts) throws
         -> [WorkloadName]
     {

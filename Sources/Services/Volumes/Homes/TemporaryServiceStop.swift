@@ -3,8 +3,8 @@
 // Theory of operation
 //
 //   Each service is stopped by a stored decision (a deployment order) that is flagged as a pause. The flag outlives an
-//   interrupted command, so rerunning the command also resumes the services that the first run paused. Services that a user has
-//   stopped stay stopped.
+//   interrupted command, so rerunning a restore or an eject also resumes the services that the first run paused. Services that
+//   a user has stopped stay stopped.
 //
 //   A command that moves data also sends `resumptionOrders` to the host that currently stores the volumes. If the command is
 //   killed or disconnected, that host submits the orders to restart the services. The host discards the orders when it completes

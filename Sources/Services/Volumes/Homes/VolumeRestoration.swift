@@ -49,8 +49,8 @@ package struct VolumeRestoration {
 
     /// Pauses the services whose volumes share a snapshot with `volumes`.
     ///
-    /// - Parameter includesUsers: whether to also pause the services that mount `volumes` themselves. If false, the user has
-    ///   already stopped those services.
+    /// - Parameter includesUsers: whether to also pause all services that mount `volumes` themselves. If false, those that are
+    ///   already stopped or can't start are skipped.
     private mutating func pauseServicesInVolumeGroups(
         of volumes: [String], includingMountingServices includesUsers: Bool, _ paths: MeshPaths
     ) throws {

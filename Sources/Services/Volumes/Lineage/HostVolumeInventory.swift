@@ -121,9 +121,9 @@ package enum HostVolumeInventory {
         return answers
     }
 
-    /// Records that a service has just started on a volume that was created from a copy or restored. The volume's other services
-    /// then also skip waiting for other hosts' lists of volumes. If the host that stored the volume is dead, its list would never
-    /// arrive.
+    /// Records that a volume that was created from a copy or restored has just passed its first check, normally as a service
+    /// starts. The volume's other services then also skip waiting for other hosts' lists of volumes. If the host that stored the
+    /// volume is dead, its list would never arrive.
     static func markRestoredVolumeAsStarted(_ volume: String, _ paths: MeshPaths) {
         mkdir(paths.runtime + "/inventories", 0o700)
         // Ignore errors. If the file is missing, the volume's other services merely start later.

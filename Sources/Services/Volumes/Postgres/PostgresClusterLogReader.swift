@@ -86,7 +86,7 @@ final class PostgresClusterLogReader {
         var status = stat()
         fstat(file.descriptor, &status)
         // Use the mtime for a volume's root directory. The ctime would show false changes, because mesh writes a marker attribute
-        // to that directory after each snapshot.
+        // to that directory when it sends a snapshot.
         let time: timespec =
             depth == 0 && status.st_mode & S_IFMT == S_IFDIR ? status.st_mtim : status.st_ctim
         changed = max(changed, time.tv_sec * 1_000 + time.tv_nsec / 1_000_000)

@@ -1,5 +1,5 @@
 // A job that streams PostgreSQL's write-ahead log from the volumes' home host to one host that stores a copy of the volumes. The
-// job lasts as long as the PostgreSQL server runs.
+// job normally lasts as long as the PostgreSQL server runs.
 
 import AgentLogic
 import Glibc

@@ -26,7 +26,7 @@ struct VolumeSnapshot {
     private(set) var liveReader: VolumeScanSession?
     /// Whether the snapshot is inconsistent, because the volumes were scanned without pausing the programs that write to them.
     private(set) var isDraft = false
-    /// Whether the snapshot is identical to the store's previous snapshot.
+    /// Whether the snapshot is known to be identical to the store's previous snapshot.
     private(set) var isUnchanged = true
 
     /// Takes a snapshot, pausing the volumes' programs if necessary. Returns nil if every attempt needed a longer pause than

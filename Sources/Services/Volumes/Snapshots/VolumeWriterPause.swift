@@ -23,7 +23,8 @@ struct VolumeWriterPause {
 
     /// The time at which the pause must end, on the clock of `MonotonicTime.millisecondsExcludingSuspend`.
     let deadline: Int
-    /// The files that the tracing child locks during the pause, which tells the runner to suspend health checks.
+    /// The files that the tracing child locks during the pause, which tells the runner to suspend health checks. Empty if the
+    /// pause is limited to one second.
     private let marks: [String]
     private let holder: pid_t?
     private let stream: FramedStream

@@ -3,9 +3,9 @@
 //
 // Theory of operation
 //
-//   Rows are sorted by file node, and page boundaries depend only on the rows. Equal content therefore yields equal pages,
-//   regardless of history, and a change touches one leaf page, one group and the root. Pages are read on demand. The file `index`
-//   holds the root; release 0.2.0 stored a whole `SnapshotIndex` there.
+//   Rows are sorted by file node, and page boundaries depend only on the rows. Equal rows therefore yield equal pages,
+//   regardless of history, and a small change normally touches one leaf page, one group and the root. Pages are read on
+//   demand. The file `index` holds the root; release 0.2.0 stored a whole `SnapshotIndex` there.
 
 import AgentLogic
 import Glibc

@@ -9,7 +9,7 @@ extension SnapshotScan {
         min(UInt64(clamping: time.tv_sec), 1 << 33) * 1_000_000_000 + UInt64(time.tv_nsec)
     }
 
-    /// Converts a time to the encoding of `SnapshotIndex.Node.modified`, which supports times before 1970.
+    /// Converts a time to the encoding of `SnapshotIndex.SnapshotInode.modified`, which supports times before 1970.
     static func signedNanoseconds(_ time: timespec) -> UInt64 {
         UInt64(truncatingIfNeeded: max(-(1 << 33), min(time.tv_sec, 1 << 33)) * 1_000_000_000 + time.tv_nsec)
     }

@@ -1,4 +1,4 @@
-// The messages between a `VolumeScanSession` and its worker process. Both ends run the same release.
+// The messages between a `VolumeScanSession` and its worker process. Both ends normally run the same release.
 
 import HostSupport
 import Primitives

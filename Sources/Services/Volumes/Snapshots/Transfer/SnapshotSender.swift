@@ -10,7 +10,8 @@ struct SnapshotSender {
     /// Reads the given blocks of a file (an index node) from the live volume instead of the snapshot store.
     typealias LiveReader = (_ blocks: [Int], _ node: UInt64) throws -> [[UInt8]]
 
-    /// The snapshot's digest. Two snapshots have the same digest exactly if they have the same content.
+    /// The snapshot's digest. Two snapshots have the same digest exactly if they have the same content and metadata, including
+    /// inode numbers.
     let digest: [UInt8]
     private let index: PagedIndex
     /// The snapshot's store, retained so that it stays locked during the transfer.
