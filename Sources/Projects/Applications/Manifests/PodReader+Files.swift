@@ -7,7 +7,8 @@ import Workloads
 enum PodVolume: Hashable {
     /// A tmpfs with its size limit in bytes, or 0 if it has none.
     case memory(UInt64)
-    /// An `emptyDir` that several containers share or that is stored on disk, with its name and size limit.
+    /// An `emptyDir` that several containers share or that is stored on disk, with its name and size limit. An `ephemeral` volume
+    /// is treated as such an `emptyDir`.
     case shared(String, UInt64)
     /// A named volume that mesh manages for the namespace.
     case kept(String)

@@ -21,7 +21,7 @@ package struct PodReader {
     let objects: ManifestObjects
     /// The Pod's ordinal in a StatefulSet or indexed Job, or nil for other objects.
     let ordinal: Int?
-    /// The name that Kubernetes would give the Pod.
+    /// The name that the Pod sees as its own, which is its workload's name.
     let podName: String
     @Boxed package var workload: ComposeWorkload
     /// A program for each entry of the Pod's `containers`. Used if the Pod has more than one container, counting init containers.
@@ -41,7 +41,7 @@ package struct PodReader {
     var group: String?
     var mustNotBeRoot = false
     var resources: ComposeValue?
-    /// The limits of each container that was read.
+    /// The limits of each container that was read, except init containers that exit before the others start.
     var containerLimits: [ResourceLimits] = []
     /// The line, key path and file of the field that is being read.
     private(set) var location = (line: 1, key: "", file: "")

@@ -67,7 +67,8 @@ package struct MountRoleAssigner {
 
     /// The mounts of each service, in the order of the services.
     package private(set) var mounts: [[Mount]]
-    /// Maps a mount's path to the reason why mesh chose the mount's role. Covers mounts for which the project file specified no role.
+    /// Maps a mount's path to the reason why mesh doesn't move or distribute the mount's files. Only some mounts have an entry,
+    /// and only if the project file specified no role for them.
     package private(set) var reasons: [String: String] = [:]
     /// An existing bind mount that lies inside a new bind mount becomes part of the new one. Maps the volume of each such inner
     /// mount to the new mount's path.

@@ -2,10 +2,10 @@
 //
 // Theory of operation
 //
-// Each key of the unit either becomes part of an `ImportedProgram` or produces a note for the user, so nothing that affects the
-// program is silently ignored. Values, including those from EnvironmentFile, are fixed when the unit is read; running `mesh
-// apply` again picks up changes. mesh's own keys, such as `accepts=`, `calls=` and `egress=`, go in the section [X-Mesh], which
-// systemd ignores.
+// Most keys of the unit either become part of an `ImportedProgram` or produce a note for the user. `SystemdUnitKeyClassifier`
+// decides which keys are silently ignored. Values, including those from EnvironmentFile, are fixed when the unit is read; running
+// `mesh apply` again picks up changes. mesh's own keys, such as `accepts=`, `calls=` and `egress=`, go in the section [X-Mesh],
+// which systemd ignores.
 
 import Identity
 import Primitives

@@ -1,5 +1,5 @@
-// Classifies systemd unit keys. Each key that `SystemdServiceReader` doesn't support is reported, unless it doesn't affect how the
-// program runs.
+// Classifies systemd unit keys. A key that `SystemdServiceReader` doesn't support is normally reported. Some keys, such as
+// `Description` and `RestartSec`, are silently ignored.
 
 import Primitives
 
@@ -48,7 +48,7 @@ enum SystemdUnitKeyClassifier {
         section == "X-Mesh" ? key.lowercased() : spellings[key.lowercased()] ?? String(key)
     }
 
-    /// The keys that `SystemdServiceReader` reads.
+    /// The keys that count as supported. `SystemdServiceReader` reads all of them except `PassEnvironment`.
     static let taken: Set<String> = [
         "Type", "PIDFile", "PermissionsStartOnly", "ExecStart", "ExecStartPre", "ExecStartPost",
         "Environment", "EnvironmentFile",
@@ -67,7 +67,7 @@ enum SystemdUnitKeyClassifier {
 
     private static let silent: Set<String> = [
         "Description", "Documentation", "GuessMainPID", "SyslogIdentifier", "NotifyAccess", "Group",
-        // Keys that don't affect the running program.
+        // Keys that mostly affect how systemd starts, stops or restarts the program.
         "ExecReload", "RequiresMountsFor",
         "TimeoutStartSec", "RestartSec", "StartLimitIntervalSec", "StartLimitBurst", "StartLimitInterval",
         "DefaultDependencies", "KillMode", "SendSIGKILL", "SourcePath", "RemainAfterExit", "IgnoreSIGPIPE",

@@ -88,7 +88,8 @@ struct SystemdSpecifiers {
 }
 
 enum SystemdValueParsing {
-    /// The marker that replaces a lone, unescaped semicolon, which separates commands. No word can contain the marker.
+    /// The marker that replaces a lone, unescaped semicolon, which separates commands. The marker is a NUL character, which no
+    /// valid argument contains.
     static let semicolon = "\0"
 
     /// Splits `text` into words as systemd does, handling quotes and C-style escapes.

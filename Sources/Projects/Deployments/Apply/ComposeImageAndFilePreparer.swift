@@ -15,7 +15,8 @@ package struct ComposeImageAndFilePreparer {
     package let isFresh: Bool
     /// Whether to rebuild the images that the project builds, without fetching the other images again.
     package var rebuilds: Bool
-    /// Called with an image's name just before a build uses that stored image as its base image.
+    /// Called with a base image's name just before a build looks for that image in mesh's store. Not called for a base image that
+    /// the project builds.
     package var refreshBase: (ContainerImageName) throws(CommandError) -> Void = { _ in }
 
     private let received: ReceivedProjectContext?

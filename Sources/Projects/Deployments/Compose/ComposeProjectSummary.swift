@@ -15,7 +15,8 @@ package struct ComposeProjectSummary {
         package let workload: WorkloadName
         /// The service's program name, if it shares another service's network and therefore runs in that service's workload.
         package var program: String?
-        /// False if none of the service's profiles is selected, or if the service is no longer in the compose file.
+        /// Whether a command that names no services applies to this service. Normally false if none of the service's profiles is
+        /// selected, or if the service is no longer in the compose file.
         package var isActive: Bool = true
         package var isOrphan: Bool = false
         package var containerName: String?

@@ -23,11 +23,10 @@ package struct ProjectNameQualifier {
     private var volumes: Set<String>?
     /// The project's directory, and the host paths of its writable bind mounts.
     private var binds: (directory: String, paths: [String]) = ("/", [])
-    /// The locations of mesh's directories, used to read the stored deployment orders. The orders are read only to look up a name
-    /// that isn't in the compose files.
+    /// The locations of mesh's directories, used to look up a name that isn't in the compose files in the stored deployment orders.
     private let paths: MeshPaths
 
-    /// Returns nil if the current directory is not in a compose project.
+    /// Returns nil if no compose file is found and `COMPOSE_PROJECT_NAME` names no project.
     ///
     /// - Throws: if the project is ambiguous, or if the machine that has it can't be queried.
     package init?(_ paths: MeshPaths) throws {

@@ -28,8 +28,8 @@ enum InstanceRestart {
         }
     }
 
-    /// Waits for the restart. Returns nil once the new instance is running or has exited successfully, or else a description of
-    /// the failure.
+    /// Waits for the restart. Returns nil once the new instance is running, or has exited and isn't due to be restarted.
+    /// Otherwise returns a description of the failure.
     private static func waitForRestart(after before: ManagedWorkload, _ runner: RunnerClient)
         throws(CommandError)
         -> String?

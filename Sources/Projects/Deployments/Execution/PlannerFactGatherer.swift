@@ -20,7 +20,7 @@ import Workloads
 struct PlannerFactGatherer {
     private let directories: MeshDirectories
     private let source: (any ProjectFileProvider)?
-    /// The connection to this host's runner, or nil if no workload is managed yet.
+    /// The connection to this host's runner, or nil if no runner is running and this host has no workloads or local deployments.
     private let runner: RunnerClient?
     private let domain: DomainHosts?
     /// The deadline shared by all waits to see whether a newly started program keeps running.
@@ -40,8 +40,8 @@ struct PlannerFactGatherer {
         let trust: StoredTrustState? = try StoredTrustState(paths)
         let issued: [IdentityPattern]? = trust?.issuer?.contents.names
         // A host that joined by invitation may deploy only the workload names that its certificate permits. A host with the
-        // domain's root key may deploy anything. `invited` holds the permitted names, and is nil for a host that wasn't invited.
-        // Only invited hosts know of other hosts' workloads.
+        // domain's root key may deploy anything. `invited` holds the permitted names. The value is nil for a host that has the
+        // root key, or whose certificate doesn't cover mesh's own workloads.
         let invited: [IdentityPattern]? =
             trust?.hasRootKey == false && issued?.contains(.meshOwn) == true ? issued : nil
         try waitForDomainDeploymentOrders(for: intent, isInvited: invited != nil)
