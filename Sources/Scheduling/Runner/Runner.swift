@@ -2,13 +2,13 @@
 //
 // Theory of operation
 //
-//   One thread polls the control socket, its clients, signals, and a pidfd for each launcher. Deployment orders go to a
-//   placer (`PlacementContext`), which assigns instances to this host. InstanceSupervisor decides when each is started,
-//   checked and stopped. Only the runner changes the supervisor; components get a copy, and report back
-//   through results or callbacks.
+//   One thread polls the control socket, its clients, signals, and a pidfd for each launcher. Deployment orders go to a placer
+//   (`PlacementContext`), which assigns instances to this host. InstanceSupervisor decides when each is started, checked and
+//   stopped. Only the runner changes the supervisor; components normally get a copy, and report back through results or
+//   callbacks.
 //
-//   Launchers run in their own sessions and survive the runner. The next runner adopts them from their
-//   records, but can't get their exit codes, because it isn't their parent.
+//   Launchers run in their own sessions and survive the runner. The next runner adopts them from their records, but normally
+//   can't get their exit codes, because it isn't their parent.
 
 import CLinuxShims
 import Glibc
@@ -29,7 +29,8 @@ package final class Runner {
     private var clock = ClockStepDetector()
     /// The scheduler for the workloads that are deployed to this host alone, rather than to the whole domain.
     let own: PlacementContext
-    /// The scheduler for the workloads that are deployed to the whole domain, or nil if this host isn't in a domain.
+    /// The scheduler for the workloads that are deployed to the whole domain, or nil if this host doesn't take part in a domain's
+    /// scheduling.
     var placing: PlacementContext?
 
     // Each of the following components keeps its own state, and holds no reference back to this `Runner`.

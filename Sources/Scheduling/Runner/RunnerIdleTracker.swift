@@ -18,7 +18,7 @@ final class RunnerIdleTracker {
     private(set) var hasEvent = true
     private var changedAt = MonotonicTime(nanoseconds: 0)
     private var reconciledAt = MonotonicTime(nanoseconds: 0)
-    /// The files through which other processes notify the runner. The list dates from when the runner last reconciled its workloads.
+    /// The files through which other processes notify the runner. The list dates from when the runner last became idle.
     private var watchedPaths: [String] = []
     private var stamps: [FileModificationStamp] = []
     /// The wall clock minus the monotonic clock, in milliseconds.

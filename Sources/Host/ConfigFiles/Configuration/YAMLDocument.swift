@@ -23,7 +23,7 @@ import Yams
 /// struct as circular, depending on the order of the files.
 package final class YAMLValue {
     package indirect enum Content {
-        /// A scalar. `isPlain` is true if it was written without quotes.
+        /// A scalar. `isPlain` is true if it was written without quotes, and not as a block (`|` or `>`).
         case text(String, isPlain: Bool)
         case list([YAMLValue])
         case mapping([(key: YAMLValue, value: YAMLValue)])

@@ -7,7 +7,7 @@ package struct HostToHostQuery: Equatable {
     package enum Kind: String {
         // Queries with a single response, handled by `InspectionQueryHandler`.
         case flows, endedFlows, refusals, edges, status, ends, processes
-        // Queries whose responses are streamed until the caller disconnects.
+        // Queries whose responses may be streamed until the caller disconnects.
         case logs, watch, top
         // Requests that run a program and forward its standard streams.
         case exec, run
@@ -24,7 +24,7 @@ package struct HostToHostQuery: Equatable {
     }
 
     package let kind: Kind
-    /// The workload's name as the user typed it; nil for all workloads.
+    /// The workload's name, normally as the user typed it; nil for all workloads. For `runs`, this is a namespace.
     package var name: String?
     package var details = JSON.null
 
@@ -55,7 +55,7 @@ extension HostToHostQuery {
 extension JSON {
     package var bytes: [UInt8] { Array(description.utf8) }
 
-    /// Adds the reporting host to this entry; unchanged for the local host.
+    /// Adds the reporting host to this entry; unchanged if `host` is nil.
     package func taggedWithHost(_ host: String?) -> JSON {
         host.map { addingMembers(["host": .text($0)]) } ?? self
     }

@@ -6,8 +6,7 @@ import Workloads
 
 package struct MeshNodeServiceUnit {
     private let unit = SystemdServiceUnit("mesh-node.service")
-    /// Whether the node is the system-wide node. A different systemd unit restarts that node automatically, and starting `unit`
-    /// would stop the node.
+    /// Whether the node is the system-wide node. A different systemd unit restarts that node automatically, so `unit` isn't needed.
     private let isShared: Bool
 
     package init(_ paths: MeshPaths) { isShared = paths.domain != paths.state }

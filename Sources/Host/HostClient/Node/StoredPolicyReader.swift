@@ -47,7 +47,8 @@ package enum StoredPolicyReader {
     }
 
     /// Returns the IDs of the revoked keys of hosts' certificate authorities, policy signers and operators. An unreadable policy
-    /// file is skipped, because anything signed on this host is also checked against its receiver's own policy.
+    /// file is skipped, so its revocations are missing from the result. Anything signed on this host is also checked against its
+    /// receiver's own policy.
     package static func revokedKeyIDs(_ paths: MeshPaths) -> Set<[UInt8]> {
         paths.policyFiles.compactMap { path -> SignedPolicy? in
             guard FileStatus(path) != nil,

@@ -95,7 +95,7 @@ package struct DomainHosts {
         return try? PlacementOrder(canonical: bytes, verifiedBy: bundle)
     }
 
-    /// Returns the workloads that are still running, but were deployed from a host that has since been removed from the domain.
+    /// Returns the workloads that are still deployed, but were deployed from a host that has since been removed from the domain.
     package func workloadsDeployedByRemovedHosts() throws(CommandError) -> Set<WorkloadName> {
         Set(
             try allHosts().filter(\.isAlive).flatMap(\.hostStatus.setbacks).filter { $0.cause == .orphaned }

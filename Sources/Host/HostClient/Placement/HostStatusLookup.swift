@@ -17,14 +17,14 @@ package enum HostStatusLookup {
         return host.hostStatus
     }
 
-    /// Returns whether the host was declared permanently off with `mesh hosts drain --off`.
+    /// Returns whether the host was declared permanently off with `mesh hosts drain --off`, or removed with `mesh hosts remove`.
     package static func isDeclaredPermanentlyOff(_ name: String, _ hosts: DomainHosts) throws -> Bool {
         try hosts.placedWorkloads().formerStatuses.contains { $0.host == name }
             && !hosts.allHosts().contains { $0.hostStatus.host == name }
     }
 
-    /// Throws unless the host takes part in the domain, or a user has marked the host as permanently switched off with `mesh
-    /// hosts drain --off`.
+    /// Throws unless the host takes part in the domain, or a user has removed the host or marked it as permanently switched off
+    /// with `mesh hosts drain --off`.
     package static func requireKnownHost(_ name: String, _ hosts: DomainHosts) throws {
         if try !isDeclaredPermanentlyOff(name, hosts) { _ = try hostStatus(of: name, hosts) }
     }

@@ -154,7 +154,7 @@ package final class RunnerClient {
         throw CommandError(why, fix: fix.isEmpty ? "see \(paths.runnerLog)" : fix)
     }
 
-    /// Returns whether this host takes part in a multi-host domain.
+    /// Returns whether this host takes part in scheduling a domain's workloads. The domain may have no other host yet.
     package func isInDomain() throws(CommandError) -> Bool {
         guard case .order(let order) = try sendRequest(.own(.order(.domainStore))) else { return false }
         return order != nil

@@ -10,7 +10,7 @@ package struct StoredTrustState {
     package let bundle: TrustBundle
     /// This host's issuer certificate; nil if it has none yet, or if this user may not read it.
     package let issuer: Certificate?
-    /// Whether the root key is stored on this host, as it is in a local domain.
+    /// Whether the root key is stored on this host, as it is on the host that created a local domain.
     package let hasRootKey: Bool
 
     /// Reads the trust files. Fails if there is no trust domain yet.

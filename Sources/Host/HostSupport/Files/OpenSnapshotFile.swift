@@ -1,7 +1,7 @@
 import CLinuxShims
 import Glibc
 
-/// An open file of a snapshot. The descriptor is closed when the last reference is released.
+/// An open file or directory, such as a file of a snapshot. The descriptor is closed when the last reference is released.
 package final class OpenSnapshotFile {
     private let path: String
     package let descriptor: Int32

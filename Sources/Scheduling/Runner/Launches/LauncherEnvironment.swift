@@ -1,5 +1,5 @@
-// The environment variables that launchers inherit from the runner: those that locate mesh's directories and name the user. All
-// others come from the spec, so that nothing depends on who started the runner.
+// The environment variables that launchers inherit from the runner: mesh's own (`MESH_…`), and those that locate mesh's
+// directories and name the user. Others normally come from the spec, so that they don't depend on who started the runner.
 
 import CLinuxShims
 import Glibc

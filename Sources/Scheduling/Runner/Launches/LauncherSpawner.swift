@@ -164,7 +164,7 @@ struct LauncherSpawner {
         return names.compactMap { values[$0] }
     }
 
-    /// The environment for the `mesh` commands that the runner starts.
+    /// The environment for some of the `mesh` commands that the runner starts, such as volume checks.
     var commandVariables: [String] {
         [
             "MESH_RUNTIME_DIR=\(files.paths.runtime)", "MESH_STATE_DIR=\(files.paths.state)",

@@ -17,8 +17,8 @@ final class LauncherWatcher {
     private let poller: EventPoller
     private var exitNotices: [pid_t: (fifo: Int32, token: UInt64)] = [:]
     private(set) var draining: [pid_t: DrainingLauncherState] = [:]
-    /// For each workload whose launcher was killed, the time until which the orphaned sidecar may still be closing connections
-    /// and holding the workload's name.
+    /// For each workload whose launcher may have been killed, the time until which the orphaned sidecar may still be closing
+    /// connections and holding the workload's name.
     private var orphanedUntil: [WorkloadName: MonotonicTime] = [:]
 
     private static let orphanDuration: MonotonicTime.Duration = .seconds(10)

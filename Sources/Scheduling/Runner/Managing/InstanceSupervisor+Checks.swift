@@ -67,7 +67,8 @@ extension InstanceSupervisor.SupervisedInstance {
         }
     }
 
-    /// The worst health among the workload and its programs; nil if there are no checks.
+    /// The worst health among the workload and its programs; nil if none of their checks is active. The readiness check of the
+    /// whole workload doesn't count.
     package var overallHealth: ManagedWorkload.Health? {
         var worst = health?.health
         for check in spec.checks {

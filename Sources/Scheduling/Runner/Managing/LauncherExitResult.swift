@@ -6,7 +6,7 @@ package enum LauncherExitResult: Hashable, Sendable {
     /// The program exited with `code`. `said` is its last line of output, which may explain why.
     case exited(code: Int32, said: String)
     case killed(signal: Int32)
-    /// The launcher's exit status is unknown, because the runner that started it was no longer running.
+    /// The launcher's exit status is unknown, because an earlier runner process started the launcher.
     case unseen
     case notStarted(String)
     /// The runner stopped the instance because it was unhealthy.

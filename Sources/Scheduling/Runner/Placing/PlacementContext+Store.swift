@@ -2,12 +2,12 @@
 //
 // Theory of operation
 //
-//   All hosts share the state of an ordinary workload, `mesh/hosts`. Its program (StoreRelay) forwards
-//   entries to and from this runner. Each host writes its own status, and an operator's host writes the
-//   orders. A host writes back any order that is on its disk but missing from the store.
+//   All hosts share the state of an ordinary workload, `mesh/hosts`. Its program (`DomainStoreRelayProgram`) forwards entries to
+//   and from this runner. Each host writes its own status, and an operator's host writes the orders. A host writes back any order
+//   that is on its disk but missing from the store.
 //
-//   Nothing is decided until the whole store has been read, or while it is unreachable: a host that receives
-//   no heartbeats would consider all others dead.
+//   Nothing is decided until the whole store has been read, or while it is unreachable: a host that receives no heartbeats would
+//   consider all others dead.
 
 import Orders
 import Placement

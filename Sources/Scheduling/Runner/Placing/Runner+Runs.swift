@@ -32,7 +32,7 @@ struct DomainJobRunStore {
 
 extension PlacementContext {
     /// Stores the ID of the job run that the deployment of `name` now asks for in the domain's record of job runs. `run` is nil
-    /// if the workload was removed or isn't a job.
+    /// if no runs are recorded for the workload, for example because it was removed or isn't a job.
     func setCurrentJobRunInLedger(_ run: UInt64?, of name: WorkloadName) {
         guard scope == .domain else { return }
         runs.ledger.setRunIDAndDropOtherRuns(run, of: name)

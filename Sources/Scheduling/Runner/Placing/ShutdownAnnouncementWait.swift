@@ -16,7 +16,7 @@ struct ShutdownAnnouncementWait {
     /// Returns whether the shutdown may continue.
     ///
     /// - Parameters:
-    ///   - isWritten: whether the shared store has the status that announces the shutdown.
+    ///   - isWritten: whether the status that announces the shutdown has been queued for writing to the shared store.
     ///   - isAlone: whether all other hosts are known to be down.
     ///   - lastHeartbeat: when another host's heartbeat last arrived.
     mutating func pollWhetherShutdownMayContinue(
