@@ -139,7 +139,7 @@ package final class SiteAgent {
         }
         store.reload()
         host.status.hasLego = SiteExternalProgram.lego.path != nil
-        // The other reachable hosts, or nil if their statuses haven't been received yet.
+        // The other reachable hosts, or nil if their statuses haven't been received yet. Empty if the domain has no sites.
         var others: [HostStatus]? = []
         if !self.plan.sitesDigest(in: .domain).isEmpty {
             let all = try DomainHosts(runner)?.allHosts() ?? []

@@ -14,7 +14,8 @@ package struct SiteStatus: Equatable {
     }
 
     /// Digests of what the web server Caddy last loaded or failed to load. `ownPlan` covers the sites of this host alone,
-    /// `domainPlan` the sites of the whole domain, and `store` the certificates and keys.
+    /// `domainPlan` the sites of the whole domain, and `store` the certificates and keys. `store` is empty while Caddy is
+    /// starting.
     var ownPlan = ""
     var domainPlan = ""
     var store = ""
@@ -23,8 +24,8 @@ package struct SiteStatus: Equatable {
     var isShared = false
     /// The error that prevents all sites from being served.
     var problem: CommandError?
-    /// `orderProblem` is the reason why no host can order certificates. `signingProblem` is the reason why this host can't sign
-    /// certificates with the domain's private authority.
+    /// `orderProblem` is the reason why a due key or certificate can't be created, for example because no host can order
+    /// certificates. `signingProblem` is the reason why this host can't sign certificates with the domain's private authority.
     var orderProblem: CommandError?
     var signingProblem: CommandError?
     /// The errors of ports that can't be opened, keyed by port, such as `80/tcp`.

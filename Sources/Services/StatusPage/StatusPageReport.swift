@@ -1,5 +1,5 @@
-// The reports that the status page can request. Each report is the JSON output of the `mesh` command of the same name, except
-// `requests`, which is part of `mesh top`.
+// The reports that the status page can request. Most are the JSON output of the `mesh` command of the same name. `requests` is
+// part of `mesh top`, `check` covers only volumes and the loss of a host, and `status` covers only this host.
 
 import HostClient
 import HostSupport

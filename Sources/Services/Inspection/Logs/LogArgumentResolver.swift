@@ -13,7 +13,7 @@ struct LogArgumentResolver {
 
     /// - Parameters:
     ///   - names: the command's arguments. If empty, the current directory's compose project is selected. If that directory has
-    ///     no project, all workloads are selected.
+    ///     no project, all workloads except mesh's own are selected.
     ///   - here: the workloads that have logs on this host, or run here.
     ///   - shared: the workloads that other hosts may have.
     ///   - applied: returns the workloads of the given file. Given nil, returns the workloads of the current directory's project.

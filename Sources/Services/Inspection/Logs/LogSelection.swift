@@ -80,7 +80,7 @@ package struct LogSourceDirectory: Equatable {
     /// The directory's path, which distinguishes it from the host's other log directories.
     let path: String
     let workload: String
-    /// The zero-based number of the instance that writes the log.
+    /// The zero-based number of the instance that writes the log, or 0 if no managed instance writes it.
     var number: UInt32 = 0
     var program: String?
     /// The host that has the log; nil outside a domain.

@@ -3,8 +3,8 @@
 // Theory of operation
 //
 //   A scraper expects each family once, with one TYPE and its samples together, but each instance responds with
-//   all of its own families. Responses are therefore merged by family, and two labels are added to every sample
-//   to distinguish the instances. One instance must not spoil the result: a malformed line, a duplicate series,
+//   all of its own families. Responses are therefore merged by family, and labels are added to each instance's
+//   samples to distinguish the instances. One instance must not spoil the result: a malformed line, a duplicate series,
 //   or a family whose type another instance has declared differently is omitted.
 
 package struct PrometheusMetricFamily {

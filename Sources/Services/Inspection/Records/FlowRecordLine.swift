@@ -13,7 +13,7 @@ package struct FlowRecordLine {
     package let bytes: UnsafeRawBufferPointer
     package let time: Range<Int>
     package let event: Range<Int>
-    /// The range of the flow id. Empty if the flow has none, because it never opened or it leaves the mesh.
+    /// The range of the flow id. Empty if the record has none, for example because the flow never opened or leaves the mesh.
     let flow: Range<Int>
     package let direction: Range<Int>
     let flowProtocol: Range<Int>

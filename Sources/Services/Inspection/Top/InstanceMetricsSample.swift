@@ -15,7 +15,7 @@ struct InstanceMetricsSample {
     let received: Double
     let denied: Int
     let cut: Int
-    /// The sidecar's CPU time, in seconds.
+    /// The CPU time of the sidecar and its helper processes, in seconds.
     let processor: Double
     let memory: Int
     /// The program's own resource usage, whereas `processor` and `memory` measure the sidecar.

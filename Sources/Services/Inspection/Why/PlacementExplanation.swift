@@ -15,7 +15,7 @@ struct PlacementExplanation {
     /// A description of the last automatic failover of the workload's volumes to another host.
     private var lastTakeover: String?
 
-    /// Returns nil unless this host's runner is running in a multi-host domain, and `text` names exactly one workload of that domain.
+    /// Returns nil unless this host's runner is running in a domain, and `text` resolves to one workload of that domain.
     init?(_ text: String, _ paths: MeshPaths) throws(CommandError) {
         guard let hosts = DomainHosts.connectIfRunning(paths), let name = try hosts.resolveWorkloadName(text)
         else {

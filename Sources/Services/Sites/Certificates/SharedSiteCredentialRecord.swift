@@ -33,7 +33,7 @@ package struct SharedSiteCredentialRecord: Equatable {
     var failures = 0
     var what = ""
     var fix = ""
-    /// Whether a user requested a new certificate although the current certificate is still valid.
+    /// Whether a user requested a new certificate even if the current certificate is still valid.
     var isForced = false
 
     init(_ kind: SiteRecordKind, _ name: String = "") {

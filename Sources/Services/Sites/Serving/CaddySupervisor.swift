@@ -2,7 +2,7 @@
 //
 // Caddy opens its ports itself, because the gateway would spread one host's clients over all hosts. Caddy may not connect to
 // destinations outside the mesh. Of mesh's directories, Caddy sees only the one that holds its config and admin socket. If mesh
-// runs as root, Caddy runs as the user `caddy`.
+// runs as root and `setpriv` is installed, Caddy runs as the user `caddy`, or as `nobody` if that user doesn't exist.
 
 import AgentLogic
 import Glibc

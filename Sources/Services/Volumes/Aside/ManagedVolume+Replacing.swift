@@ -34,7 +34,7 @@ extension ManagedVolume {
     /// Moves the directory `source` into place as this volume, superseding all other versions. The previous directory is kept
     /// under another name.
     ///
-    /// - Parameter lineage: the version history of the copy that `source` came from. Nil for a backup, which starts a new history.
+    /// - Parameter lineage: the version history of the copy that `source` came from. Nil for restored data, which starts a new history.
     package func replaceContent(with source: String, lineage: VolumeLineage? = nil, _ paths: MeshPaths) throws
     {
         let highest: UInt64 = VolumeDataVerifier.highestKnownEpoch(ofVolume: qualifiedName, paths: paths)

@@ -1,8 +1,8 @@
 // Cleans up the writable image layers of instances that no longer run on this host. Volumes that the image declares are kept
-// under another name. Data outside volumes (`WritableLayerData`) is kept in the same way if the workload continues on another
-// host with the same image. Everything else is removed.
+// under another name. Data outside volumes (`WritableLayerData`) is kept in the same way if the workload is still deployed with
+// the same image. Everything else is removed.
 //
-// The runner renames an instance's directory to `left.NAMESPACE.NAME.NUMBER`, and starts `mesh` to clean it up. If a cleanup is
+// The runner renames an instance's directory to `left.NAMESPACE.NAME.RANDOM`, and starts `mesh` to clean it up. If a cleanup is
 // interrupted or finds the disk full, the next cleanup continues the work.
 
 import AgentLogic

@@ -26,8 +26,8 @@ extension ServiceDataDiscardRequest {
             ]))
     }
 
-    /// Decodes a request from another host. That host's permission is checked only for the services in `owners`. So a request is
-    /// rejected if it names data outside those services' namespaces.
+    /// Decodes a request from another host. That host's permission is checked only for the services in `owners`, and for those
+    /// that use the named volumes. So a request is rejected if it names data outside the namespaces of `owners`.
     package init(_ query: HostToHostQuery) throws {
         func stringsInDetails(_ key: String) -> [String] { query.details[key].list.compactMap(\.text) }
         self.init(owners: try stringsInDetails("owners").map { try WorkloadName(argument: $0) })

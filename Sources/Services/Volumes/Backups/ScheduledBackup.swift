@@ -1,5 +1,5 @@
 // Implements `backup:`, which saves a single snapshot of a service's volumes to a restic repository. Once a week, the newest
-// backup is restored separately, and a trial instance of the service is started on it (`BackupRestoreTrial`).
+// backup is restored separately, and a trial instance of the service may be started on it (`BackupRestoreTrial`).
 
 import AgentLogic
 import Glibc

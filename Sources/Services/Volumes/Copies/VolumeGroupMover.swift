@@ -1,5 +1,5 @@
 // Moves volumes to another host by carrying out the steps that a `VolumeMoveController` chooses. Used by `mesh volume move`,
-// `mesh hosts drain` and `mesh eject`.
+// `mesh volume restore`, `mesh hosts drain` and `mesh eject`.
 
 import AgentLogic
 import Glibc

@@ -10,7 +10,8 @@ struct BindMountEditSet: Equatable {
         let before: FileFingerprint?
         /// The file's state after the edit, or nil if the file was removed.
         let after: FileFingerprint?
-        /// Whether `before` is known. `before` is the file's state at the time when mesh moved the data out of the user's directory.
+        /// Whether `before` is known. `before` is normally the file's state when mesh moved the data out of the user's directory,
+        /// or when an edit of the file was last delivered.
         var isKnown: Bool = true
         var content: [UInt8] = []
     }
