@@ -179,7 +179,7 @@ final class ProjectApplier: ProjectFileProvider {
         return options
     }
 
-    // MARK: ProjectSource conformance
+    // MARK: ProjectFileProvider conformance
 
     func commandIntent() throws -> PlannerRequest {
         applied = project.files

@@ -1,4 +1,4 @@
-// Collects the contents of a support bundle. Only the files that are listed explicitly here are read.
+// Collects the contents of a support bundle. Only the files and reports that are listed explicitly here are included.
 
 import ArgumentParser
 import Glibc

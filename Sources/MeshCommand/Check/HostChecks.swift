@@ -88,7 +88,8 @@ enum HostChecks {
         return .ok("kernel", "Linux \(release)")
     }
 
-    /// Checks the system clock. Certificates are valid for an hour, so a larger clock error closes every flow.
+    /// Checks the system clock. Certificates are valid for an hour, so a larger difference between two hosts' clocks closes the
+    /// flows between them.
     static func checkClock(_ now: Int) -> CheckFinding {
         let text = WallTime.rfc3339(seconds: now)
         // The plausible range is 2025-01-01 to 2100-01-01.
@@ -103,7 +104,8 @@ enum HostChecks {
         return .ok("clock", "\(text), synchronized")
     }
 
-    /// Checks the file descriptor limit. A flow uses up to three descriptors in its sidecar, which handles at most 10,000 flows.
+    /// Checks the file descriptor limit. A flow uses up to three descriptors in its sidecar, which handles at most
+    /// `Limits.flowsMaximum` flows.
     private static func checkDescriptorLimit() -> CheckFinding {
         var limit = rlimit()
         getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)

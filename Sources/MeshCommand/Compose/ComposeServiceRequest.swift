@@ -1,5 +1,5 @@
-// A command on a project's existing services. The local machine reads the compose files, and only a `ComposeProjectSummary` is sent to a
-// remote host.
+// A command on a project's existing services. The local machine reads the compose files, and sends a `ComposeProjectSummary` to a
+// remote host. `start` and `restart` may also send the project's edited files.
 
 import Applications
 import Deployments
@@ -17,7 +17,8 @@ struct ComposeServiceRequest {
 
     var request: ParsedProjectCommand
     let outline: ComposeProjectSummary
-    /// The directory of the compose file that this machine has read, or nil for a request from another machine.
+    /// The directory of the compose file that this machine has read. Nil for a request from another machine, or if the project
+    /// was selected by its name alone.
     private var checkout: String?
 
     init(_ request: ParsedProjectCommand, _ outline: ComposeProjectSummary) {

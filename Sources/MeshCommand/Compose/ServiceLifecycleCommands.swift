@@ -1,5 +1,5 @@
 // Implements `stop`, `start`, `restart`, `kill`, `rm` and `down` with docker compose's defaults. Each command selects its
-// services, and then builds a `PlannerRequest`.
+// services, and then normally builds a `PlannerRequest`.
 
 import Deployments
 import Glibc

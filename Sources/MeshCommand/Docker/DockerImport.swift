@@ -66,7 +66,7 @@ struct DockerImport {
     private var hasStopped = false
 
     private var paths: MeshPaths { directories.paths }
-    /// Whether mesh's copies of docker's volumes are up to date: the import completed, and no docker container has been started since.
+    /// Whether mesh's copies of docker's volumes are up to date: the copying completed, and no docker container has been started since.
     private var isCopied: Bool { record.runs.map { Set(containers.map(\.run)).isSubset(of: $0) } == true }
 
     init(_ compose: LoadedComposeProject, _ request: ParsedProjectCommand) throws {
@@ -326,8 +326,9 @@ struct DockerImport {
             try executor.planAndExecute(.change(.stop, WorkloadSelection(workloads)))
             try? engine.removeTemporaries()
             try record.restoreStoppedContainers(using: engine.docker, existingContainers: containers)
-            // Mark the project as ejected (moved back to docker). mesh then forwards the project's `docker` commands to docker,
-            // instead of acting on its own stopped services and outdated volume copies.
+            // Mark the project as ejected (moved back to docker). mesh then rejects the project's `docker compose` commands and
+            // forwards its other `docker` commands to docker, instead of acting on its own stopped services and outdated volume
+            // copies.
             let projects = KnownProjects(paths)
             var notes: KnownProjects.LocalMetadata = projects.localMetadata(ofNamespace: namespace)
             notes.isEjected = true

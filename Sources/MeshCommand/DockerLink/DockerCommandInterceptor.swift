@@ -50,7 +50,7 @@ struct DockerCommandInterceptor {
     }
 
     /// Returns the docker-style names of mesh's containers and volumes on the target machine. Returns nil if that machine has no
-    /// suitable mesh, or mesh can't reach it.
+    /// suitable mesh, or if mesh can't use docker's settings for it. Throws if the ssh connection fails.
     private func fetchMeshDockerNames(for command: DockerCommandLine) throws -> DockerNameIndex? {
         guard let target = try? DockerEngineSelection(command.variables),
             (try? target.setMeshHostFromDockerEndpoint()) != nil

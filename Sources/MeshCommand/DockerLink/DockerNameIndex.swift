@@ -18,7 +18,7 @@ struct DockerNameIndex {
         let program: String?
         let id: String
         let names: [String]
-        /// The service's aliases, any of which may be the container's name. Deployment orders from earlier releases don't record
+        /// The service's alias that may be the container's name, if any. Deployment orders from earlier releases don't record
         /// which alias is the `container_name`.
         let doubtfulNames: [String]
 

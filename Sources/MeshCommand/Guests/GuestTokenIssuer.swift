@@ -50,7 +50,7 @@ struct GuestTokenIssuer {
     }
 
     /// Waits until this host's node has saved the new token for containers. The node offers a token to neighbouring hosts before
-    /// saving it, so a saved token has also been shared.
+    /// saving it, so a saved token has also been offered to the connected ones.
     private func waitUntilTokenIsShared(_ id: [UInt8]) throws(CommandError) {
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + 10_000
         while try !GuestTokenStore.savedTokens(paths).contains(where: { $0.terms.id == id }) {

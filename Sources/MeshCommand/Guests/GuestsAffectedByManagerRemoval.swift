@@ -119,7 +119,7 @@ struct GuestsAffectedByManagerRemoval {
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + Self.renewalTimeout
         while true {
             // Keep waiting for a container that is missing from `seen`, because a container is briefly unlisted while it moves to
-            // another host. Only a new certificate ends the wait for it.
+            // another host. Only a new certificate or the timeout ends the wait for it.
             for guest in seen { pending[guest.issuerKeyID] = needsRenewal(guest) ? guest : nil }
             guard pending.values.contains(where: \.renewsAnywhere),
                 MonotonicTime.millisecondsExcludingSuspend() < deadline

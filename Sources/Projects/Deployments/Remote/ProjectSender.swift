@@ -175,8 +175,7 @@ package struct ProjectSender {
         }
     }
 
-    /// Removes the initial content of writable bind mounts from the files to send. That content is needed only when the project
-    /// is applied.
+    /// Removes the initial content of writable bind mounts from the files to send. A restart doesn't need that content.
     package mutating func omitWritableBindMountContents() { sources.removeAll { $0.part == .seed } }
 
     /// The paths of the world-writable bind mounts whose initial content is sent. A remote host on release 0.3.0 creates them

@@ -1,5 +1,5 @@
-// Chooses the keys that one `mesh apply` assigns to backups without a password. All backups to a destination share one key,
-// because they share one repository.
+// Chooses the keys that one `mesh apply` assigns to backups without a password. Backups to the same destination normally share
+// one key, because they share one repository.
 
 import AgentLogic
 import Identity

@@ -30,7 +30,8 @@ package struct ComposeProjectToImport {
     /// All volumes that docker compose has created for the project.
     package var labelledVolumes: [String] = []
     package var containers: [DockerComposeContainer] = []
-    /// The volumes that mesh already has on some host. The import must not replace these with copies of docker's volumes.
+    /// The volumes that mesh already has on some host, and that the import must not replace with copies of docker's volumes.
+    /// Empty with `--replace`.
     package var protectedVolumes: Set<String> = []
 
     package init(namespace: String) { self.namespace = namespace }

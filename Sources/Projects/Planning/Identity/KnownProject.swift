@@ -19,7 +19,7 @@ package struct KnownProject: Hashable {
     /// The directories of the files that the project was deployed from. Empty if the project has no deployment orders, or is on
     /// another machine.
     package var directories: [String] = []
-    /// The directory from which this host last applied the project, with symbolic links unresolved.
+    /// The project's directory as this host last recorded it, normally when applying the project. Symbolic links are unresolved.
     package var typedDirectory: String?
     /// Whether the project still has deployments or data. If it has neither, a project with another name may reuse its namespace.
     package var isInUse: Bool = true

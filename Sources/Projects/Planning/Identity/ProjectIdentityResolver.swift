@@ -33,10 +33,10 @@ package struct ProjectIdentityResolver {
     /// If a symbolic link points into a directory named `releases`, as with Capistrano: a candidate for each other subdirectory
     /// of `releases` that no symbolic link points to.
     package var otherReleases: [Candidate] = []
-    /// The target of the symbolic link that gives the project its name, or nil if the name is explicit.
+    /// The target of the symbolic link that gives the project its name. Nil if the name is explicit, or if no link changes the name.
     package var linkTarget: String?
-    /// The name that earlier releases gave the project, because they ignored some of compose's variables. Nil if none of those
-    /// variables is set.
+    /// The name that earlier releases gave the project, because they ignored some of compose's variables. Nil if those variables
+    /// don't change the name.
     package var nameWithoutVariables: String?
 
     private var name: String { ComposeProjectIdentity.effectiveName(forWrittenName: writtenName) }

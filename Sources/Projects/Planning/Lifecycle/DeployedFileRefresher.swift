@@ -10,7 +10,7 @@ import Workloads
 struct DeployedFileRefresher {
     private let draft: ChangePlanBuilder
     private let scope: DeploymentOrderScope
-    /// The project directory from which edited files are read, or nil if the command has read no compose file.
+    /// The project directory from which files that another host applied are read. If nil, those files aren't checked for edits.
     private let checkout: String?
     private var here: String { scope == .host ? "" : draft.facts.domain?.localHostName ?? "" }
 

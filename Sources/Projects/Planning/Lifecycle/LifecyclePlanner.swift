@@ -348,9 +348,9 @@ struct LifecyclePlanner {
         }
     }
 
-    /// Returns the directory from which a service's edited files are read, or nil if the command has read no compose file. If the
-    /// command runs in another checkout, the directory from which the service was applied is still used, as with docker, as long
-    /// as the applied file exists.
+    /// Returns the directory from which a service's edited files are read, or nil if the command has read no compose file on this
+    /// machine. If the command runs in another checkout, the directory from which the service was applied is still used, as with
+    /// docker, as long as the applied file exists.
     private func directoryWithEditedFiles(of spec: WorkloadSpec) -> String? {
         options.checkout.map {
             $0 != spec.sourceDirectory && draft.exists(spec.source) ? spec.sourceDirectory : $0

@@ -1,5 +1,5 @@
-// Plans `mesh rollback`. All deployment orders are submitted in one atomic batch. Otherwise, repeating an interrupted rollback
-// would roll some workloads back twice, which undoes their rollback.
+// Plans `mesh rollback`. All deployment orders of one scope (this host alone, or the domain) are submitted in one atomic batch.
+// Otherwise, repeating an interrupted rollback would roll some workloads back twice, which undoes their rollback.
 
 import AgentLogic
 import Identity

@@ -1,5 +1,5 @@
-// Plans `mesh down` and `rm`, following docker compose's rules for which data is deleted. The rules apply on every host, to all
-// data except bind mounts.
+// Plans `mesh compose down` and `mesh compose rm`, following docker compose's rules for which data is deleted. The rules apply on
+// every host, to all data except bind mounts.
 
 import AgentLogic
 import Identity

@@ -129,7 +129,8 @@ package struct WorkloadStartWait {
         case applied(SpecChange, isSame: Bool)
         case restarted
         case rolledBack
-        /// The workload belongs to another project, and only gained network access to or from this project. The result isn't reported.
+        /// The workload isn't being applied, and only gained access rules for workloads that share its networks. The result isn't
+        /// reported.
         case linked
     }
 
@@ -159,6 +160,7 @@ package struct WorkloadStartWait {
     /// Whether the workload starts for the first time since it was created.
     package internal(set) var isFirstStart: Bool = false
     /// The bind-mounted directories of a new workload that are missing, because they never existed or the user has removed them.
+    /// If the workload was created but not started, empty directories count too.
     package internal(set) var newDirectories: [String] = []
     /// Whether a bind mount's data is about to receive the user's edits, or differs from the user's directory. Reporting "nothing
     /// changed" would then be misleading.

@@ -13,12 +13,12 @@ package struct PlannerInputFacts {
     package var own: DeploymentScopeFacts
     /// The state of the workloads that are deployed to the whole domain, or nil if this host doesn't participate in a domain.
     package var domain: DeploymentScopeFacts?
-    /// Whether this host has sent or received an invitation, but doesn't yet take part in running a domain's workloads.
+    /// Whether this host has admitted other hosts or was admitted by one, but doesn't yet take part in running a domain's workloads.
     package var couldJoin: Bool = false
     /// The workload names that this host's operator key may deploy, or nil if the host has no operator key.
     package var operatorNames: [IdentityPattern]?
-    /// The name patterns of the workloads that this host may run, as set by the invitation with which it joined. Nil if this host
-    /// has the domain's root key, or if this host knows of no workloads of other hosts.
+    /// The name patterns of the workloads that this host may run, as set by the invitation with which it joined. Nil if the names
+    /// aren't checked, for example because this host has the domain's root key.
     package var invitedNames: [IdentityPattern]?
     package var isRoot: Bool = false
     /// Whether this host may run the gateway, the sidecar that opens published ports. False if a non-root user is using root's
@@ -55,7 +55,7 @@ package struct DeploymentScopeFacts {
     /// Each workload's deployment order. Orders without a workload spec are omitted.
     package let orders: [WorkloadName: PlacementOrder]
     @Boxed private(set) var placer: HostPlacer
-    /// For each workload, the instances that live hosts report as running.
+    /// For each workload, the instances that live hosts report as assigned to them. These may include instances that have exited.
     let assignments: [WorkloadName: [HostStatus.InstanceAssignment]]
     /// The workloads that still run although the host that deployed them has been removed from the domain.
     package let orphans: Set<WorkloadName>

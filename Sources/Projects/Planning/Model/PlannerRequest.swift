@@ -96,7 +96,7 @@ package struct ApplyOptions {
     package var removesOrphans: Bool = false
     /// The workloads to recreate with fresh files from their images, even if nothing has changed.
     package var recreated: Set<WorkloadName> = []
-    /// Whether existing workloads keep their specs, apart from the number of instances.
+    /// Whether existing workloads keep their specs, apart from the number of instances and the dependencies.
     package var keepsExisting: Bool = false
     /// If false, new and changed workloads stay stopped.
     package var starts: Bool = true
