@@ -89,8 +89,8 @@ struct Reload: Command {
 
     private func configuration(for instance: Instance) throws -> WorkloadConfiguration {
         let path = try file ?? Reload.configFilePath(of: instance)
-        // Refuse to reload a workload that `mesh apply` manages, unless the workload is given by the path of its config file.
-        // That exception is for `mesh apply` itself, which updates the runner's copy of the file and then reloads by path.
+        // Refuse to reload a workload that `mesh apply` manages, unless the workload is given by the path of its config file. The
+        // runner reloads a managed workload itself when `mesh apply` changes its config.
         if !workload.hasPrefix("/"), path.hasPrefix(options.directories.paths.managedDirectory + "/") {
             let name = try WorkloadName(argument: instance.workload)
             throw CommandError(
@@ -143,8 +143,8 @@ struct Reload: Command {
 
 extension CompiledConfiguration {
     /// Returns this configuration merged with the running one. A key keeps its running value if the file omits it and changing it
-    /// needs a restart. Keys that grant permissions are never carried over, so removing a line from the file revokes the
-    /// permission. Permissions granted by flags are added again afterwards (see `LaunchFlags`).
+    /// needs a restart. Keys that a reload can change, such as `accepts` and `calls`, are never carried over, so removing such a
+    /// line from the file revokes the permission. Permissions granted by flags are added again afterwards (see `LaunchFlags`).
     func merged(withRunning running: WorkloadConfiguration?) -> WorkloadConfiguration {
         guard let running else { return configuration }
         var merged = configuration

@@ -53,7 +53,7 @@ struct HostsRestore: Command {
         var notes = aside.map { ["the previous data is in \($0)"] } ?? []
         notes += try HostsRestore.restoreNodeConfigFile(label, paths)
 
-        // Connect to the runner daemon, which may start it, before starting the node daemon. A runner's first start stops the
+        // Connect to the runner daemon, which may start it, before starting the node daemon. A runner's first start may stop the
         // node that belongs to the login session.
         _ = try RunnerClient.connectOrStartIfWorkloadsExist(options.directories.value)
         DomainSchedulingMembership.joinSchedulingIfPermitted(options.directories)

@@ -40,7 +40,8 @@ struct Invitation {
                 "a join token is valid for ten minutes at most, not for \(ttl)",
                 fix: "omit --ttl, or invite containers with --guests")
         }
-        // Start the runner before contacting the node. When a runner first starts, it stops the node that belongs to the login session.
+        // Start the runner before contacting the node. When a runner first starts, it may stop the node that belongs to the login
+        // session.
         if !patterns.isEmpty { _ = try? RunnerClient.connectOrStart(directories) }
         let paths = directories.paths
         let listening = try NodeListeningPort(paths, desired: port)

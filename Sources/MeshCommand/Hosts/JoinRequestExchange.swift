@@ -13,7 +13,7 @@ struct JoinRequestExchange {
     let address: JoinToken.Address
     let answer: JoinAnswer
 
-    /// - Parameter former: the host's expired certificate, if it is requesting a renewal.
+    /// - Parameter former: the host's expired or not yet valid certificate, if it is requesting a renewal.
     init(
         _ code: JoinToken, _ request: IssuerCertificateRequest, signedBy key: SigningKeyPair,
         former: Certificate? = nil

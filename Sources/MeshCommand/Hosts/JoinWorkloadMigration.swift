@@ -1,6 +1,6 @@
 // Handles a host's workloads while the host joins another domain. The workloads are stopped first, because their identities
-// change. Afterwards they are restarted, unless the domain already uses their names. If the host may operate the domain, they are
-// then transferred to the domain.
+// change. Afterwards they are restarted if they may run, which isn't the case if, for example, the domain already uses their
+// names. If the host may operate the domain, they are then transferred to the domain.
 
 import AgentLogic
 import Deployments
@@ -15,7 +15,7 @@ import Workloads
 
 struct JoinWorkloadMigration {
     private let directories: DirectoryOptions
-    /// All workloads that are deployed on this host alone rather than to a domain, including mesh's internal workloads.
+    /// The workloads that should run and are deployed on this host alone rather than to a domain, including mesh's internal workloads.
     let managed: [WorkloadName]
     private var stopped: [WorkloadName] = []
 

@@ -2,10 +2,10 @@
 //
 // Theory of operation
 //
-//   An HTTP HEAD request shows whether the registry's tag points to a new image. The new image is fetched, but the local name
-//   still refers to the old image. A new deployment order pins the new digest, with the previous order as its fallback, just as
-//   `mesh apply` would. The local name moves to the new image only after that image has run successfully, so that other
-//   workloads never get an image that failed.
+//   An HTTP HEAD request normally shows whether the registry's tag points to a new image. The new image is fetched, but the local
+//   name still refers to the old image. A new deployment order pins the new digest, with the previous order as its fallback, just
+//   as `mesh apply` would. The local name moves to the new image only if that order is still in force after the rollout, so that
+//   other workloads don't get an image that was rolled back.
 
 import ArgumentParser
 import Deployments
@@ -73,7 +73,7 @@ private struct WorkloadImageUpdater {
     let hosts: DomainHosts
     let isOnce: Bool
     private let directories: MeshDirectories
-    /// The latest image for each tag. Each tag is queried only once, so that all its workloads get the same image.
+    /// The latest image for each tag. This updater queries each tag only once, so that its workloads with that tag get the same image.
     private var newest: [ContainerImageName: Result<StoredImage, CommandError>] = [:]
 
     init(hosts: DomainHosts, isOnce: Bool, _ directories: MeshDirectories) {

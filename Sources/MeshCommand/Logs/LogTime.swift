@@ -1,4 +1,4 @@
-// Parses the values of `--since` and `--until`.
+// Parses times and durations, such as the values of `--since` and `--until`.
 
 import ArgumentParser
 import ConfigFiles

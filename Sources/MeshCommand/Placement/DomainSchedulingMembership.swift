@@ -1,4 +1,4 @@
-// Stops and restarts this host's participation in its domain's scheduling, when the host changes domains.
+// Stops and starts this host's participation in its domain's scheduling, for example when the host changes domains.
 
 import Glibc
 import HostClient
@@ -45,8 +45,8 @@ enum DomainSchedulingMembership {
         }
     }
 
-    /// Restarts the failed instances that are waiting for a retry, after this host's certificate was renewed. They failed for
-    /// lack of a certificate, and would otherwise wait for up to a minute.
+    /// Restarts the failed instances that are waiting for a retry, after this host's certificate was renewed. They probably
+    /// failed for lack of a certificate, and would otherwise wait for up to a minute.
     static func resumeAfterCertificateRenewal(_ directories: DirectoryOptions) throws(CommandError) {
         if let runner = try RunnerClient.connectOrStartIfWorkloadsExist(directories.value) {
             for row in try runner.listInstances()

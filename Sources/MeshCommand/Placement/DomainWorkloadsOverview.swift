@@ -11,7 +11,7 @@ import Workloads
 
 struct DomainWorkloadsOverview {
     let hosts: [DomainHosts.Host]
-    /// The workloads that no responding host runs.
+    /// The workloads that should run, but that no responding host runs or that are blocked on the host that has their data.
     let waiting: [WaitingWorkload]
     let stopped: [WorkloadName]
     /// User workloads that are in mesh's reserved namespace, and so aren't hidden from the output. See `ReservedNamespaceChecks`.

@@ -22,7 +22,7 @@ struct LocalPolicyDistribution {
     private(set) var places: [SidecarProgress] = []
     /// The number of flows that the policy closed. Each is counted once, even if both of its ends are on this host.
     private(set) var flowsCut = 0
-    /// The time from sending the policy to the node until the last sidecar reported the new version.
+    /// The time from sending the policy to the node until the last sidecar reported the new version, or until the timeout.
     private(set) var milliseconds = 0
     /// Whether no node is running, so that the policy is stored on disk until the next node starts.
     private(set) var waitsOnDisk = false

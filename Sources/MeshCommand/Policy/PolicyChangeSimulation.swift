@@ -10,7 +10,7 @@ import Workloads
 
 struct PolicyChangeSimulation {
     /// A possible connection that the new policy allows and the current one denies, or the reverse. The configurations of both
-    /// workloads permit the connection.
+    /// workloads permit the connection, or it comes from an outside client to a published port.
     struct FlowVerdictChange {
         let from: WorkloadName
         let to: WorkloadName
@@ -140,7 +140,7 @@ struct PolicyChangeSimulation {
         return permitted
     }
 
-    /// Returns a policy query for outside clients at each distinct published port.
+    /// Returns the policy queries for outside clients at each distinct published port, except for local-only ports.
     private func outsideClientQueries(of configurations: [WorkloadConfiguration]) -> [PolicyQuery] {
         var seen: Set<String> = []
         return configurations.flatMap { configuration in

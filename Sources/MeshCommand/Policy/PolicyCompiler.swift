@@ -1,6 +1,6 @@
-// Compiles a policy file to a `PolicyDocument`, or reports all its errors.
+// Compiles a policy file to a `CompiledPolicyFile`, or reports up to 20 of its errors.
 //
-// A policy belongs to a domain rather than to a namespace, so every name in it is qualified as `NAMESPACE/NAME`.
+// A policy belongs to a domain rather than to a namespace, so every name in it must include its namespace, as in `NAMESPACE/NAME`.
 
 import ConfigFiles
 import HostSupport
@@ -115,7 +115,7 @@ struct PolicyCompiler {
         self.now = now
     }
 
-    /// Records a failure and continues, so that all errors are reported in one run.
+    /// Records a failure and continues, so that several errors are reported in one run.
     private mutating func collectingErrors(
         _ body: (inout PolicyCompiler) throws(ConfigurationProblem) -> Void
     ) {

@@ -16,8 +16,8 @@ struct PolicyDraft {
     /// The entries that were dropped because they have expired.
     private(set) var dropped: [String] = []
 
-    /// Starts the draft by merging all policies that this host has stored. If there are none, starts with an empty policy, under
-    /// which each workload's config decides which connections are allowed.
+    /// Starts the draft by merging the valid policies that this host has stored. If there are none, starts with an empty policy,
+    /// under which each workload's config decides which connections are allowed.
     init(following paths: MeshPaths) throws(CommandError) {
         key = try PolicyKey.loadInstalled(paths)
         held = try StoredPolicyReader.allPolicies(paths)

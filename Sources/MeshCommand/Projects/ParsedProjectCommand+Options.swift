@@ -148,7 +148,8 @@ extension ParsedProjectCommand {
         return full
     }
 
-    /// Whether `run` has options that modify the service, and therefore needs a compose file that defines it.
+    /// Whether `run` has options that modify the service or start its dependencies, and therefore needs a compose file that
+    /// defines the service.
     var changesService: Bool {
         [.env, .volume, .capDrop, .user, .workdir, .entrypoint, .deps].contains(where: has)
     }

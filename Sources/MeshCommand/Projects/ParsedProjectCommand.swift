@@ -32,7 +32,8 @@ struct ParsedProjectCommand {
     var paths: MeshPaths { directories.paths }
     var isJSON: Bool { has(.json) }
     var trustDomain: String? { givenTrustDomain ?? StoredTrustState.trustDomainName(.current()) }
-    /// Whether the remote host installs the sent files in the project's permanent directory.
+    /// Whether the remote host installs the sent files in the project's permanent directory. False for `start` and `restart`,
+    /// which only install edits there.
     var installsFiles: Bool { verb == .apply && !has(.diff) || verb == .run }
     /// Whether the command needs the project's secrets and build contexts.
     var needsSecrets: Bool { verb == .apply || verb == .run || verb == .build }
@@ -80,7 +81,8 @@ struct ParsedProjectCommand {
 
     /// Runs the request on this host, or on the one that `MESH_HOST` names.
     ///
-    /// - Parameter words: the original command-line arguments, which a remote host on release 0.3.0 needs.
+    /// - Parameter words: the original command-line arguments. A remote host needs them if it has release 0.3.0, or if `mesh run`
+    ///   names a service that no local file defines.
     func runLocallyOrRemotely(originalArguments words: [String] = []) throws {
         let request: ParsedProjectCommand = try resolvingOptionsLocally()
         if has(.noInput) { ParsedProjectCommand.redirectStdinToNull() }

@@ -16,6 +16,6 @@ extension ProjectCommand {
 
 /// A command that behaves like its docker compose counterpart when certain options are given.
 protocol ServiceCommand: ParsableCommand {
-    /// The equivalent docker compose request, or nil if none of the compose-specific options was given.
+    /// The equivalent docker compose request, or nil if none of the given arguments needs docker compose's behaviour.
     var serviceRequest: ParsedProjectCommand? { get }
 }

@@ -17,7 +17,8 @@ struct RemoteProjectRequest {
     @Boxed private(set) var files: ApplyInputFiles
     let sender: ProjectSender
 
-    /// - Parameter words: the original command-line arguments, which are sent only to a host on release 0.3.0.
+    /// - Parameter words: the original command-line arguments. They are sent with the project, but only a host on release 0.3.0
+    ///   uses them.
     init(_ request: ParsedProjectCommand, to host: SSHHost, words: [String]) throws {
         (self.host, self.request) = (host, request)
         let files = try ApplyInputFiles(

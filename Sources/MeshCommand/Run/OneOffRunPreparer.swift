@@ -104,7 +104,7 @@ final class OneOffRunPreparer: ProjectFileProvider {
         }
     }
 
-    // MARK: ProjectSource conformance
+    // MARK: ProjectFileProvider conformance
 
     func commandIntent() throws -> PlannerRequest {
         var run: OneOffRunRequest =

@@ -59,7 +59,7 @@ final class ProjectServicesCommand: ProjectFileProvider {
     }
 
     /// Pulls the services' images. As in docker compose, a service with both `build` and `image` is pulled too, and a failure is
-    /// then only a warning.
+    /// then only a warning. Such a service is skipped with `--ignore-buildable`, which `mesh pull` always sets.
     private func pullImages() throws -> CommandOutput {
         let outline = ComposeProjectSummary(compose)
         let built = Set(
@@ -115,7 +115,7 @@ final class ProjectServicesCommand: ProjectFileProvider {
         return outcomes.output(json: request.isJSON)
     }
 
-    // MARK: ProjectSource conformance
+    // MARK: ProjectFileProvider conformance
 
     func commandIntent() throws -> PlannerRequest {
         let names: [WorkloadName] = try selectedWorkloads(includingDependencies: false).map(\.spec.workload)

@@ -1,7 +1,7 @@
 // In a compose project's directory, an unqualified name refers to that project's service or volume, whether or not it is running.
 // A path refers to the volume of that bind mount.
 //
-// The command line is rewritten before anything runs, so that every command, including one sent to `MESH_HOST`, gets the full name.
+// The command line is rewritten before anything runs, so that a `NamingCommand` gets the full name even if it is sent to `MESH_HOST`.
 
 import ArgumentParser
 import Deployments

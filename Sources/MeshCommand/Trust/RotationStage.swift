@@ -4,7 +4,7 @@
 //     sign     the new root signs the issuers' certificates        every sidecar gets a leaf under it
 //     remove   the bundle holds only the new root
 //
-// A stage may start once the previous one has reached every sidecar. Each stage's dry run checks that.
+// A stage may start once the previous one has reached every sidecar. A dry run checks that for this host's sidecars and their peers.
 
 import HostClient
 import Identity
@@ -34,7 +34,7 @@ enum RotationStage: String {
 }
 
 extension RootKeyDirectory {
-    /// The file that holds the new root key during a rotation, until that key has signed the hosts' certificate authorities.
+    /// The file that holds the new root key during a rotation, until the `sign` stage moves that key to `rootKeyFile`.
     var nextKeyFile: String { path + "/root-next.key" }
     /// The key file of the previous root, until that root is removed from the trust bundle.
     var oldKeyFile: String { path + "/root-old.key" }

@@ -1,4 +1,5 @@
-// Upgrades the domain's hosts one at a time. This host goes first, so that a bad release reaches no other host.
+// Upgrades the domain's hosts one at a time. If this host is among them, it goes first, so that a release that fails here reaches
+// no other host.
 
 import Agent
 import AgentLogic
