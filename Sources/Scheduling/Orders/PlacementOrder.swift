@@ -19,14 +19,14 @@ package struct PlacementOrder: Hashable, Sendable {
         /// Runs the workload, or keeps it stopped. `turn` is a restart counter: changing it restarts the workload's programs.
         indirect case run(WorkloadSpec, isStopped: Bool, turn: UInt64)
         case remove(WorkloadName)
-        /// Sets a host's scheduling status (`open`, `cordoned` or `drained`), and the labels that `hosts:` can select.
+        /// Sets a host's scheduling status (`open`, `cordoned`, `drained` or `removed`), and the labels that `hosts:` can select.
         case host(String, duty: String, labels: [String: String])
     }
 
     /// The trust domain that the order applies to, or nil if it is only for the local host.
     package var domain: TrustDomainID?
-    /// The time at which the order was issued, in milliseconds. The issuing host chooses a time later than that of every order it
-    /// knows, so the time also serves as a sequence number.
+    /// The time at which the order was issued, in milliseconds. The `mesh` command chooses a time later than that of the last
+    /// order with the same key on its host, so the time also serves as a sequence number.
     package var issuedAt: WallTime
     package var subject: DeploymentAction
     /// The host that issued the order and the orders that preceded it. Nil in orders of earlier releases.

@@ -8,7 +8,7 @@ import Workloads
 package enum RunnerRequest: Hashable, Sendable {
     /// Lists this host's managed workloads and their states.
     case list
-    /// Submits a deployment order that runs one of mesh's internal workloads on this host only. If `restarts` is true, a program
+    /// Submits an encoded spec, to run one of mesh's internal workloads on this host only. If `restarts` is true, a program
     /// running with an earlier spec is restarted; otherwise the program keeps running.
     case keep([UInt8], restarts: Bool)
     /// Stops the workload, and removes it from the managed workloads.

@@ -8,7 +8,8 @@ package struct VolumeCheckRequest: Hashable, Sendable {
     package enum Trigger: String, Sendable {
         /// The workload is about to start, and does so only if the check exits with code 0.
         case start
-        /// The workload is about to start for the first time since the runner started. The host may have booted from an older disk.
+        /// The workload is about to start, and no such check has passed since the runner started. The host may have booted from
+        /// an older disk.
         case firstStart = "first-start"
         /// The workload is running or has just exited, so the volumes' content is what the workload's programs left there.
         case use

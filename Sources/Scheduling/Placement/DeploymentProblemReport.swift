@@ -1,5 +1,6 @@
-// A report that a deployment is no longer in effect on some or all hosts, although no operator has withdrawn it. The host that
-// knows the cause includes the report in the status that it sends to the other hosts, until the workload is next changed.
+// A report that a deployment is no longer in effect on some or all hosts, although no operator has withdrawn it, or that its
+// image couldn't be updated. The host that knows the cause includes the report in the status that it sends to the other hosts,
+// normally until the workload is next changed.
 
 import Identity
 import Primitives

@@ -106,6 +106,7 @@ package struct BudgetBlockedDisruption: Hashable, Sendable {
 }
 
 extension Limits {
-    /// The minimum wait before an instance is stopped for an update or a move, so that all hosts learn of the planned stop.
+    /// The minimum wait before a ready instance with a disruption budget is stopped for an update or a move, so that all hosts
+    /// learn of the planned stop.
     static let disruptionDelay = MonotonicTime.Duration.seconds(1)
 }

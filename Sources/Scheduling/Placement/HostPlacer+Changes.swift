@@ -18,8 +18,8 @@ extension HostPlacer {
         case .starting, .failing: return true
         case .ready, .completed, .ending: break
         }
-        // mesh's own workloads (the port relays) are updated on all hosts at once, because they must keep up with the workloads
-        // that they forward to.
+        // mesh's own workloads are updated on all hosts at once, because the port relays among them must keep up with the
+        // workloads that they forward to.
         if IdentityPattern.meshOwn.matches(slot.workload) { return true }
         return spec.isForEachHost
             ? isThisHostNextInRollingUpdate(slot, spec) : isInstanceNextInRollingUpdate(slot, spec)

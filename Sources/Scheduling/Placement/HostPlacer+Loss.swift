@@ -4,9 +4,8 @@ import Identity
 import Workloads
 
 extension HostPlacer {
-    /// Predicts where the instances on the host `lost` would move. The caller must already have removed `lost` from this placer's
-    /// hosts. Omits instances that don't move: those that run once per host, and those tied to the host that stores their
-    /// volumes.
+    /// Predicts where the instances on the host `lost` would move. This placer must already count `lost` as dead. Omits instances
+    /// that don't move: those that run once per host, and those tied to the host that stores their volumes.
     ///
     /// - Returns: each instance's workload and number, with its next host. The host is nil if none would accept the instance.
     package func predictPlacements(afterLosing lost: HostStatus) -> [(slot: Slot, host: String?)] {

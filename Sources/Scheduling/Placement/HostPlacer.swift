@@ -42,8 +42,8 @@ package struct HostPlacer: Sendable {
         package var metNeeds: Set<StartDependency> = []
         /// Workloads whose newest images aren't here yet.
         package var unprepared: Set<WorkloadName> = []
-        /// Workloads whose local instances write to named or anonymous volumes. Updates and resource pressure don't move them to
-        /// other hosts.
+        /// Workloads whose local instances write to volumes or mounted directories on this host. Updates and resource pressure
+        /// don't move them to other hosts.
         package var volumeWriters: Set<WorkloadName> = []
         /// Workloads whose current deployment order asks for a restart on the same host.
         package var restartsInPlace: Set<WorkloadName> = []
@@ -64,7 +64,7 @@ package struct HostPlacer: Sendable {
             case starting
             case ready
             case completed
-            /// The program has exited several times in a row; the text describes the last exit.
+            /// The program has failed several times in a row, or has failed and won't be restarted; the text describes the last exit.
             case failing(String)
             /// The instance is stopping.
             case ending

@@ -7,7 +7,8 @@ import Workloads
 
 package struct SchedulingSpec: Hashable, Sendable {
     package var workload: WorkloadName
-    /// The spec's version, which changes whenever its content does.
+    /// The spec's version, which changes with the config and with each requested restart. Some settings, such as placement and
+    /// dependencies, don't affect the version.
     package var version: UInt64
     package var placement: PlacementSettings
     /// The workload's named volumes, as `NAMESPACE/NAME`.

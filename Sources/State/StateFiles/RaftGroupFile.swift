@@ -57,7 +57,7 @@ package enum RaftGroupFile {
         }
     }
 
-    /// Allows the next replica that starts on this host to create the Raft group. Returns false if a group exists.
+    /// Allows the next replica that starts on this host to create the Raft group. Returns false if the file already names a group.
     package static func allowGroupCreation(in parent: String) throws(StateDirectoryError) -> Bool {
         try updateGroupFileUnderLock(inDirectory: parent) { (group, _) in
             group == nil ? (.unknown, (randomGroupID(), nobody)) : (.joins, nil)

@@ -32,8 +32,8 @@ package struct AlertCondition: Hashable, Sendable {
     }
 
     package let kind: Kind
-    /// The subject of the problem: a workload or volume as `NAMESPACE/NAME`, a certificate or a guest token. Empty for a problem
-    /// of the host.
+    /// The subject of the problem: a workload or volume as `NAMESPACE/NAME`, a site, a certificate or a guest token. Empty for a
+    /// problem of the host.
     package let name: String
     package let host: String
     package let text: String

@@ -107,6 +107,6 @@ extension AlertCondition {
 
 extension Limits {
     package static let alertReceiversMaximum = 16
-    /// The size limit for the settings file and for the status file.
+    /// The size limit for the settings file, the status file, and the files in which agents report problems.
     package static let alertFileBytesMaximum = 1 << 20
 }

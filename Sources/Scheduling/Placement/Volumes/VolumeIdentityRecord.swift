@@ -51,8 +51,8 @@ package struct VolumeIdentityRecord: Hashable, Sendable {
     /// volume moves to another host. Set when the data is explicitly adopted, restored or accepted, and cleared once the volume
     /// is in use.
     package var chosenOver: UInt64?
-    /// Whether the volume's current data was explicitly chosen, by adopting, restoring or accepting it. False for data that `mesh
-    /// apply` created on this host.
+    /// Whether the volume's current data was explicitly chosen, by adopting, restoring or accepting it. Set only when
+    /// `chosenOver` is cleared. False for data that `mesh apply` created on this host.
     package var wasChosen: Bool = false
     package var hold: StartBlocker?
     /// The mount points inside the directory, each with a leading slash.

@@ -64,8 +64,8 @@ final class RunningInstanceLocator {
         return nil
     }
 
-    /// Notifies a launcher's sidecar whether its program is ready for callers. If the request fails, the next readiness check
-    /// repeats it.
+    /// Notifies a launcher's sidecar whether its program is ready for callers. If the request fails, the next readiness check, if
+    /// there is one, repeats it.
     func sendReadinessToSidecar(ofLauncher process: pid_t, isReady: Bool) {
         guard
             let socket = sendPostToSidecar(

@@ -1,8 +1,9 @@
 // Stores deployment orders (decisions to run or stop workloads) on this host's disk, in one file each. A store holds either this
 // host's own orders or the domain's.
 //
-// An order that starts something is written before it is accepted. Other orders take effect immediately and are written once
-// there is space, because a full disk may be the reason for a stop.
+// A submitted order that runs a workload or changes a host is written before it is accepted. A stop or a removal takes effect
+// immediately and is written once there is space, because a full disk may be the reason for the stop. The same applies to an
+// order from another host.
 
 import Glibc
 import Identity

@@ -7,7 +7,8 @@
 //   sequence is the number of frames before it. A stream without an end frame is incomplete, and nothing may follow that frame.
 //
 //   Records carry their sequence numbers from the log. To import, the caller opens an empty directory, writes the chunks as a
-//   snapshot, and appends the records, which get new numbers.
+//   snapshot, and appends the records, which get new numbers. Some imports convert the data first, for example under strong
+//   consistency.
 
 import Primitives
 

@@ -9,8 +9,8 @@
 //
 //   Segments are files of a fixed size that are preallocated, so that a commit changes no metadata. One spare is held ready. It
 //   becomes the next segment by writing a header, syncing, renaming and syncing the directory. If no spare can be created, the
-//   disk counts as full: ordinary records are rejected, and the rest of the open segment is used for records that free memory or
-//   shut down cleanly. Allocation is retried every second, and the log resumes automatically.
+//   disk counts as full: ordinary records are rejected, and the rest of the open segment is used for reserved records (see
+//   `appendRecord`). Allocation is retried every second, and the log resumes automatically.
 //
 //   A snapshot begins at a sequence number S, and is supplied in chunks while records continue. It may include the effects of
 //   records after S, so replaying those must be idempotent, as CRDT merges are. An owner whose records aren't idempotent supplies

@@ -16,8 +16,7 @@ package struct StateLogConfiguration: Hashable, Sendable {
     package enum DamageRepairPolicy: Hashable, Sendable {
         /// Refuse to open the log, and change no file.
         case refuse
-        /// Keep the records that precede the damage, and rename later files to `damaged-…`. Used if peers have the remaining
-        /// records, or at the operator's request.
+        /// Keep the records that precede the damage, and rename later files to `damaged-…`. Used by `mesh state repair`.
         case keepPrefix
     }
 
@@ -103,7 +102,7 @@ package struct StateLogOpenResult: Hashable, Sendable {
 package struct StateFileDamage: Error, Hashable, Sendable, CustomStringConvertible {
     package var file: String
     package var offset: Int
-    /// The sequence number of the first lost record, or 0 if unknown.
+    /// The sequence number of the first lost record. For a damaged snapshot, the last record that the snapshot covers.
     package var sequence: UInt64
     package var reason: String
 
@@ -169,7 +168,7 @@ extension StateLogError {
     }
 }
 
-/// The log's statistics, for INFO's `storage` section and for `mesh state`.
+/// The log's statistics, for INFO's `storage` section.
 package struct StateLogStatus: Hashable, Sendable {
     package var last: UInt64
     package var durable: UInt64

@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   A session delivers in order, so a value of 30 MB would delay the heartbeats behind it for its whole transfer. Messages that
-//   don't fit in a single piece therefore go through a separate queue, the lane. Only a window of the lane's bytes may be in
+//   are larger than half a piece therefore go through a separate queue, the lane. Only a window of the lane's bytes may be in
 //   flight without an acknowledgement. All other messages overtake the lane. The window adapts to how long recent pieces took, so
 //   that a heartbeat waits about a fifth of a second even on a slow link. Messages that must stay in order also use the lane
 //   while the lane isn't empty.

@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   The Raft messages of one event loop turn are batched per replica. A message that doesn't fit in a single part goes through
-//   that replica's queue for large messages (`LargeMessageSender`). A replica of an earlier release doesn't support that. It receives each
-//   message in consecutive parts, and reassembles at most 100 MiB.
+//   The Raft messages of one event loop turn are batched per replica. A message that is larger than half a part goes through
+//   that replica's queue for large messages (`LargeMessageSender`). A replica of an earlier release doesn't support that. It
+//   receives each message in consecutive parts, and reassembles at most 100 MiB.
 
 import Primitives
 
@@ -20,8 +20,8 @@ extension StrongReplica {
         /// A piece of a large Raft message: a flags byte (1: more follows, 2: first), the piece's offset in the stream of all
         /// pieces (8 bytes), and the data. Sent only to peers that accept pieces.
         static let piece: UInt8 = 6
-        /// Acknowledges the pieces of large Raft messages that have arrived. The payload is the offset (8 bytes) up to which all
-        /// pieces were received.
+        /// Acknowledges the pieces of large Raft messages that have arrived. The payload is the offset (8 bytes) at which the
+        /// last received piece ends. Earlier pieces may have been lost.
         static let taken: UInt8 = 7
         /// A notice of how long the leader has been running scripts, in milliseconds (4 bytes). The payload is empty once they
         /// have finished.

@@ -49,8 +49,8 @@ extension StrongReplica {
         let answers = (try? ForwardedCallsRequest.decodeAnswers(answer)) ?? []
         let time = clock.leaderAlignedTime(at: now)
         for (offset, caller) in callers.enumerated() {
-            // If the leader's answer for this client is missing, substitute an answer without replies. The server treats that as
-            // an error.
+            // If the leader's answer for this client is missing, substitute an answer without replies. The server then normally
+            // disconnects the client.
             let answer =
                 offset < answers.count ? answers[offset] : ForwardedCallsReply(database: 0, replies: [])
             server.deliverOrDeferLeaderReply(to: caller, reply: answer, now: time)
