@@ -35,7 +35,7 @@ package struct OperationPlanner {
     #if DEBUG
         package var defect: InjectedPlannerBug = .none
     #else
-        private let defect: PlannerDefect = .none
+        private let defect: InjectedPlannerBug = .none
     #endif
 
     package init() {}
