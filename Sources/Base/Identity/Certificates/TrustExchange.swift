@@ -1,7 +1,7 @@
 // The exchange by which a host joins a domain that has an offline root:
 //
-//     host            mesh trust request  ──▶  TrustRequest: the issuer's public key, self-signed
-//     root's machine  mesh trust sign     ──▶  TrustGrant: bundle, discovery key, issuer's certificate
+//     host            mesh trust request  ──▶  IssuerCertificateRequest: the issuer's public key, self-signed
+//     root's machine  mesh trust sign     ──▶  IssuerCertificateGrant: bundle, discovery key, issuer's certificate
 //     host            mesh trust install
 //
 // The private keys never leave the machines that generated them. The grant contains the discovery key, which must stay secret

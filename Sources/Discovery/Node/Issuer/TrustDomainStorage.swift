@@ -5,7 +5,7 @@
 //   trust/bundle          the encoded trust bundle
 //   trust/discovery.key   32 bytes
 //   trust/root.key        32 bytes; exists only for a local domain, and identifies it as one
-//   trust/manager.key     32 bytes; the root key of a host that joined (ManagerRegistrar)
+//   trust/manager.key     32 bytes; the root key of a host that joined (ManagerRosterUpdater)
 //   issuer/issuer.key     32 bytes
 //   issuer/issuer.cert    the issuer's encoded certificate
 //

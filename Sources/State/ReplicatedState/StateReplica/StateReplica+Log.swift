@@ -118,7 +118,7 @@ extension StateReplica {
         keptDepartures = store.removed
         guard persistEpoch(epoch) else { return }
         phase = .beginning(record: lastRecord)
-        // Only request the log's sync here, and leave the flush to `endTurn`. The disk jobs that are already queued are then
+        // Only request the log's sync here, and leave the flush to `runEndOfLoopIterationWork`. Queued disk jobs are then
         // emitted before the flush.
         log.requestSync()
     }
