@@ -130,7 +130,7 @@ package enum Sidecar {
     /// The number of descriptor table entries to preallocate. Each uses 8 bytes of kernel memory.
     private static let descriptorTableSize: Int32 = 1024
 
-    /// Raises the open file limit, because every flow needs a descriptor. Returns the resulting limit.
+    /// Raises the open file limit, because most flows need a descriptor. Returns the resulting limit.
     static func raiseDescriptorLimit() -> Int {
         var limit = rlimit()
         guard getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0 else { return 1024 }

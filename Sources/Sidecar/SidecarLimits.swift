@@ -6,11 +6,12 @@ extension Limits {
     static let resolutionsMaximum = 1024
     /// The maximum size of a message from the launcher. The configuration is its largest part.
     package static let launcherMessageBytesMaximum = 131_072
-    /// The maximum size of each pool of unbound sockets; there is one pool per socket kind. A pool starts with
-    /// `blankSocketsMinimum` sockets, and is refilled when half empty.
+    /// The maximum size of each pool of unbound sockets; there is one pool per socket kind. A pool of ordinary TCP or UDP sockets
+    /// starts with `blankSocketsMinimum` sockets, and is refilled when half empty.
     package static let blankSocketsMaximum = 48
     package static let blankSocketsMinimum = 6
-    /// The maximum number of UDP associations per sidecar, in both directions. `associationIdle` is their idle timeout.
+    /// The maximum number of UDP associations per sidecar, in both directions. The port proxy may have as many again.
+    /// `associationIdle` is their idle timeout.
     package static let associationsMaximum = 4096
     package static let associationIdle = MonotonicTime.Duration.seconds(300)
     /// The maximum number of ports, besides the destination port, from which the called workload may reply on one UDP association.
@@ -27,7 +28,7 @@ extension Limits {
     package static let recordQueueMaximum = 16_384
     /// The default size at which a flow record file is rotated. A sidecar derives the size from its retention limit instead.
     package static let recordFileBytesMaximum = 16 << 20
-    /// The maximum number of peer sessions per sidecar, including unauthenticated ones.
+    /// The number of peer sessions, including unauthenticated ones, at which a sidecar refuses further incoming sessions.
     package static let linksMaximum = 1024
     /// The minimum interval between log messages about peers' failed handshakes.
     static let handshakeWarningDuration = MonotonicTime.Duration.seconds(1)

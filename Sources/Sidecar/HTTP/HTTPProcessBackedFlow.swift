@@ -1,7 +1,7 @@
 // A flow (a connection between workloads) whose local end is the sidecar's HTTP proxy process instead of a socket.
 //
 // Data passes between that process and the peer sidecar. Each gets flow-control credit only when the other has room for more
-// data. As in `FlowSocket`, a reset is delivered after the data that preceded the reset.
+// data. As in `FlowSocket`, a workload's reset is normally delivered after the data that preceded the reset.
 
 import Identity
 import NIOCore

@@ -162,7 +162,7 @@ final class ProgramSocketInspector {
         reportListeningPorts()
     }
 
-    /// Returns the number of bytes still queued in the exited program's sockets, or nil if the kernel can't be queried.
+    /// Returns the number of bytes still queued in the exited program's sockets, or nil if no sock_diag socket is available.
     func queuedByteCountAfterProgramExit() -> Int? {
         guard let socket = try? diagSocket() else { return nil }
         return Int(clamping: mesh_closing_bytes(socket))

@@ -280,7 +280,7 @@ extension Socket.Option {
     static var transparent: Self { .ip(19) }
 }
 
-/// The pool of unbound sockets, shared by the threads that create them and the event loop that takes them.
+/// The pool of unbound sockets, shared by the threads that create them and the threads that take them, such as the event loop.
 ///
 /// `@unchecked Sendable`: all stored properties are accessed only under `lock`, except the wakeup pipes, which are immutable.
 private final class SocketPool: @unchecked Sendable {

@@ -8,7 +8,7 @@ import Workloads
 enum RefusedConnectionReader {
     private static let batch: Int = 64
     /// The maximum number of packets that one `readRefusals` call reads, so that a flood of refused connections can't block the
-    /// thread. The socket's buffer holds fewer packets than this.
+    /// thread. The socket's buffer normally holds fewer packets than this.
     private static let readsMaximum: Int = 1_024
 
     /// Returns a packet socket that receives the kernel's rejections of connection attempts in the calling thread's network

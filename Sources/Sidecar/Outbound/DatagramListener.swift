@@ -20,7 +20,8 @@ final class DatagramListener: ChannelInboundHandler {
     private let answers: (([UInt8], Endpoint) -> Void)?
     private var context: ChannelHandlerContext?
     private var associations: [Endpoint: OutboundUDPAssociation] = [:]
-    /// The UDP associations that were open when the called workload stopped serving this port. These can now only receive replies.
+    /// The UDP associations that were open when the called workload stopped serving this port. These still receive replies, but
+    /// can no longer send to this port.
     private var draining: Set<FlowHandle> = []
     /// The source endpoints whose UDP traffic was just denied. Datagrams from each source are dropped until the given time.
     private var silenced: [Endpoint: MonotonicTime] = [:]

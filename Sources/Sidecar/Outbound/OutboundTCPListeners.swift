@@ -7,7 +7,8 @@ import Primitives
 import SystemIO
 import Transport
 
-/// The TCP listeners, one for each virtual IP and port. No wildcard is used, so the kernel itself refuses connections to other ports.
+/// The TCP listeners, one for each virtual IP and port. No wildcard is used, so the kernel itself refuses connections to other
+/// ports, or first queues them for the sidecar.
 final class OutboundTCPListeners {
     private let sockets: RetainedListenerSockets
     private let events: SocketEventDispatcher

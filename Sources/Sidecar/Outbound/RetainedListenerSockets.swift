@@ -1,5 +1,6 @@
 // The sockets that listen for the workload's outgoing connections, in mesh's own network namespace. The launcher holds a copy of
-// each socket. So a connection that is made while no sidecar is running waits for the next sidecar, instead of being refused.
+// each socket, if its release supports that. So a connection that is made while no sidecar is running waits for the next sidecar,
+// instead of being refused.
 
 import Glibc
 import Identity

@@ -13,8 +13,8 @@
 //   A connection to a port that forwards to another workload is only accepted and authorized here. The event loop then carries it
 //   as a flow.
 //
-//   Sockets are registered once, edge-triggered. So code that stops reading before a socket is empty must arrange to resume,
-//   either through `again` or when the other side becomes writable.
+//   A TCP connection's sockets are registered once, edge-triggered. So code that stops reading before such a socket is empty must
+//   arrange to resume, either through `again` or when the other side becomes writable.
 
 import CLinuxShims
 import Glibc

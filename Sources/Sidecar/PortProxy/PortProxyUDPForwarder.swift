@@ -30,8 +30,8 @@ final class PortProxyUDPForwarder {
         var route = PortProxyAddressingMode.standIn
         /// Whether the program has replied over the current route.
         var isAnswered = false
-        /// Whether a flow record has reported that nothing listens for this client's datagrams. Each client gets at most one such
-        /// record.
+        /// Whether a flow record has reported that nothing listens for this client's datagrams. Each association gets at most one
+        /// such record.
         var isRefusalRecorded = false
         var lastUse: MonotonicTime
         var sent: UInt64 = 0

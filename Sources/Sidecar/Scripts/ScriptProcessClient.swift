@@ -27,7 +27,7 @@ final class ScriptProcessClient: ScriptEngine {
     /// The source code of each function library that the script process has loaded, keyed by name.
     private var libraries: [ByteString: ByteString] = [:]
     private var waiting: ClientsWaitingForScript?
-    /// Called about every 20 ms while a script runs, with the clients that are waiting for the script to finish.
+    /// Called about every 20 ms or more often while a script runs, with the clients that are waiting for the script to finish.
     var meanwhile: ((ClientsWaitingForScript, MonotonicTime) -> Void)?
 
     /// Creates an engine. The script process starts on first use.
@@ -172,7 +172,8 @@ final class ScriptProcessClient: ScriptEngine {
                 : "script aborted: unexpected message type \(kind.value)")
     }
 
-    /// Returns `bytes` as truncated text, with control characters replaced so that they can't break a line or affect a terminal.
+    /// Returns `bytes` as truncated text. Bytes below 32, such as newline and escape, are replaced with spaces to protect log
+    /// lines and terminals.
     private static func sanitizedLine(_ bytes: ArraySlice<UInt8>) -> String {
         String(decoding: bytes.prefix(Limits.scriptTextMaximum).map { $0 < 32 ? 32 : $0 }, as: UTF8.self)
     }

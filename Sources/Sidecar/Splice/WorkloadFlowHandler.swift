@@ -28,7 +28,7 @@ protocol WorkloadFlowHandler: LocalStreamHandler {
     var handle: FlowHandle { get }
 
     /// Attaches the flow to `stream`, after which the flow's data may be forwarded. `link` is the transport that carries the
-    /// stream, and checks that the flow is still allowed to move bytes.
+    /// stream. If that is a session with a peer, it checks that the flow is still allowed to move bytes.
     func attachToStream(_ link: any StreamTransport, _ stream: StreamID)
 
     /// Closes the flow, because this sidecar has decided to or the peer has reset it. The `FlowHandlerOwner` isn't notified. The

@@ -51,8 +51,8 @@ final class LocalStateReplica {
         }
         guard driver.core.configuration.consistency == .strong else { return }
         do {
-            // If there are several hosts, only a host that has the domain's root key may create the Raft group. This prevents two
-            // hosts from creating separate groups.
+            // If there are several hosts, only a host that has the domain's root key may create the Raft group, unless `mesh
+            // state init` has allowed it. This keeps two hosts from creating separate groups on their own.
             let mayFound =
                 access(driver.paths.rootKeyFile, F_OK) == 0
                 || access(driver.paths.nodeConfigurationFile, F_OK) != 0
@@ -129,8 +129,8 @@ final class LocalStateReplica {
         }
     }
 
-    /// Handles the exit of the state process. During startup this fails the launch. Later, the program only loses its connections
-    /// to the state store.
+    /// Handles the exit of the state process. During startup this fails the launch. Later, the program keeps running but loses
+    /// its connections to the state store.
     private func handleStateProcessExit(reason why: String?) {
         isLeader = false
         let text =

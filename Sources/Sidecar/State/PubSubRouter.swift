@@ -5,8 +5,8 @@
 //   PUBLISH ── state process ──▶ this router ──▶ one sender per stream ──▶ stream ──▶ the other sidecar
 //   program ◀── its SUBSCRIBE ◀── state process ◀── one receiver per stream ◀── stream ◀── the other sidecar
 //
-//   `SidecarCore` authorizes each stream as it does a flow. A publisher's sidecar gets flow-control credit only for messages that
-//   the local state process has accepted. That bounds all buffering.
+//   `SidecarCore` authorizes each stream as it does a flow. A publisher's sidecar gets flow-control credit for a message once the
+//   local state process has accepted it, or it has been dropped. That bounds the buffering of incoming messages.
 
 import Identity
 import Logging

@@ -71,7 +71,8 @@ final class ReplicaIODriver<Replica: StateStoreReplica>: AnyReplicaIODriver, @un
         }
     }
 
-    /// Runs `body` with keepalives enabled, so that other replicas know that this one is alive however long a command takes.
+    /// Runs `body` with keepalives enabled, so that other replicas know that this one is alive during a long command.
+    /// `RaftKeepalive` limits how long they are sent.
     private func runWithPeerKeepalives(_ body: (Now) -> Void) {
         let now = Now.current()
         pulse?.markStateThreadBusy(at: now.monotonic)

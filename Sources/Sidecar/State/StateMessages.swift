@@ -1,5 +1,5 @@
-// The messages between the sidecar and its state process. The sidecar treats the process's reports as untrusted. It never parses
-// client data, and its core authorizes each message for a replica or channel.
+// The messages between the sidecar and its state process. The sidecar treats the process's reports as untrusted. The sidecar
+// leaves the parsing of client data to that process, and its core authorizes each message for a replica or channel.
 
 import Primitives
 import ReplicatedState
@@ -222,7 +222,7 @@ private func truncated(_ bytes: [UInt8], to count: Int) -> [UInt8] {
     bytes.count > count ? Array(bytes[..<count]) : bytes
 }
 
-/// Decodes a field as truncated text, with control characters replaced so that they can't break a line or affect a terminal.
+/// Decodes a field as truncated text. ASCII control characters are replaced with spaces to protect log lines and terminals.
 private func sanitizedText(_ field: [UInt8]) -> String {
     String(
         decoding: field.prefix(Limits.stateTextMaximum).map { $0 < 32 || $0 == 127 ? 32 : $0 }, as: UTF8.self)

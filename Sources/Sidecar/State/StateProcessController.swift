@@ -5,8 +5,8 @@
 //   request a process ──▶ began ──▶ settings, listener ──▶ opened ──▶ channel closes ──▶ backoff ──▶ request again …
 //
 //   The sidecar holds the directory's lock and the listener across restarts. So each new process is the same replica, and clients
-//   that connect in between wait for it. A new process is started only after the channel has closed, when the previous process
-//   can no longer write.
+//   that connect in between wait for it. A new process is started only after the channel has closed or the launcher has killed
+//   the previous process, which then can no longer write.
 //
 //   A 0.1.0 launcher doesn't support this process, and closes the channel without acknowledging the request. In that case the
 //   same code runs on threads of the sidecar, until the program is restarted.

@@ -35,8 +35,8 @@ final class TAPNetwork: StackClientDelegate {
 
     private var isSlirp: Bool { driver.network?.datapath == .slirp }
 
-    /// Prepares the user-space network stack. The stack's process starts when the workload sends its first Ethernet frame. Does
-    /// nothing without a TAP device.
+    /// Prepares the user-space network stack. The stack's process normally starts when the workload sends its first Ethernet
+    /// frame. Does nothing without a TAP device.
     func setUpUserSpaceStack() {
         guard let tap = tapDevice, stack == nil, let own = driver.core.ownAddress?.v4 else { return }
         let path = driver.instanceDirectory + "/" + MeshPaths.stackLogName

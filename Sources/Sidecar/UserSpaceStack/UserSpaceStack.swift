@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   The sidecar has it started on the first frame, with a socket to the sidecar as descriptor 3 and the TAP as descriptor 4.
+//   The sidecar has it started on demand, with a socket to the sidecar as descriptor 3 and the TAP as descriptor 4.
 //   Before reading from either, it enters a sandbox: an empty root, a user namespace without capabilities, and a seccomp filter
 //   without open, exec or ptrace. It holds no key. It stays in the host's network namespace, because libslirp opens the allowed
 //   egress connections.
@@ -13,7 +13,7 @@
 //   that frame's flow. That is how a connection that arrives at this process's Unix socket, without an address, gets its
 //   four-tuple.
 //
-//   Back-pressure: no frame is read while the sidecar's socket or the TAP is full, so every queue here is bounded by what one
+//   Back-pressure: no frame is read while the sidecar's socket or the TAP is full, so the queues here normally hold only what one
 //   round can add. The workload's kernel then queues and drops packets.
 
 import CLinuxShims

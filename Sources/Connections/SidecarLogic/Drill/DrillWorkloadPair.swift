@@ -5,7 +5,7 @@ import Primitives
 import Workloads
 
 /// The two synthetic workloads of a drill, a caller and a callee, in their own in-memory trust domain. No other sidecar trusts
-/// them and they trust no other, so a drill can't affect a real flow.
+/// them and they trust no other, so a drill can't cut a real flow.
 package struct DrillWorkloadPair: Sendable {
     package struct DrillWorkload: Sendable {
         package let instance: InstanceID

@@ -1,8 +1,8 @@
 // Finds where each HTTP/1 response ends, while its bytes are forwarded as they arrive.
 //
 // Clients accept many response headers that the llhttp parser rejects, such as a header with a space before its colon. This
-// reader therefore parses only the status and the headers that determine the body's length. The reader rejects a response only if
-// clients could disagree on where the response ends.
+// reader therefore parses only the status and the headers that determine the body's length or keep-alive. The reader rejects a
+// response only if it isn't HTTP/1, its head is too large, or clients could disagree on where the response ends.
 
 import Primitives
 

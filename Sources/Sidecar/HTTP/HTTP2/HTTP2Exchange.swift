@@ -53,7 +53,7 @@ final class HTTP2Exchange {
         }
     }
 
-    /// Why the request can't be forwarded; nil if it can.
+    /// Why the request's method, path, scheme or authority can't be forwarded; nil if they all can.
     var rejectionReason: String? {
         guard isOriginValid else { return "its scheme or authority has one of / \\ ? #" }
         guard RequestMethod.isValid(method) else {

@@ -19,7 +19,7 @@ final class HTTP2Relay: HTTPMessageRelay {
     private var declined: [HTTP2Stream] = []
     private var now = MonotonicTime(nanoseconds: 0)
 
-    /// The time until which requests get an error response because the program doesn't speak HTTP/2; otherwise nil.
+    /// The time until which requests get an error response because the program doesn't speak HTTP/2. Nil until that is detected.
     private var wrongVersionUntil: MonotonicTime?
     private var pings = HTTP2PingForwarder()
     private var restartCount: Int = 0

@@ -1,5 +1,5 @@
-// The `mesh-sidecar http` process, which parses requests and responses. It has no keys, no files, and no socket except its
-// channel to the sidecar.
+// The `mesh-sidecar http` process, which parses requests and responses. It has no keys and can't open files or sockets. It
+// inherits its channel to the sidecar, and the sidecar's standard error.
 
 import CLinuxShims
 import Glibc
