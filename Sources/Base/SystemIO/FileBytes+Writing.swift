@@ -97,8 +97,8 @@ extension FileBytes {
             && write(bytes, to: file) && ftruncate(file, off_t(bytes.count)) == 0
     }
 
-    /// Like `replace`, but needs no free disk space if the content is unchanged or differs in one byte. For example, stopping a
-    /// workload changes one byte of its stored deployment order.
+    /// Like `replace`, but normally needs no free disk space if the content is unchanged or differs in one byte. For example,
+    /// stopping a workload changes one byte of its stored deployment order.
     package static func updateIfChanged(_ path: String, with bytes: [UInt8], isDurable: Bool)
         throws(FileError)
     {
@@ -111,8 +111,8 @@ extension FileBytes {
         try replace(path, with: bytes, isDurable: isDurable)
     }
 
-    /// Overwrites one byte in place, which needs no free disk space. After a power failure, the file has either the old byte or
-    /// the new one.
+    /// Overwrites one byte in place, which needs no free disk space unless the file system copies on write. After a power
+    /// failure, the file has either the old byte or the new one.
     private static func overwriteByte(_ path: String, at offset: Int, to byte: UInt8) -> Bool {
         let file: Int32 = open(path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW)
         guard file >= 0 else { return false }

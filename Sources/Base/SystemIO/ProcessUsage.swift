@@ -46,7 +46,8 @@ package struct ProcessUsage: Hashable {
         return pages.count > 2 ? (pages[1] - min(pages[1], pages[2])) * UInt64(getpagesize()) : 0
     }
 
-    /// Returns the process's proportional share (PSS) of anonymous and shared memory in bytes, or nil if this user can't read it.
+    /// Returns the process's proportional share (PSS) of anonymous and shared memory in bytes. Returns nil if this user can't
+    /// read it, or the kernel doesn't report it.
     private static func proportionalMemory(of process: pid_t) -> UInt64? {
         let lines = readText("/proc/\(process)/smaps_rollup").split(separator: "\n")
             .filter { $0.hasPrefix("Pss_Anon:") || $0.hasPrefix("Pss_Shmem:") }

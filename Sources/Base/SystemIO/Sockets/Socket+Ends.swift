@@ -20,7 +20,7 @@ extension Socket {
         close(socket)
     }
 
-    /// Sends a FIN after the queued bytes. The kernel delivers both even if this process dies.
+    /// Sends a FIN after the queued bytes. The kernel delivers both even if this process dies, unless unread input causes a reset.
     package static func shutDownWriting(_ socket: Int32) {
         setResetOnClose(socket, false)
         shutdown(socket, Int32(SHUT_WR))

@@ -60,7 +60,8 @@ extension WorkloadConfiguration.User {
             fix: "write auto, keep, root or a user's name (not its number)")
     }
 
-    /// An error if the user is a number or has the form `user:group`, which only a program in a container image may use; otherwise nil.
+    /// An error if the user starts with a digit or has the form `user:group`, which only a program in a container image may use;
+    /// otherwise nil.
     var errorForHostProgram: ConfigurationError? {
         guard case .named(let name) = self, let first = name.utf8.first else { return nil }
         let isNumber = (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(first)

@@ -31,8 +31,8 @@ package enum EgressAddresses: Hashable, Sendable, CustomStringConvertible {
     }
 
     /// Returns whether the set contains `address`. A set of several addresses never matches an IPv6, link-local or cloud metadata
-    /// address, the host itself, or an address inside the mesh. Those need their own `egress` entry, if they can be allowed at
-    /// all.
+    /// address, the host itself, or an address in mesh's original range, 198.18.0.0/15. Those need their own `egress` entry, if
+    /// they can be allowed at all.
     package func contains(_ address: IPAddress, at scope: @autoclosure () -> AddressScope) -> Bool {
         if let singleAddress { return singleAddress == address }
         guard let number = address.v4.map(IPv4Address.init(number:)), !number.isLinkLocalOrMetadata else {

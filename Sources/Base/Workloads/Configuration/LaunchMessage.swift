@@ -79,7 +79,7 @@ package enum LauncherMessage: Hashable, Sendable {
 package enum SidecarMessage: Hashable, Sendable {
     /// The sidecar has its certificate, and its name service and listeners are open, so the workload may start.
     case ready
-    /// The sidecar can't serve this workload. The launcher prints the text and exits with 125.
+    /// The sidecar can't serve this workload. If the workload isn't running yet, the launcher prints the text and exits with 125.
     case failed(String)
     /// Asks the launcher to start a node, because the sidecar needs a certificate and no node answers.
     case needsNode

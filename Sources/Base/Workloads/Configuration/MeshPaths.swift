@@ -5,7 +5,7 @@ import Primitives
 
 /// The directories of one user's mesh. Short-lived sockets are in `runtime`; keys, records and trust data are in `state`.
 package struct MeshPaths: Hashable, Sendable {
-    /// The directory for sockets and instance directories. It is never world-writable.
+    /// The directory for sockets and instance directories. Other users must not be able to write to it.
     package let runtime: String
     /// The directory for keys, trust bundles and records, with mode 0700.
     package let state: String

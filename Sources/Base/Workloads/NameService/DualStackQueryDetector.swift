@@ -2,8 +2,8 @@
 //
 // A callee has an IPv4 and an IPv6 address, but is one server. A program that got both addresses would treat the callee as two
 // servers: it would count failures for each, and might reach an FTP server over an address family that the server doesn't
-// support. So a program that asks for both addresses gets only one. Resolvers send both queries from one socket, with the A query
-// first.
+// support. So a program that asks for both addresses should get only one. The detection works if the resolver sends both queries
+// from one socket, with the A query first.
 
 import Identity
 import Primitives

@@ -43,7 +43,7 @@ package enum NameServiceAnswer: Hashable, Sendable {
     case pointer(String)
     /// The hosts and ports of a service.
     case services([SRVTarget])
-    /// The name exists, but has no address of the queried type: NOERROR without records.
+    /// The name exists, but the answer has no address of the queried type: NOERROR without records.
     case noData
     case nameError
     case serverFailure

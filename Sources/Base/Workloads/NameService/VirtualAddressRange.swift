@@ -4,7 +4,7 @@
 //   x.y.0.2        reserved for libslirp                    x.y.0.63       `state.mesh`
 //   x.y.1.0 …      workloads                                x.(y+1).1.0 …  their source addresses for loopback deliveries
 //
-// A range is private to one sidecar and never appears on the wire. A workload has the same last 16 bits in every range.
+// A range is private to one sidecar, and isn't routed between hosts. A workload normally has the same last 16 bits in every range.
 
 import Identity
 import Primitives
@@ -40,7 +40,7 @@ package struct VirtualAddressRange: Hashable, Sendable, CustomStringConvertible 
     package var description: String { "\(IPv4Address(number: first))/15" }
 
     package var gateway: IPv4Address { IPv4Address(number: first + 1) }
-    /// The address of the name server that libslirp requires. Nothing is ever sent there.
+    /// The address of the name server that libslirp requires. mesh itself sends nothing there.
     package var unusedNameServer: IPv4Address { IPv4Address(number: first + 2) }
     package var nameService: Endpoint { Endpoint(IPAddress(v4: first + 53), 53) }
     package var stateEndpoint: Endpoint {

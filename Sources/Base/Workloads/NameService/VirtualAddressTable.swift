@@ -4,7 +4,7 @@
 //
 //   An identity's address is the range's first workload address (`VirtualAddressRange`) plus a keyed hash modulo 65,024. If that
 //   address is taken, the identity gets the next free address. So an identity nearly always has the same address in every sidecar
-//   and every run, though nothing depends on that. Within a run, no address is reassigned to a second identity. The table is
+//   and every run, though that isn't guaranteed. Within a run, no address is reassigned to a second identity. The table is
 //   stored on disk, so that a replacement sidecar continues with it.
 //
 //   Each address has a counterpart with the same offset in the range's upper /16, the local half. The counterpart is the source

@@ -6,7 +6,7 @@ package enum UserSpaceStackNetwork {
 }
 
 /// The class of an egress destination address. Addresses of the class `never` are refused regardless of the allowlist. Those of
-/// the class `inward` are refused unless the configuration lists them explicitly.
+/// the class `inward` are refused unless the configuration lists them, their network or `lan`.
 package enum EgressAddressClass: Hashable, Sendable {
     /// 0/8, 127/8, 198.18/15, multicast, reserved and broadcast addresses. These either belong to the mesh, or could reach the
     /// host itself through libslirp.

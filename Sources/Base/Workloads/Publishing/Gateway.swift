@@ -1,5 +1,5 @@
 // Support for gateways. A gateway is a sidecar that is launched without a program, and forwards its published ports to other
-// workloads. Each host runs one for `mesh apply`.
+// workloads. A host runs one for `mesh apply` while it has ports to publish.
 
 import Identity
 import Primitives

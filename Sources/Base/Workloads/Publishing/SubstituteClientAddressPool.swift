@@ -1,6 +1,6 @@
-// Stand-in source addresses for clients whose real addresses can't be used inside the workload. These are clients on 127.0.0.1,
-// IPv6 and UDP clients, and all clients if the workload uses the `slirp` datapath. The addresses are in 198.19.255.0/24
-// regardless of the mesh's range, so that programs don't mistake them for private addresses and trust them.
+// Stand-in source addresses for clients whose real addresses can't be used inside the workload. Examples are clients on
+// 127.0.0.1, IPv6 and UDP clients, and all clients if the workload uses the `slirp` datapath. The IPv4 stand-ins are in
+// 198.19.255.0/24 regardless of the mesh's range, so that programs don't mistake them for private addresses and trust them.
 
 import Identity
 import Primitives

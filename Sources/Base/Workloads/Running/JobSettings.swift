@@ -52,7 +52,8 @@ extension WorkloadSpec {
         return CBOR.array([.unsigned(launchVersion), .bytes(saltLine), .unsigned(turn)]).shortHash
     }
 
-    /// Whether the workload is a job that mesh starts at most once. Such a job isn't started again even if its outcome is unknown.
+    /// Whether the workload is a job that should start at most once. If the domain's hosts track the job's runs (see `jobRunID`),
+    /// the job isn't started again even if its outcome is unknown.
     package var runsAtMostOnce: Bool { job.isDeclared && restart == .never && !schedule.isSet }
 }
 

@@ -4,7 +4,7 @@ import Primitives
 
 package struct ProgramHealthChecks: Hashable, Sendable {
     package var program: String
-    /// The program's health check. If it fails, only this program is restarted.
+    /// The program's health check. If it fails and its `restarts` is true, only this program is restarted.
     package var health: HealthCheck?
     /// The program's readiness check. Callers can reach the workload while the readiness checks of all its programs pass.
     package var readiness: HealthCheck?

@@ -23,7 +23,7 @@ package struct Schedule: Hashable, Sendable {
         case replace
     }
 
-    /// The schedule as it was written; empty if there is none, and the program runs continuously.
+    /// The schedule as it was written; empty if there is none.
     package private(set) var text = ""
     package private(set) var times: Recurrence?
     /// The time zone, such as `Europe/Berlin`; nil for the host's own.

@@ -1,4 +1,5 @@
-// The settings for the data in a workload's mounts. Changing them doesn't restart the workload.
+// The settings for the data in a workload's mounts. These settings aren't part of the spec's version, so changing them normally
+// doesn't restart the workload.
 
 import Primitives
 

@@ -1,5 +1,5 @@
-// Parses the keys of a `site` entry. Their values go into Caddy's config and the command line of lego (the ACME client), so each
-// allows only a restricted set of characters.
+// Parses the keys of a `site` entry. Their values go into Caddy's config and the command line of lego (the ACME client), so most
+// keys allow only a restricted set of characters.
 
 import Primitives
 

@@ -30,7 +30,7 @@ package struct WorkloadProgram: Hashable, Sendable {
     package var needs: [ProgramDependency] = []
     /// Whether the program only supports the workload's other programs, and stops when those programs exit.
     package var isHelper = false
-    /// The program's health check. If it fails, only this program is restarted.
+    /// The program's health check. If it fails and its `restarts` is true, only this program is restarted.
     package var health: HealthCheck?
     /// The program's readiness check. Callers can't reach the workload until it passes.
     package var readiness: HealthCheck?

@@ -1,7 +1,7 @@
 // The two version numbers of a spec.
 //
-// Hosts identify an instance's spec by its `versionHash`, which every release computes identically. A new version requires a restart
-// only if its `launchVersion` differs too. Otherwise running instances adopt it.
+// Hosts identify an instance's spec by its `versionHash`, which every release computes identically. A new version requires a
+// restart only if its `launchVersion` or the count of `mesh restart` runs differs too. Otherwise running instances adopt it.
 
 import Identity
 import Primitives
@@ -40,7 +40,8 @@ extension WorkloadSpec {
     /// form, and copies the number into later specs until a change needs a restart.
     package var launchVersion: UInt64 { statedLaunchVersion ?? versionHash(restartCount: 0) }
 
-    /// The decoded configuration; nil for specs that an earlier release stored for a single host, which have only the config's text.
+    /// The decoded configuration; nil if `compiled` is empty or invalid. For example, specs that an earlier release stored for a
+    /// single host have only the config's text, and an outline has no config.
     package var decodedConfiguration: WorkloadConfiguration? {
         try? WorkloadConfiguration(canonical: compiled)
     }

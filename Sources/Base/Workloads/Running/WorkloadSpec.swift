@@ -35,7 +35,7 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var networks: [ComposeNetworkMembership] = []
     /// The conditions on other workloads that must hold before this one starts.
     package var needs: [StartDependency] = []
-    /// The schedule on which the workload is started. Without one, it runs continuously.
+    /// The schedule on which the workload is started, if it has one.
     @Boxed package var schedule = Schedule()
     /// The condition under which callers can reach the workload.
     @Boxed package var readiness: ReadinessSource?
@@ -71,8 +71,9 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// The stored value of `launchVersion`, a number that changes when the workload must restart to apply a changed spec. Nil in
     /// specs of earlier releases.
     package var statedLaunchVersion: UInt64?
-    /// Whether the workload's virtual IPs come from a private address range. False if the workload was first applied by an
-    /// earlier release; such a workload keeps its original range on every host. Not part of the spec's version.
+    /// Whether the workload's virtual IPs come from a private address range. False, for example, if the workload was first
+    /// applied by an earlier release; such a workload keeps its original range on every host, unless its config sets `addresses`.
+    /// Not part of the spec's version.
     package var hasPrivateAddresses = false
     /// The ports that each host opens for the workload's clients outside the mesh. These ports are stored outside the config, and
     /// changing them doesn't change the spec's version.
