@@ -63,7 +63,8 @@ package enum Launcher {
         for warning in configuration.egressWarnings {
             StandardStreams.printError("warning: \(warning.error)")
         }
-        // Warn only if flags changed the access rules, because the config compiler has already warned about the file's entries.
+        // Warn only if flags changed the access rules, because the config compiler warns about the file's entries when it
+        // compiles the file.
         for warning in configuration.httpWarnings() where arguments.overrides.changesAccess {
             StandardStreams.printError("warning: \(warning.error)")
         }

@@ -2,7 +2,7 @@
 // file and of the trust bundle, because names in the file may include the bundle's trust domain.
 //
 // YAML is parsed in a short-lived process, because the parser would more than double each launcher's memory use. With the cache,
-// that process runs only once per version of a file.
+// that process normally runs once per version of a file.
 
 import CLinuxShims
 import Glibc
@@ -23,8 +23,8 @@ enum ConfigurationCache {
         }
         let bundle = FileBytes.read(paths.trustBundleFile, limit: Limits.trustBundleBytesMaximum) ?? []
         let kept = paths.compiledConfigCachePath(fileContent: content, trustBundle: bundle)
-        // Try the cache first, then a compiled config stored next to the config file. The second file arrives when another host
-        // deploys the workload, and is valid only for this config file.
+        // Try the cache first, then a compiled config stored next to the config file. The runner writes the second file when it
+        // places an instance on this host. That file is valid only for this config file.
         for file in [kept, MeshPaths.compiledConfigSiblingPath(cachePath: kept, configPath: path)] {
             if let bytes = FileBytes.read(file, limit: Limits.configurationBytesMaximum),
                 let configuration = try? WorkloadConfiguration(canonical: bytes)
@@ -73,7 +73,7 @@ enum ConfigurationCache {
         } catch {}
     }
 
-    /// Deletes the oldest half of the cache entries if there are too many. Every change to a config file adds an entry.
+    /// Deletes the oldest half of the cache entries if there are too many. Compiling a changed config file adds an entry.
     private static func evictOldEntries(_ directory: String) {
         let names = FileBytes.entryNames(inDirectory: directory)
         guard names.count > Limits.compiledFilesMaximum else { return }

@@ -1,8 +1,8 @@
 // Moves a non-root user's runtime directory, which holds the sockets, into the state directory. The reason is that /run/user/UID
 // is removed at the last logout, even if a launcher keeps running under tmux or nohup.
 //
-// Every mesh release uses the new location if the runner's directory exists there (`MeshPaths`). Other clients reach the new
-// location through symlinks in the login session's runtime directory.
+// `MeshPaths` prefers the new location if the runner's directory exists there. Other clients reach the new location through
+// symlinks in the login session's runtime directory.
 
 import Glibc
 import SystemIO

@@ -4,10 +4,10 @@
 //
 //   The launcher opens the command's file once, early in the launch, and hashes that descriptor. The workload's process executes
 //   the descriptor (execveat(2)), so a file that replaces it in the meantime isn't run. A file that is modified in place isn't
-//   run either.
+//   run either. The exception is a path that the workload's process can't open for reading: that path is executed unchecked.
 //
-//   A write changes the file's metadata (`FileChangeMetadata`). A writer can restore all of it except the ctime, which a new link, a
-//   rename or chmod(2) also changes. So if only the ctime differs, the file is hashed again.
+//   A write changes the file's metadata (`FileChangeMetadata`). A writer can restore all of it except the ctime, which a new
+//   link, a rename or chmod(2) also changes. So if only the ctime differs, the file is hashed again.
 //
 //   Scripts are different, because the kernel passes a path to the interpreter. A script's certificate contains the script's
 //   digest, and the interpreter's path and digest. The metadata of both files is compared just before the path is executed. A
@@ -16,7 +16,7 @@
 //   Before Linux 6.14, a process that executes a descriptor is named after the descriptor's number, so pgrep(1) wouldn't find it.
 //   On those kernels the program is executed by path, after the same comparison. A program invoked through a symlink is executed
 //   by path on all kernels, because a descriptor has only the target's name. If the path now refers to a different file, as
-//   during an upgrade, the descriptor is executed instead.
+//   during an upgrade, the descriptor is executed instead. For a script or a program in an image, the launch fails instead.
 
 import CLinuxShims
 import Glibc

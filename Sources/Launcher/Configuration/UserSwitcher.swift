@@ -47,8 +47,7 @@ enum UserSwitcher {
         if symlink(system.nodeDirectory, node) < 0, errno != EEXIST {
             throw LaunchFailure("cannot create the link \(node): \(errorText(errno))", fix: "")
         }
-        // Register the user's right to the workload name only if root's node is the system node in /run/mesh. No other node
-        // serves other users.
+        // Register the user's right to the workload name only if root's node uses the default runtime directory, /run/mesh.
         guard system.runtime == "/run/mesh" else { return }
         try IssuerGrantClient.registerGrant(grant, system)
     }

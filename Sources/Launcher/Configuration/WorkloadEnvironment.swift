@@ -13,7 +13,7 @@ package struct WorkloadEnvironment: Equatable, Sendable {
     package mutating func applySandboxOverrides(hasState: Bool, notifySocket: String?) {
         if hasState { set("MESH_STATE_URL", "redis://state.mesh:6379") }
         if let notifySocket { set("NOTIFY_SOCKET", notifySocket) }
-        // JOURNAL_STREAM tells programs to use journald's socket directly, which the workload can't reach.
+        // JOURNAL_STREAM tells programs to use journald's socket directly, which the workload normally can't reach.
         unset("JOURNAL_STREAM")
         // Hide these variables from the program. The runner set them for mesh-launch alone.
         unset(MeshPaths.instanceNumberName)

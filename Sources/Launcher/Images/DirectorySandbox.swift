@@ -1,6 +1,7 @@
-// Implements `mesh-launch --inside-ids --only DIRECTORY COMMAND …`, which runs a program that unpacks an untrusted archive. The
-// program can write only to DIRECTORY, whatever links the archive contains. With a preceding `--no-devices`, the program also
-// can't create device nodes. That option restricts root in the way that a user namespace restricts other users.
+// Implements `mesh-launch --inside-ids --only DIRECTORY COMMAND …`, which runs a program that unpacks an untrusted archive.
+// Everything outside DIRECTORY is mounted read-only, so links in the archive can't redirect its files. With a preceding
+// `--no-devices`, the program also can't create device nodes. That option restricts root in the way that a user namespace
+// restricts other users.
 
 import CLinuxShims
 import Glibc

@@ -23,8 +23,8 @@ struct EmulatedDockerSocket {
         guard plan.configuration.hasDockerSocket else { return nil }
         let path = EmulatedDockerSocket.socketPath(in: plan.instanceDirectory)
         listener = try UnixAddress.listen(at: path, .stream)
-        // Allow every user in the container image to connect. Users of the host still can't reach the socket, because of the
-        // parent directory's permissions.
+        // Allow every user in the container image to connect. The host's other unprivileged users still can't reach the socket,
+        // because of the parent directory's permissions.
         try checked(chmod(path, 0o666), "cannot give the image's users access to \(path)")
         var start = ChildProcess(
             [

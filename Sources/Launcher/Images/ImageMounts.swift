@@ -250,7 +250,7 @@ struct ImageMounts {
         }
         for directory in ["pts", "shm", "mqueue"] { mkdir("/dev/" + directory, 0o755) }
         let still = flags | MountFlag.noExecution
-        // GID 5 is the tty group in every distribution. If the mount fails, retry without `gid=5`, because a user namespace that
+        // GID 5 is the tty group in most distributions. If the mount fails, retry without `gid=5`, because a user namespace that
         // maps a single ID has no GID 5.
         let terminals = "newinstance,ptmxmode=0666,mode=0620"
         if mount("devpts", "/dev/pts", "devpts", still, terminals + ",gid=5") < 0 {

@@ -4,7 +4,7 @@
 //
 //   The launcher creates the cgroups first, before it switches users, and opens their `cgroup.procs` files. The workload's init
 //   process joins them before it sets up anything, and all other workload processes descend from it. The sidecar and launcher
-//   stay outside, so that the OOM killer never kills them for the program's memory use.
+//   stay outside, so that they aren't killed when the program exceeds its memory limit.
 
 import Glibc
 import Primitives

@@ -59,7 +59,8 @@ extension PathMaskPlan {
         return plan
     }
 
-    /// Creates the user's tmux socket directory, as tmux would, so that it is masked from the start and never briefly exposed.
+    /// Creates the user's tmux socket directory, as tmux would, so that it is masked from the start, instead of shortly after
+    /// tmux creates it.
     static func createTmuxDirectory(_ account: UnixAccount) { mkdir(tmuxDirectories(account)[0], 0o700) }
 
     /// Returns the target of systemd's /dev/log, if it exists. The socket stays reachable because syslog(3) would otherwise fail

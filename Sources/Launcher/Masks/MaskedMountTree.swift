@@ -7,8 +7,8 @@
 //   mounts for whatever is missing. `attachPendingMounts` attaches them in the workload's mount namespace: first the views of
 //   /run, then masks, then bind mounts. The initial setup and later updates (`HostChangeMonitor`) use the same code.
 //
-//   The workload can modify its tree, and init may be root. So all paths are opened relative to descriptors, without following
-//   symlinks.
+//   The workload can modify its tree, and init may be root. So paths in that tree are opened relative to descriptors, without
+//   following symlinks.
 
 import CLinuxShims
 import Glibc
@@ -211,8 +211,8 @@ final class MaskedMountTree {
             close(former)
         }
         let place: Int32 = openInWorkloadTree(hostPath: path)
-        // Skip the mount if its target can't be opened, for example because the host has just deleted it. The workload can't
-        // reach such a path either.
+        // Skip the mount if its target can't be opened, for example because the host has just deleted it. The workload normally
+        // can't reach such a path either.
         if place < 0, [ENOENT, ENOTDIR, ELOOP, EACCES].contains(errno) { return }
         try checked(place, "cannot open \(path)")
         defer { close(place) }

@@ -45,7 +45,7 @@ package struct DeletedRunFileTimestamps {
     package var viewModified: FileTime
     /// The file's mtime after the workload's last known write.
     package var ownWrite: FileTime?
-    /// Whether mesh sees every write that the workload makes to the file. `RunDirectoryOpenInterceptor` detects these writes.
+    /// Whether mesh is notified of the workload's writes to the file. `RunDirectoryOpenInterceptor` detects these writes.
     package var knowsOwnWrites: Bool
 
     package init(

@@ -3,14 +3,14 @@
 // Theory of operation
 //
 //   The kernel detaches a mount when the host deletes the file beneath it, so a mask over Docker's socket would vanish when the
-//   engine restarts. A view never shows a hidden name at all: a new entry is briefly missing instead of exposed.
+//   engine restarts. A view shows an empty placeholder for a hidden entry, and a new entry is briefly missing instead of exposed.
 //
-//   Host directories are bind-mounted. For root, the view is stored on the file system of /run (`RunViewBackingDirectory`), and all other
-//   entries are hard links. So a program can replace a stale socket, and the host sees the PID files and sockets that the program
-//   creates. Other users can't write to /run, so their view is a tmpfs, in which files are bind-mounted too.
+//   Host directories are bind-mounted. For root, the view is stored on the file system of /run (`RunViewBackingDirectory`), and
+//   other entries are normally hard links. So a program can replace a stale socket, and the host sees the PID files and sockets
+//   that the program creates. Other users can't write to /run, so their view is a tmpfs, in which files are bind-mounted too.
 //
-//   Linux can't hide a name in a shared directory, so a view can't make every operation atomic. `RunDirectoryOpenInterceptor` makes opens atomic, and
-//   `PrivateRunDirectoryWarnings` reports the remaining conflicts.
+//   Linux can't hide a name in a shared directory, so a view can't make every operation atomic. `RunDirectoryOpenInterceptor`
+//   makes opens atomic, and `PrivateRunDirectoryWarnings` reports the remaining conflicts.
 //
 //   `synchronize` runs in a mount namespace where the host's files are visible, and `attachPendingMounts` in the workload's.
 
@@ -202,7 +202,7 @@ final class RunDirectoryView {
     }
 
     /// Returns whether a directory of the host's /run has vanished from the workload's private /run. If so, a host process
-    /// deleted it there, because the workload can't delete a mount point.
+    /// presumably deleted it there, because most such directories are mount points, which the workload can't delete.
     private func isHostDirectoryMissing(
         _ hosts: [OSString: UInt64], _ views: [OSString: UInt64], host: Int32
     )

@@ -4,9 +4,9 @@
 //
 //   program ─ a pipe each for stdout and stderr ─► launcher ─ one entry per line ─► files
 //
-//   The launcher's event loop reads up to a pipe's capacity at a time, and writes it before reading again. So nothing is buffered
-//   in memory, where it would be lost if the launcher died. An incomplete line becomes its own entry, which the stream's next
-//   entry continues.
+//   The launcher's event loop reads up to a pipe's capacity at a time, and writes it before reading again. So output doesn't
+//   accumulate in memory, where it would be lost if the launcher died. An incomplete line becomes its own entry, which the
+//   stream's next entry continues.
 
 import CLinuxShims
 import Glibc

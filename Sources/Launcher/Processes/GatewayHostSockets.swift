@@ -1,5 +1,5 @@
-// The host sockets of a gateway (a launch without a program). A sidecar can't bind ports below 1024, so the launcher opens and
-// closes these sockets at the sidecar's request. The sockets stay open while the sidecar is replaced.
+// The host sockets of a gateway (a launch without a program). A sidecar can't bind the host's ports below 1024, so the launcher
+// opens and closes these sockets at the sidecar's request. The sockets stay open while the sidecar is replaced.
 //
 // `mesh forward` opens its own sockets instead, and sends each one with its `publish` entry to the launcher's standard input,
 // which is a socket. The launcher sends back one byte when it is ready, and one for each client that wasn't served. The launch

@@ -24,7 +24,8 @@ struct GuestCertificateRenewer {
     private static let interval: UInt64 = 1_000_000_000
     private static let retryInterval: UInt64 = 5_000_000_000
 
-    /// Returns nil if there is no guest token file. Only a guest (a container that joined without being a host) has that file.
+    /// Returns nil if MESH_JOIN_FILE is unset and no guest token has been saved. A guest (a container that joined without being a
+    /// host) needs the token to renew its certificate.
     init?(for workload: WorkloadName, _ paths: MeshPaths, _ programs: ExecutableLocator) throws(LaunchFailure)
     {
         guard

@@ -4,11 +4,11 @@
 //
 //   starting ── sidecar ready, network up, workload prepared ──► running ── workload exited ──► shutdown
 //
-//   One loop polls for signals (all blocked, and read from a descriptor), messages from the builder, init and
-//   the sidecar, and the workload's notifications. While starting, any failure or terminating signal aborts
-//   the launch. Once running, only the workload's exit ends the loop.
+//   One loop polls for signals (all blocked, and read from a descriptor), messages from the builder, init and the sidecar, and
+//   the workload's notifications. While starting, any failure or terminating signal aborts the launch. Once running, only the
+//   workload's exit ends the loop.
 //
-//   A gateway has a sidecar but no program, and is stopped by a signal.
+//   A gateway has a sidecar but no program, and is stopped by a signal, or by the exit of the `mesh forward` that started it.
 
 import CLinuxShims
 import Glibc

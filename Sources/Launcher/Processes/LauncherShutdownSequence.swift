@@ -133,7 +133,7 @@ final class LauncherShutdownSequence {
     }
 
     /// Stops the node if the launcher is PID 1 of a container. The launcher has then adopted the node, and would wait for it
-    /// forever. The node can't outlive PID 1 anyway.
+    /// until the shutdown times out. The node can't outlive PID 1 anyway.
     private func stopNodeIfLauncherIsPID1() {
         guard supervisor.launcher == 1,
             let node = NodeStarter.pidOfListeningProcess(socketPath: supervisor.plan.paths.topicsSocket),

@@ -15,8 +15,8 @@ package enum LauncherSignalAction: Equatable, Sendable {
     case ignore
     /// Forward the signal to the program.
     case forward
-    /// Forward the signal only if the program has left the launcher's process group. A program in the group has already received
-    /// the signal.
+    /// Forward the signal only if the program has left the launcher's process group. A program in the group is assumed to have
+    /// received the signal already.
     case forwardToOutsider
 
     /// Chooses the action for a signal. `code` is the signal's `si_code`: SI_KERNEL if the kernel sent it, and 0 or less for kill(2).

@@ -2,7 +2,7 @@
 //
 // A kernel timer kills the launcher at the deadline, and init and all programs die with the launcher. No mesh process has to be
 // scheduled for that, so the timer works while the runner is dead or the launcher is stopped. The timer also counts the time
-// during which the host was suspended. The launcher only resets the timer whenever the runner writes a later deadline.
+// during which the host was suspended. The launcher only resets the timer whenever the runner writes a new deadline.
 
 import CLinuxShims
 import Glibc

@@ -33,7 +33,8 @@ enum InitToLauncherMessage: Equatable {
 enum LauncherToInitCommand: Equatable {
     /// Forward a signal that the launcher received. `value` is set if the signal was sent with sigqueue(3).
     case forward(signal: Int32, value: Int64?)
-    /// The terminal has hung up. Only the launcher received the signal, because the launcher leads the terminal's session.
+    /// The kernel has sent the launcher SIGHUP, normally because the terminal has hung up. Init forwards the signal if the
+    /// program has left the launcher's process group.
     case hangUp(signal: Int32)
     /// Serve a client that is authorized to start programs in the workload. The message carries the client's connection.
     case serve

@@ -2,9 +2,10 @@
 //
 // Theory of operation
 //
-//   A launch checks for the node once. After that its sidecar reports when the node is missing (`needsNode`), even during
-//   startup, because a node may exit at any time. The launcher doesn't wait for a new node; the sidecar retries until it
-//   responds. If several nodes start concurrently, a lock lets only one survive.
+//   A launch checks for the node when it starts, and again while it waits for a new trust domain or for the issuer. After that
+//   its sidecar reports when the node is missing (`needsNode`), even during startup, because a node may exit at any time. The
+//   launcher doesn't wait for a node that the sidecar has requested; the sidecar retries until it responds. If several nodes
+//   start concurrently, a lock lets only one survive.
 //
 //   All of a user's launches share the node, so it inherits little from the launch that started it: its environment is filtered
 //   (`MeshProcessEnvironment`), and its limits, priority and CPU affinity are reset. Only root can raise some of these again, so
@@ -49,8 +50,8 @@ enum NodeStarter {
             limits: wanted)
     }
 
-    /// Starts the node daemon when a sidecar reports that none is running. Does nothing for the system-wide node, which only root
-    /// can start.
+    /// Starts the node daemon when a sidecar reports that none is running. Does nothing if the node's directory is a symlink, for
+    /// example to the system-wide node or to root's node.
     ///
     /// - Parameter givesUp: if true, and the previous node left a startup error, throws that error instead of starting another node.
     static func startOnSidecarRequest(_ paths: MeshPaths, throwsLastError givesUp: Bool) throws(LaunchFailure)

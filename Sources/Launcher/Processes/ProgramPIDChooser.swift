@@ -10,7 +10,7 @@ enum ProgramPIDChooser {
     /// The program gets the launcher's PID only if that PID exceeds this value, and otherwise a random PID. Low launcher PIDs are
     /// typical of containers, where they repeat in every run.
     private static let ordinary: pid_t = 300
-    /// The pid limit that every kernel supports.
+    /// The kernel's default pid limit.
     private static let defaultPIDMax: Int32 = 32_768
 
     /// Makes the next process in this PID namespace get the launcher's PID, or a random one if that PID is low. On the host, the

@@ -10,7 +10,7 @@
 //   that hide host paths from the workload.
 //
 //   Init stays in the outer user namespace, A, where B's root has no privileges, and becomes non-dumpable before the workload
-//   starts. As PID 1 it is immune to stop signals.
+//   starts. As PID 1, init can't be stopped by the workload or the terminal.
 
 import CLinuxShims
 import Glibc
@@ -91,7 +91,7 @@ struct WorkloadInitProcess {
             contexts[part.name] = own
         }
         InitProcessTitle.setProcessTitle()
-        // Make init non-dumpable. Other processes then can't read init's memory, and root owns init's files in /proc.
+        // Make init non-dumpable. The workload's processes then can't read init's memory, and root owns init's files in /proc.
         mesh_set_dumpable(0)
         _ = write(mapped[1], [1], 1)
         close(mapped[1])

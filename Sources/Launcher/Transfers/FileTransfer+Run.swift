@@ -49,7 +49,8 @@ struct FileTransferError: Error {
     init(_ text: String) { self.text = text }
 
     init(_ action: String, _ path: [UInt8], _ reason: String = errorText(errno)) {
-        // Replace control characters, so that a workload can't send escape sequences to the user's terminal through file names.
+        // Replace ASCII control characters, because a workload could use them in a file name to send escape sequences to the
+        // user's terminal.
         let shown: [UInt8] = path.map { $0 < 0x20 || $0 == 0x7F ? UInt8(ascii: "?") : $0 }
         text = "cannot \(action) \(String(decoding: shown, as: UTF8.self)): \(reason)"
     }

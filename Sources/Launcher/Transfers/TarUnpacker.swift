@@ -113,7 +113,8 @@ struct TarUnpacker {
         func checkCreateResult(_ result: Int32) throws(FileTransferError) {
             guard result >= 0 else { throw FileTransferError("create", path) }
         }
-        // An existing entry is replaced instead of opened, so that nothing is written through a link.
+        // An existing entry is replaced instead of opened, so that a link with the file's name doesn't redirect its contents.
+        // Symlinks in parent directories are still followed, within the workload's root.
         if kind != .directory, unlinkat(parent, name, 0) < 0, errno != ENOENT {
             throw FileTransferError("replace", path)
         }

@@ -135,7 +135,8 @@ final class AdminServer {
 
     // MARK: Requests that change state
 
-    /// Applies a configuration in canonical form, or returns an error and changes nothing.
+    /// Applies a configuration in canonical form, or returns an error and keeps the current configuration. Host ports that were
+    /// opened before the error stay open.
     private func reloadConfiguration(_ body: [UInt8]) -> AdminResponse {
         let new: WorkloadConfiguration
         do {

@@ -28,8 +28,8 @@ final class CredentialRenewer {
         return Now.current().wall < credential.validUntil
     }
 
-    /// Requests a certificate for newly generated keys, so that stolen keys soon expire. Only one request is in flight at a time,
-    /// because a recovering issuer would respond to every queued request.
+    /// Requests a certificate for newly generated keys, so that stolen keys soon expire. Only one such request is in flight at a
+    /// time, because a recovering issuer would respond to every queued request.
     ///
     /// - Parameter joins: whether to run alongside other instances with the same name, even if their configuration differs.
     func requestCredential(allowsConfigMismatch joins: Bool = false) {

@@ -134,7 +134,7 @@ final class PeerListener {
 
     // MARK: Sockets
 
-    /// Listens on all addresses with a dual-stack socket, or on IPv4 only if the kernel has no IPv6.
+    /// Listens on all addresses with a dual-stack socket, or on IPv4 only if that fails, for example because the kernel has no IPv6.
     private static func listenOnAllAddresses() throws(SystemError) -> (Int32, Endpoint) {
         let any6 = IPAddress([UInt8](repeating: 0, count: 16))!
         if let both = try? Socket.listenTCP(at: Endpoint(any6, 0)) { return both }

@@ -98,7 +98,7 @@ final class PeerSessions: PeerLinkDelegate {
     func linkBeganHandshake(_ link: PeerLink) { preloadCipherLibrary() }
 
     /// Loads libcrypto in the background, because loading it on demand would delay the first large encrypted record by
-    /// milliseconds. A sidecar without sessions never loads it, to save memory.
+    /// milliseconds. To save memory, a sidecar doesn't load it until it first dials a peer or begins a handshake.
     private func preloadCipherLibrary() {
         guard !isCipherPrepared else { return }
         isCipherPrepared = true
@@ -217,7 +217,8 @@ final class PeerSessions: PeerLinkDelegate {
         }
     }
 
-    /// Sends a PING on each of these sessions, and calls `done` once every session has responded or closed.
+    /// Sends a PING on each of these sessions, and calls `done` once every session has responded or closed. A session that can't
+    /// send a PING now isn't waited for.
     private func ping(_ ids: [LinkID], _ done: @escaping () -> Void) {
         let asked = ids.compactMap { links[$0] }
         var awaited = asked.count
