@@ -1,4 +1,4 @@
-// Authorization of flows. The default is to deny: a flow needs a rule that allows it at both ends.
+// Authorization of flows. The default is to deny: a flow must be allowed at both ends.
 //
 // Each sidecar decides independently and never relies on the other's decision: the caller's uses `calls`, and the callee's uses
 // `serves` and `accepts`. The domain's signed policy can only restrict what the configurations allow. Each end also requires both

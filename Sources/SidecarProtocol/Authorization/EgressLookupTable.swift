@@ -107,7 +107,7 @@ extension Limits {
     /// The interval at which a name listed in `egress` is resolved again, and the retry delay after a failed lookup.
     package static let egressLookupInterval = MonotonicTime.Duration.seconds(60)
     package static let egressLookupRetry = MonotonicTime.Duration.seconds(10)
-    /// How long an address stays allowed after it last appeared in a DNS answer. Large services rotate their addresses, and list
-    /// only a few in each answer.
+    /// How long an address normally stays allowed after it last appeared in a DNS answer. Large services rotate their addresses,
+    /// and list only a few in each answer.
     package static let egressAddressKept = MonotonicTime.Duration.seconds(3_600)
 }

@@ -1,9 +1,9 @@
 // The allowed destinations outside the mesh: the addresses that the sidecar has resolved for the names in `egress`, and the
 // addresses and networks that `egress` lists literally.
 //
-// A name's owner chooses its addresses. So a DNS answer grants no access to internal addresses (this host, its network links,
-// private ranges). Otherwise whoever controls `updates.example` could point that name at 127.0.0.1 or 10.0.0.1 and reach them. An
-// internal address must be listed literally.
+// A name's owner chooses its addresses. So a DNS answer grants no access to internal addresses (such as loopback, link-local and
+// private ones). Otherwise whoever controls `updates.example` could point that name at 127.0.0.1 or 10.0.0.1 and reach them. An
+// internal address must be allowed by an entry for that address or its network.
 
 import Identity
 import Primitives
@@ -147,8 +147,8 @@ package struct EgressPolicy: Sendable {
     }
 
     package mutating func recordFlowOpened(to endpoint: Endpoint) {
-        // Track no more destinations than the user-space TCP/IP stack can have flows. That limit can only be exceeded if the
-        // stack has crashed, and so never reported that its flows closed.
+        // Track no more destinations than the user-space TCP/IP stack can have flows. That limit could be exceeded if the stack
+        // has crashed, and so hasn't reported that its flows closed.
         guard flows[endpoint] != nil || flows.count < Limits.stackFlowsMaximum else { return }
         flows[endpoint, default: 0] += 1
     }

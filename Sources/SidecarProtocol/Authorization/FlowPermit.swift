@@ -4,10 +4,10 @@
 //
 // Only `Authorizer.makeFlowPermit` creates permits, because the initializer is private to this file. The decision epoch is a
 // counter that is incremented by any change that could affect an authorization decision. Every data path through this sidecar
-// first calls the permit's `authorizeAndCountSent` or `authorizeAndCountReceived`. These compare the epoch in which the permit
-// was last confirmed with the current epoch. After an increment, the sidecar reauthorizes all live permits before it reads
-// another byte: it confirms the permits of flows that are still allowed, and revokes the others. A permit that is overlooked
-// fails closed, because its epoch is old.
+// must first check the permit, with `authorizeAndCountSent`, `authorizeAndCountReceived` or `isValid`. These compare the epoch in
+// which the permit was last confirmed with the current epoch. After an increment, the sidecar reauthorizes all live permits
+// before it reads another byte: it confirms the permits of flows that are still allowed, and revokes the others. A permit that is
+// overlooked fails closed, because its epoch is old.
 //
 // A `DecisionEpochCounter` and its permits belong to one event loop. Both types are classes because the data path, the flow table
 // and the flow records share them.

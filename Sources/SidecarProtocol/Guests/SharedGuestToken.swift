@@ -4,7 +4,7 @@
 // Theory of operation
 //
 //   The container derives a signing key from the token's secret. Hosts hold only the public key (the verifier), so any manager
-//   can check the container's request, but no host can forge a request.
+//   can check the container's request, but can't forge a request. The manager that created the token also stores the secret.
 //
 //   The token is valid while the root key that signed it is active. The signed statement that removes a root key lists the keys
 //   of the remaining hosts. The statement also lists the token's `termsID`, which keeps the token valid.

@@ -45,7 +45,8 @@ package struct RequestBalancer {
         var connectionCount: Int = 0
         /// The instance counts as slow, and is skipped, until this time. The instance's next response can end that period early.
         var slowUntil = MonotonicTime(nanoseconds: 0)
-        /// The latency estimate in nanoseconds. One fast response lowers it, but only many consecutive slow responses raise it.
+        /// The latency estimate in nanoseconds. One fast response lowers it, but a slow response raises it by at most a quarter
+        /// plus 0.1 ms.
         var latency: UInt64 = 0
         var lastDuration: UInt64?
         /// This instance's request and failure counts since they were last reported, or nil if there were no requests or failures.
@@ -188,7 +189,7 @@ package struct RequestBalancer {
     }
 
     /// Returns a more distant instance that should get this request as a latency probe, or nil. A near instance can be judged
-    /// slow only by comparison, and distant instances otherwise get no requests to measure.
+    /// slow only by comparison, and distant instances may otherwise get no requests to measure.
     private func distantInstanceToProbe(insteadOf near: Int, among eligible: [Int], at now: MonotonicTime)
         -> Int?
     {

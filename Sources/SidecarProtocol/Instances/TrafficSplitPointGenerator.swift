@@ -7,8 +7,8 @@
 //   the golden ratio apart, which spreads them as evenly as possible.
 //
 //   If thousands of callers have only a flow or two each, the callers' first points matter just as much. So a callee numbers its
-//   callers, and consecutive callers start √2 apart. The two steps have no common multiple, so any subset of the callers and of
-//   their flows is spread evenly too.
+//   callers, and consecutive callers start √2 apart. The two steps have no common multiple, so the flows of many callers together
+//   are normally spread evenly too.
 
 package struct TrafficSplitPointGenerator: Hashable, Sendable {
     /// The next flow's position on the circle whose arcs are the callee's versions. The circle's circumference is 2⁶⁴.

@@ -132,7 +132,7 @@ package enum HostAdminRequest: Hashable, Sendable {
         static let certifyGuest: UInt64 = 58
     }
 
-    /// Decodes a request. Returns nil if the message is of another kind, such as a certificate request.
+    /// Decodes a request. Returns nil if the message is malformed or of another kind, such as a certificate request.
     package init?(canonical bytes: [UInt8]) {
         guard let order = try? HostAdminRequest(reading: bytes) else { return nil }
         self = order

@@ -8,7 +8,7 @@
 //
 //   Each manager's issuer writes the registry to disk before responding, so that the next issuer process knows which join tokens
 //   are open and which were used. An invitation is identified by a proof that can only be derived from its join token. The node,
-//   which talks to unauthenticated peers, therefore can't make the issuer sign for an uninvited host.
+//   which talks to unauthenticated peers, must supply that proof when it asks the issuer to admit a host.
 
 import Identity
 import Primitives
@@ -222,8 +222,8 @@ extension HostRegistry.RegisteredHost {
             notBefore: now - Limits.certificateBackdating, notAfter: now + life,
             serial: serial)
         contents.names = names
-        // Also allow the host to run mesh's built-in workloads. Every host takes part in scheduling, whichever other workloads it
-        // may run.
+        // Also allow the host to run mesh's built-in workloads, if the list has room. A host should take part in scheduling,
+        // whichever other workloads it may run.
         if names.count < Limits.certificateListMaximum, !names.contains(.meshOwn) {
             contents.names.append(.meshOwn)
         }
@@ -322,7 +322,8 @@ package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
         return seconds >= 120 ? "\((seconds + 30) / 60) minutes" : "\(seconds) seconds"
     }
 
-    /// Returns a refusal if the clocks differ so much that one host's certificates wouldn't be valid on the other; otherwise nil.
+    /// Returns a refusal if the clocks differ by more than `Limits.peerClockSkew`, the tolerance for peers' certificates;
+    /// otherwise nil.
     package static func forClockSkew(_ theirs: WallTime, at now: WallTime) -> JoinRefusal? {
         let ahead = theirs.milliseconds - now.milliseconds
         return ahead.magnitude > Limits.peerClockSkew.milliseconds ? .otherClock(milliseconds: ahead) : nil

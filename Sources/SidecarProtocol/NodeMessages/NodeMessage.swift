@@ -90,7 +90,7 @@ package enum NodeMessage: Hashable, Sendable {
 /// The data that a sidecar registers with its node: its certificates, its announcements, and a tombstone that cancels those
 /// announcements when the sidecar exits.
 package struct NodeRegistration: Hashable, Sendable {
-    /// The instance's signed announcements. Empty for an instance that serves nothing.
+    /// The instance's signed announcements. Empty if the instance has nothing to announce, for example while it drains.
     package var announcements: [[UInt8]]
     package var leaf: [UInt8]
     package var issuer: [UInt8]
@@ -129,7 +129,8 @@ package struct NodeStatus: Hashable, Sendable {
     package var relays: [Endpoint] = []
     /// The number of connections between other hosts that this node relays.
     package var relayed: UInt64 = 0
-    /// The endpoint at which other hosts see this one, if it is behind NAT; otherwise nil.
+    /// The endpoint at which other hosts see this one, if it is behind NAT. Nil if it isn't, or if no other host has reported the
+    /// endpoint yet.
     package var seenAt: Endpoint?
     /// The status of the search for other hosts on the internet, or nil if this node doesn't search.
     package var internet: DHTSearchStatus?

@@ -109,7 +109,7 @@ package struct CipherState {
 // MARK: - The data path
 
 extension CipherState {
-    /// Noise's EncryptWithAd for the concatenation of `header` and `payload`, without copying either. See `AEAD.seal`.
+    /// Noise's EncryptWithAd for the concatenation of `header` and `payload`, without an intermediate buffer. See `AEAD.seal`.
     ///
     /// - Parameter out: a buffer of at least `header.count + payload.count + 16` bytes.
     package mutating func seal(

@@ -5,7 +5,7 @@ package struct HandshakePattern: Hashable, Sendable {
 
     /// The pattern's name as it appears in protocol names, including modifiers: `XK`, `XXpsk3`.
     package let name: String
-    /// The initiator's keys that the responder knows beforehand: `e` and `s` only.
+    /// The initiator's keys that the responder knows beforehand. `HandshakeState` supports only `s` here.
     package let initiatorPreMessage: [Token]
     package let responderPreMessage: [Token]
     /// The tokens of each handshake message. The initiator writes the first message, and the two sides then alternate.

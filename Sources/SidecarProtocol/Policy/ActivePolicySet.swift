@@ -69,8 +69,8 @@ package struct ActivePolicySet: Sendable {
             isAllowed: false, rule: "policy \(policy.head.epoch) no fresh beacon", reason: .freshness)
     }
 
-    /// Returns a denial if a policy blocks all traffic of one of these workloads; otherwise nil. The cause is a revocation, a
-    /// temporary block of an identity, or a missing signed policy heartbeat.
+    /// Returns a denial if an enforced policy blocks all traffic of one of these workloads; otherwise nil. The cause is a
+    /// revocation, a temporary block of an identity, or a missing signed policy heartbeat.
     func verdictBlockingAllTraffic(of subjects: [PolicySubject], at now: Now) -> PolicyVerdict? {
         let time = clockReadings(at: now)
         for policy in policies where policy.document.mode == .enforce {

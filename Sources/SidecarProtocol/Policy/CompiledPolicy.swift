@@ -2,7 +2,7 @@
 //
 // Time conditions are checked against two clocks: the wall clock, and a steady clock that shows what the wall clock would if it
 // hadn't been adjusted since the policy was adopted. A lock or deny rule applies if either clock says so, and an allow rule only
-// if both do. Setting the clock back or forward therefore grants no access.
+// if both do. Setting the clock back or forward after the adoption therefore grants no access.
 
 import Identity
 import Primitives
@@ -172,8 +172,8 @@ package struct CompiledPolicy: Sendable {
             .map { document.channelRules[$0].ruleLabel(index: $0) }
     }
 
-    /// Returns a denial if the policy has revoked or temporarily blocked (locked) this identity, which then may have no
-    /// connections at all. Returns nil otherwise.
+    /// Returns a denial if the policy has revoked or temporarily blocked (locked) this identity. Returns nil otherwise. If the
+    /// policy is enforced, such an identity may have no connections.
     package func revocationOrLockDenial(of subject: PolicySubject, at time: WallAndSteadyTime)
         -> PolicyVerdict?
     {

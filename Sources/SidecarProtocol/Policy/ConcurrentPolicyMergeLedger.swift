@@ -10,7 +10,7 @@
 //   The mode, rules, splits and other settings of a policy file are merged as a unit: the settings that were signed last win.
 //
 //   A release without ledger support copies the ledger unchanged into the next policy. The ledger's epoch (version number) then
-//   differs from the policy's. Such a policy simply replaces the earlier policies.
+//   differs from the policy's. Such a policy normally replaces the latest earlier policy.
 
 import Identity
 import Primitives

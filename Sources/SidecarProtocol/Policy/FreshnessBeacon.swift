@@ -1,7 +1,8 @@
 // A beacon: a signed heartbeat that the supervisor of a domain's policy sends.
 //
-// A policy may list the keys that sign these heartbeats (freshness keys). Connections then continue for at most `Limits.lease`
-// after the last heartbeat signed with a listed key. A heartbeat asserts nothing but its creation time.
+// A policy may list the keys that sign these heartbeats (freshness keys). If the policy is enforced, connections then continue
+// for at most `Limits.lease` after the last heartbeat signed with a listed key, or after a grace period starts. A heartbeat
+// asserts nothing but its creation time.
 
 import Identity
 import Primitives

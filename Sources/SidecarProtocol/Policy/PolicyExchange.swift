@@ -148,7 +148,7 @@ extension PolicyExchange {
     }
 
     /// Verifies the signed policy heartbeat that arrived while a policy was being fetched. Call this after the policy has
-    /// arrived, because heartbeats aren't resent and the next one takes seconds.
+    /// arrived, because the heartbeat may not be resent and the next one takes seconds.
     package mutating func verifyBeaconReceivedDuringDownload(at now: Now) -> [Event] {
         guard transfer == nil, let beacon = earlyBeacon else { return [] }
         earlyBeacon = nil

@@ -67,7 +67,7 @@ extension PolicyDocument {
         return try signedWithoutValidation(by: key, certificate: certificate)
     }
 
-    /// Signs the policy without checking its rules. Tests use this to exercise readers.
+    /// Signs the policy without checking its rules for evident mistakes. Tests use this to exercise readers.
     package func signedWithoutValidation(
         by key: SigningKeyPair, certificate: Certificate
     ) throws(PolicyError) -> SignedPolicy {

@@ -116,8 +116,8 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
         return "add \(flags) to \(callee.name), or \(keys) to the file of \(callee.name)"
     }
 
-    /// Returns advice for a port that the callee doesn't serve. Without a `serves` setting, a callee serves all ports on which it
-    /// listens. The advice must allow for that, because adding a first entry to `serves` would close the other ports.
+    /// Returns advice for a port that the callee doesn't serve. Without a `serves` setting, a callee serves the TCP ports on
+    /// which it listens. The advice must allow for that, because adding a first entry to `serves` would close the other ports.
     private static func unservedPortAdvice(
         _ refusal: RefusedAttempt, for source: WorkloadName, at name: WorkloadName
     ) -> String {

@@ -1,8 +1,8 @@
 import Identity
 import Primitives
 
-/// The credentials that a sidecar presents to peers that connect to it. A replaced credential stays usable until its certificate
-/// expires, because peers may still receive announcements with the old key.
+/// The credentials that a sidecar presents to peers that connect to it. A replaced credential normally stays usable until its
+/// certificate expires, because peers may still receive announcements with the old key.
 ///
 /// The object belongs to one event loop, and is shared by all accepted connections.
 package final class CredentialSource {

@@ -17,8 +17,9 @@
 //   encrypted NodeMessage, or is empty as a keepalive.
 //
 //   The session does no I/O. Its owner passes in received bytes, sends the result of `takeOutput`, and calls `handleTimers` at
-//   `nextDeadline`. A session always terminates by throwing an error. It does so at the latest after `Limits.rekeyInterval` or
-//   when the peer's certificate expires, and the dialling side then reconnects with new keys.
+//   `nextDeadline`. Unless its owner closes the connection first, a session terminates by throwing an error. It does so at the
+//   latest after `Limits.rekeyInterval` or when the peer's certificate expires, and the dialling side then reconnects with new
+//   keys.
 
 import Identity
 import Primitives
@@ -317,7 +318,7 @@ extension NodeSession {
         do { return try state.writeMessage(payload: payload) } catch { throw .handshake(error) }
     }
 
-    /// Verifies the peer's proof and returns its identity. Throws unless the peer is another host of this domain.
+    /// Verifies the peer's proof and returns its identity. Throws unless the peer is another host or a guest of this domain.
     private mutating func verifyPeerIdentity(
         _ proof: PeerIdentityProof, _ state: HandshakeState, at now: Now
     ) throws(SessionError) -> VerifiedIdentity {

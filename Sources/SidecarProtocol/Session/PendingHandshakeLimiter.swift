@@ -4,9 +4,9 @@
 //
 //   accepted ──▶ silent ──▶ handshaking ──▶ (established: `remove`)
 //
-//   A connection is silent until its first handshake message arrives with a tag that only members of the domain
-//   can compute. A legitimate peer sends it in its first packet, and so is silent for one event loop iteration, or
-//   for one retransmission. An unauthenticated peer can therefore occupy only silent slots, and these never block
+//   A connection is silent until its first handshake message arrives with a valid tag, which requires a key of the domain or a
+//   token. A legitimate peer sends it in its first packet, and so is silent for one event loop iteration, or
+//   for one retransmission. An unauthenticated peer therefore normally occupies only silent slots, and these never block
 //   a new connection, because an old one is evicted. A source that exceeds its share loses its own oldest
 //   connection. If all slots are in use, the source with the most connections does. An attacker with one address
 //   thus evicts only itself, and one with many addresses evicts the sources that have many connections.

@@ -6,7 +6,7 @@
 //   passes them to `receiveHandshakeMessageOrRecord`, which decrypts them into the owner's buffer, and then calls `nextEvent`
 //   until it returns nil. For sending, the small frames of all streams accumulate in `pending`, and `flush` encrypts them
 //   into the owner's buffer once per event loop iteration. A large payload is encrypted directly from the buffer
-//   that it was read into, with its header passed separately, so that it is never copied.
+//   that it was read into, with its header passed separately, so that it needs no intermediate buffer.
 //
 //        awaiting first flight ──▶ awaiting message 3 ──┐
 //                                                       ├──▶ established (re-handshakes) ──▶ failed

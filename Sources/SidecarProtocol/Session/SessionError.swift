@@ -25,8 +25,8 @@ package enum SessionError: Error, Equatable, Sendable {
     case handshakeTimeout
     /// A record or handshake message has an invalid length.
     case recordLength(Int)
-    /// An encrypted record of the session failed authentication. Either the record was modified, or records were lost, repeated
-    /// or reordered.
+    /// An encrypted record of the session couldn't be decrypted or encrypted. Normally the record was modified, or records were
+    /// lost, repeated or reordered.
     case record(NoiseError)
     case truncatedFrame
     case unknownFrame(type: UInt8)

@@ -39,9 +39,9 @@ package struct DataAwaitingAuthorization {
 /// Theory of operation
 ///
 ///   The window is the bytes that the peer may still send, plus the received bytes that the workload hasn't consumed. Credit is
-///   returned once half a window has been consumed, so that a steady reader never stalls its peer. If a reader consumes a whole
-///   window within two round trips, the window is the bottleneck, and is doubled. A path with a long round trip thus reaches full
-///   speed, as in TCP slow start, and a slow reader's window never grows.
+///   returned once half a window has been consumed, so that the peer can keep sending while the credit travels. If a reader
+///   consumes a whole window within two round trips, the window is the bottleneck, and is doubled. A path with a long round trip
+///   thus reaches full speed, as in TCP slow start, and a slow reader's window never grows.
 ///
 ///   The shortest measured round trip is used. A round trip measured under load includes time in queues that the window itself
 ///   fills. Growing the window to match would lengthen those queues, and delay requests that run beside a bulk stream.

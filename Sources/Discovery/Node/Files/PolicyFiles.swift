@@ -39,14 +39,16 @@ enum PolicyFiles {
     /// Saves the policies to disk. This must happen before they are reported to anyone.
     static func savePoliciesInForce(_ policies: [[UInt8]], in paths: MeshPaths) throws(FileError) {
         try Directory.makePrivate(paths.policyDirectory)
-        // Write the current policy last, so that a crash in between can duplicate a policy but not lose one.
+        // Write the current policy last, so that a crash in between doesn't lose a previous current policy that is moving to a
+        // `rival` file.
         for (path, bytes) in zip(paths.policyFiles, policies).reversed() {
             try FileBytes.replace(path, with: bytes)
         }
         for path in paths.policyFiles.dropFirst(policies.count) { try FileBytes.remove(path) }
     }
 
-    /// Saves the policies that newer ones have replaced. The files aren't synced to disk, because other hosts have these policies too.
+    /// Saves the policies that newer ones have replaced. The files aren't synced to disk, because other hosts normally have these
+    /// policies too.
     static func saveReplacedPolicies(_ policies: [[UInt8]], _ paths: MeshPaths) throws(FileError) {
         let files = replacedPolicyPaths(paths)
         for (path, bytes) in zip(files, policies) where try readPolicyFiles([path]) != [bytes] {

@@ -59,8 +59,8 @@ final class IssuerServer: ServerConnectionDelegate {
     }
 
     /// In a container that joined without being a host, schedules this certificate issuer's exit after 3 idle seconds, to save
-    /// memory. Each such container has its own issuer, which is needed only twice an hour. mesh-node restarts the issuer for the
-    /// next connection.
+    /// memory. Each such container has its own issuer, which is normally needed about twice an hour. mesh-node restarts the
+    /// issuer for the next connection.
     private func scheduleIdleExit() {
         idleTimer?.cancel()
         guard source.isGuest, let socket, socket.connectionCount == 0 else { return }

@@ -4,7 +4,7 @@
 //
 //   The node stores the signed policy in policy/current, with any concurrent policies beside it. The issuer rereads these files
 //   whenever they change. Like a sidecar, the issuer trusts a policy only for its signature. A revocation in any of these
-//   policies applies.
+//   policies applies, if that policy is valid and enforced.
 //
 //   The highest head ever seen is saved in issuer/policy.head before any certificate carries that head. So if the policy file is
 //   lost or rolled back, certificates still name the newer head. New sidecars then block all traffic until they obtain the newer

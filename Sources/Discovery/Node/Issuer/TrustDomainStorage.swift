@@ -4,14 +4,14 @@
 //
 //   trust/bundle          the encoded trust bundle
 //   trust/discovery.key   32 bytes
-//   trust/root.key        32 bytes; exists only for a local domain, and identifies it as one
+//   trust/root.key        32 bytes; the root key of the host that created a local domain
 //   trust/manager.key     32 bytes; the root key of a host that joined (ManagerRosterUpdater)
 //   issuer/issuer.key     32 bytes
 //   issuer/issuer.cert    the issuer's encoded certificate
 //
 //   A local domain's trust directory is created under a temporary name, and renamed once it is complete and synced, so
-//   a partial one is never visible. Its issuer is created next, and can be recreated from the root key. Any other
-//   missing or damaged file is never replaced automatically: the error names the file, and the operator decides.
+//   a partial one is never visible. Its issuer is created next, and can be recreated from the root key. This type replaces no
+//   other missing or damaged file: the error names the file, and the operator decides.
 
 import Glibc
 import Identity

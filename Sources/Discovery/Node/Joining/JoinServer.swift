@@ -6,7 +6,8 @@
 //   `mesh invite` gives this process the invitation's secret. The issuer gets the invitation's terms, and a proof that is derived
 //   from the secret. A joining host that knows the secret establishes a session, sends its request, and receives the issuer's
 //   response. The secret is stored on disk while it can still be used, so that the join token survives a restart of this process.
-//   The secret then stays in memory for at least an hour, so that a late host can be told why it is refused.
+//   Unless this process restarts, the secret then stays in memory for at least an hour, so that a late host can be told why it is
+//   refused.
 
 import Glibc
 import Identity
@@ -50,8 +51,8 @@ final class JoinServer {
 
     /// Starts accepting joins with `secret`. Returns after the secret has been saved to disk.
     ///
-    /// - Parameter duration: the invitation's lifetime. Nil for a token with which containers join (a guest token), because only
-    ///   the issuer checks the lifetime of such a token.
+    /// - Parameter duration: the invitation's lifetime. Nil for a token with which containers join (a guest token), because the
+    ///   issuer's record of such a token holds its lifetime.
     func addInvitation(_ secret: InvitationSecret, for duration: MonotonicTime.Duration?, at now: Now)
         throws(FileError)
     {

@@ -7,8 +7,8 @@
 //
 //   A host with trust/manager.key offers its root to its neighbours until the host is a manager. A manager admits the root if the
 //   host was invited as a manager, or when an operator promotes the host. Otherwise the manager names the host as a standby, up
-//   to a limit. Only the issuer writes statements into the trust bundle. The issuer verifies each statement, regardless of its
-//   source.
+//   to a limit. On a host that has joined, the issuer adds new statements to the trust bundle. The issuer verifies each
+//   statement, regardless of its source.
 
 import Glibc
 import Identity

@@ -71,7 +71,8 @@ struct OperatorKeyStore {
     }
 
     /// Installs the certificate for the key with which this host signs deployments (operator key) or policies (policy key).
-    /// Throws unless the certificate is for a key of this host, and is signed by one of the domain's active root keys.
+    /// Throws unless the certificate is for a key of this host, and is signed by one of the domain's active root keys. Ignores
+    /// certificates of other kinds.
     func installCertificate(_ next: Certificate, _ domain: IssuerKeyMaterial) throws(FileError) {
         guard let location = locations.first(where: { $0.kind == next.kind }) else { return }
         let isNew = try OperatorKeyStore.readKey(location.key)?.publicKey != next.signingKey

@@ -6,9 +6,9 @@
 //      ▲                                                │ match topic and tag
 //      └──────────────── the socket itself (SCM_RIGHTS) ┘
 //
-//   The node doesn't read the session's traffic. A sidecar receives only connections for the static keys that it has
-//   announced, because the kernel identifies the process that registered them. A replaced key keeps receiving
-//   connections at least until its certificate expires.
+//   The node doesn't read the session's traffic. Apart from callbacks that it has requested, a sidecar receives only connections
+//   for the static keys that it has announced, because the kernel identifies the process that registered them. A replaced key
+//   keeps receiving connections at least until its certificate expires.
 
 import Glibc
 import Identity
