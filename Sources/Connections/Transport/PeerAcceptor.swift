@@ -9,9 +9,9 @@
 //
 //   Anyone who can reach the port can open connections as fast as one core can send them. Creating a NIO channel
 //   for each would cost the event loop more than it costs the attacker, and legitimate peers would queue behind
-//   them in the kernel. Here a connection costs three system calls: accept, recv with MSG_PEEK, and close. Its
-//   only memory is a slot (`PendingHandshakeLimiter`); its bytes stay in the kernel, which limits them. `FirstHandshakeMessageFilter`
-//   validates the bytes, and the session later reads and validates them again.
+//   them in the kernel. Here an invalid connection costs as few as three system calls: accept, recv with MSG_PEEK, and close.
+//   A waiting connection needs only a slot (`PendingHandshakeLimiter`); its bytes stay in the kernel, which limits them.
+//   `FirstHandshakeMessageFilter` validates the bytes, and the session later reads and validates them again.
 //
 //   Another process may also pass in connections that it accepted on its own port (`addDescriptorPassingSocket(_:)`). They are
 //   checked in the same way.

@@ -1,4 +1,4 @@
-// The TCP connection to a peer's sidecar, and the encrypted session that runs on it.
+// The connection (TCP or a Unix socket) to a peer's sidecar, and the encrypted session that runs on it.
 //
 // Theory of operation
 //
@@ -11,11 +11,11 @@
 //   A link runs on one event loop. Each read is split into records, which are all decrypted into one buffer before
 //   their frames are dispatched; payloads are passed on as slices of that buffer, without copying. For writing, the
 //   session collects the frames of one event loop iteration, and large payloads are encrypted from their read buffer
-//   directly into `output`. Everything is sent in one write at the end of the iteration.
+//   directly into `output`. The output is normally sent in one write at the end of the iteration.
 //
-//   Back-pressure and fairness: at most `outputBytesMaximum` bytes are buffered here and in the socket object. Beyond
-//   that, `write` queues the bytes in their stream and returns false. Small payloads, which share a record, never wait
-//   behind large ones: they go into the next record. Streams with large payloads take turns. TCP_NOTSENT_LOWAT keeps
+//   Back-pressure and fairness: once `outputBytesMaximum` bytes are buffered here or in the socket object, `write`
+//   returns false, and queues large payloads in their stream. Small payloads, which share a record, don't wait behind
+//   other streams' queues: they go into the next record. Streams with large payloads take turns. TCP_NOTSENT_LOWAT keeps
 //   the kernel from queueing more than it can send soon, so a small request waits behind only a few records of a bulk
 //   stream. On a slow link, turns are shorter (`TCPPacingState`), only one turn is encrypted at a time, and a stream that has
 //   just started to wait goes first.
@@ -23,7 +23,7 @@
 //   State store messages are control frames, and can total 100 MB in one iteration. They are queued here in order until
 //   there is room, while other control frames overtake them.
 //
-//   A buffer that has grown is freed one second after the traffic that needed it.
+//   A buffer that has grown is freed a second or two after the traffic that needed it.
 
 import Glibc
 import Identity
@@ -374,7 +374,7 @@ package struct LinkCounters: Hashable, Sendable {
     package var session = SessionCounters()
     package var streamsOpened: UInt64 = 0
     package var datagramsDropped: UInt64 = 0
-    /// The number of event loop iterations that wrote to the socket, and that read from it.
+    /// The number of times that the link flushed output to the socket, and that it read from the socket.
     package var writes: UInt64 = 0
     package var reads: UInt64 = 0
 }

@@ -8,8 +8,8 @@
 //
 //   For each instance the highest incarnation wins, and on each topic the highest sequence number. A tombstone
 //   cancels exactly one incarnation, up to its sequence number. Incarnations and tombstones are remembered for as
-//   long as any host may still hold the announcements that they cancel. The node saves its own instances' tombstones
-//   across restarts.
+//   long as any host may still hold the announcements that they cancel, unless the store is full. The node saves
+//   its own instances' tombstones across restarts.
 //
 //   An instance that may not announce on any topic leaves no state, so past instances add no cost for running ones.
 //
@@ -50,7 +50,7 @@ package struct AnnouncementStore: Sendable {
     /// so far, and its signed exit notice, if any.
     package struct InstanceIncarnationRecord: Hashable, Sendable {
         package var incarnation: UInt64
-        /// The time by which all of the instance's announcements will have expired on every host.
+        /// The time by which all of the instance's announcements are expected to have expired on every host.
         package var until: MonotonicTime
         package var tombstone: StoredTombstone?
         /// The topics on which the instance is announced now.

@@ -13,8 +13,8 @@ package struct Tombstone: Hashable, Sendable {
     package let sequence: UInt64
     /// The `Certificate.hash` of the sidecar's certificate. That certificate's key signs this exit notice.
     package let certificateHash: [UInt8]
-    /// When the sidecar's certificate expires. After this time, none of the sidecar's announcements is left for this exit notice
-    /// to cancel.
+    /// When the sidecar's certificate expires. Once the allowed clock skew has passed too, none of the sidecar's announcements is
+    /// left for this exit notice to cancel.
     package let notAfter: WallTime
 
     private var signed: SignedBytes?

@@ -35,8 +35,8 @@ package enum AuthorizationPreview {
         fileprivate func authorizer(at now: Now) -> Authorizer {
             var authorizer = Authorizer(configuration: configuration, gate: DecisionEpochCounter())
             if let standing {
-                // If `policy` is nil, only the workloads' configurations are evaluated, because `standing.head` names a policy
-                // version but contains no rules.
+                // If `policy` is nil, no policy rules are evaluated, because `standing.head` names a policy version but contains
+                // no rules.
                 let head = policy?.head ?? .initial(of: AuthorizationPreview.nowhere)
                 authorizer.setOwnCertificateState(
                     Authorizer.OwnCertificateInfo(

@@ -50,7 +50,7 @@ extension Limits {
     package static let resetStallTimeout = MonotonicTime.Duration.seconds(1)
     package static let resetTimeout = MonotonicTime.Duration.seconds(30)
     /// How long to wait for the message that says how a connection ended. The sidecar and user-space stack send it before closing
-    /// the socket, so this expires only if it is lost.
+    /// the socket, so this normally expires only if it is lost.
     package static let endAnnouncementTimeout = MonotonicTime.Duration.seconds(5)
     /// How long a complete stream whose sender has exited waits for a stalled reader. This is about as long as the kernel would wait.
     package static let orphanStallTimeout = MonotonicTime.Duration.seconds(300)

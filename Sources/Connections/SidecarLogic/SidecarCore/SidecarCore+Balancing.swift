@@ -4,8 +4,8 @@
 //
 //       the program's connection ──▶ HTTP process ──▶ one upstream flow for each instance that it uses
 //
-//   The program's (balanced) connection has no permit and no flow records, because its bytes leave this host only through the
-//   upstream flows. Each upstream is an ordinary outbound flow with the connection's addresses. The HTTP process names the
+//   The program's (balanced) connection has no permit and no open or close records, because its bytes reach the callee through
+//   the upstream flows. Each upstream is an ordinary outbound flow with the connection's addresses. The HTTP process names the
 //   instance that it prefers, but `SidecarCore` authorizes the flow, and the flow moves or waits like any other.
 
 import Identity

@@ -58,8 +58,8 @@ extension SidecarCore {
         if isDomainStore { timers.remove(.replicaProbe(id)) }
     }
 
-    /// Probes a replica that hasn't replied. The probe is a CALLS frame (the ports that a caller wants), because every sidecar
-    /// answers that frame with its access decisions.
+    /// Probes a replica that hasn't replied. The probe is a CALLS frame (the ports that a caller wants), because sidecars of any
+    /// release normally answer that frame with their access decisions.
     mutating func handleReplicaProbeTimer(_ id: LinkID) {
         if links[id]?.stateAwaited != nil { effects.append(.send(id, .calls(.anyPort))) }
     }

@@ -174,7 +174,8 @@ extension SidecarCore {
         allowLiteralEgressAddresses()
         for range in old.grants.keys.sorted() where egress.grants[range] == nil { revokeEgress(range) }
         // Resolve the names that the workload has looked up again, because the new rules may allow other ports or addresses for
-        // them. With an old `egress` setting of `public`, lookups weren't tracked, so resolve every name that `egress` now lists.
+        // them. With an old `egress` setting of `public`, not all lookups were tracked, so resolve every name that `egress` now
+        // lists.
         for host in old.isPublic ? egress.names : egressNames.hosts { refreshEgressName(host) }
     }
 

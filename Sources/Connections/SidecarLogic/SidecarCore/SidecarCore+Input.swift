@@ -15,7 +15,8 @@ extension SidecarCore {
         /// The persisted signed policy. Sent at startup, before or after the first certificate.
         case policy([UInt8])
         /// A signed policy heartbeat, passed in directly by a test. In a running sidecar, heartbeats arrive as `nodePolicy` or
-        /// `frame`. A policy with `freshness` allows connections only while these heartbeats arrive.
+        /// `frame`. A policy with `freshness` allows connections while these heartbeats arrive, or during an initial grace
+        /// period.
         case beacon([UInt8])
         /// The result of `Effect.readPolicy`: the parsed policy, or an error.
         indirect case policyRead(Result<ParsedPolicy, PolicyError>, as: PolicyEpochAndHash)
@@ -49,7 +50,8 @@ extension SidecarCore {
         /// The workload connected to one of the sidecar's listeners, or sent the first datagram of a UDP exchange.
         case workloadDialled(FlowHandle, source: Endpoint, destination: Endpoint, FlowProtocol)
         indirect case linkEstablished(LinkID, SessionPeer, SessionConnectionKind = .direct)
-        /// From now on, the I/O layer will report every connection attempt that finds no listener.
+        /// From now on, the I/O layer will report connection attempts that find no listener. Some attempts of a burst may be
+        /// merged or lost.
         case seesRefusedDials
         case dialRefused(RefusedConnection)
         /// The workload has sent an ICMP echo request to this address.

@@ -122,7 +122,7 @@ extension SidecarCore {
 
     /// Returns whether the DNS name `asked` resolves to a list of all instances of the workload `name`. Another workload's
     /// instances declare which names do so. For this sidecar's own workload, names do so if this instance has its own address.
-    /// Names ending in `.mesh` never do.
+    /// The result is false for names ending in `.mesh`, and `tasks.` names are handled elsewhere.
     func resolvesToAllInstances(_ asked: String, of name: WorkloadName) -> Bool {
         guard !asked.hasSuffix(".mesh") else { return false }
         if name == configuration.workload { return statement != nil }

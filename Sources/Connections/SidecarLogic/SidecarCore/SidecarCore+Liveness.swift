@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   TCP takes minutes to detect a dead path, and a session's lease takes 30 s to expire. To fail over sooner, a sidecar
-//   expects a reply whenever it opens a flow, and probes with a CALLS message, which every peer answers:
+//   expects a reply whenever it opens a flow, and probes with a CALLS message, which live peers normally answer:
 //
 //     flow opens ──(no reply in `livenessProbeDelay`)──▶ probe ──(no reply)──▶ unresponsive: dial in parallel
 //

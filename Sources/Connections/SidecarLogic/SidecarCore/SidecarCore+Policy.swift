@@ -15,8 +15,8 @@
 //   session, new flows wait until they do.
 //
 //   A certificate names the latest policy known to its issuer, the policy floor. With its first certificate,
-//   a sidecar allows nothing until it has that policy. After a renewal, the previous policy applies for a
-//   grace period while the sidecar fetches the new one.
+//   a sidecar allows no flows within the mesh until it has that policy. After a renewal, the previous policy applies
+//   for a grace period while the sidecar fetches the new one.
 
 import Identity
 import Primitives
@@ -331,7 +331,7 @@ extension SidecarCore {
 }
 
 extension Limits {
-    /// How long to wait for the newer policy that a renewed certificate requires, before all connections are blocked.
+    /// How long to wait for the newer policy that a renewed certificate requires, before connections within the mesh are blocked.
     package static let policyArrivalDuration = MonotonicTime.Duration.seconds(2)
     /// Extra time that is added once to `policyArrivalDuration` if a policy has arrived but is still being parsed.
     package static let policyReadingDuration = MonotonicTime.Duration.seconds(5)

@@ -138,7 +138,7 @@ extension SidecarCore {
 extension Limits {
     /// A UDP socket that stays open this long is treated as a server socket.
     static let lastingSocketDuration = MonotonicTime.Duration.milliseconds(500)
-    /// The scan intervals while a caller waits for a port, and otherwise.
+    /// The fast scan interval applies while a port is awaited or the program has just started. The slow interval applies otherwise.
     static let fastPortScanInterval = MonotonicTime.Duration.milliseconds(50)
     static let portScanInterval = MonotonicTime.Duration.seconds(1)
     /// The startup period during which ports are scanned frequently. Most programs open all of their ports within it.

@@ -10,8 +10,8 @@
 //   reachable hosts (see SidecarCore+Detours.swift). The first session established cancels the other attempts. A direct session
 //   replaces a relayed one for new flows; existing flows stay on the relayed session.
 //
-//   A callee calls back only callers that it accepts, and only at addresses that the caller's host announces. The callee never
-//   connects to its own host or to a link-local address.
+//   A callee calls back only replicas of its state store and callers that it accepts, and only at addresses that the caller's
+//   host announces. The callee refuses its own addresses, loopback and link-local addresses.
 
 import Identity
 import Primitives

@@ -1,5 +1,6 @@
-// Refused attempts that never become flows: forbidden names, and ports without a listener. Each is recorded
-// once, with the configuration entry that would allow it.
+// Refused attempts that never become flows: forbidden names, and ports without a listener. A distinct refusal is normally
+// recorded once, with its cause, such as a missing configuration entry. Repeats are counted, and the counts are recorded at
+// shutdown.
 
 import Identity
 import Primitives

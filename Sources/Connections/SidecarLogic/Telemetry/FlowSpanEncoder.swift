@@ -57,8 +57,8 @@ package enum FlowSpanEncoder {
     /// Returns the record's 16-byte trace ID. The ID must not be all zeros, which means no trace.
     package static func traceID(of record: FlowRecord, source: SpanSourceInstance) -> [UInt8] {
         if let flow = record.flow { return flow.bytes }
-        // No session between sidecars carried this flow, so the caller and the callee share no flow ID. Derive a trace ID that
-        // only this sidecar uses.
+        // The record has no flow ID that the caller and the callee share, for example because no session carried the flow. Derive
+        // a trace ID that only this sidecar uses.
         let told =
             "\(record.time.milliseconds) \(record.direction.rawValue) \(record.port) "
             + "\(record.source.endpoint?.description ?? "") \(record.destination.endpoint?.description ?? "") "

@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   The workload's kernel writes a datagram's fragments consecutively and in order, to a device that loses
-//   none. A valid fragment therefore either starts a datagram or continues exactly where the previous one
-//   ended. Any other fragment wasn't written by that kernel, and the whole datagram is dropped. Overlapping
+//   The workload's kernel writes a datagram's fragments consecutively and in order, to a device that normally
+//   loses none. A valid fragment therefore either starts a datagram or continues exactly where the previous one
+//   ended. Any other fragment is forged or follows a loss, and the whole datagram is dropped. Overlapping
 //   fragments, the usual way to attack reassembly, never have to be resolved.
 
 import Identity

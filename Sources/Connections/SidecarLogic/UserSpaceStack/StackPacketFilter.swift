@@ -11,8 +11,9 @@
 //   Datagrams to virtual addresses never reach libslirp, which can't forward them in this way; they travel to the
 //   sidecar and back as messages. The gate answers ARP and pings itself.
 //
-//   All other traffic is egress, and reaches libslirp only if it matches the allow-list. For entries that name
-//   networks, the I/O shell is asked whether an address belongs to the host itself (`scope`).
+//   All other traffic is egress, and reaches libslirp only if the allow-list permitted its flow, or the UDP request
+//   that led to the flow. For entries that name networks, the I/O shell is asked whether an address belongs to the
+//   host itself (`scope`).
 //
 //   Every frame from libslirp goes through `filterFrameToWorkload`, which counts bytes and drops the data of revoked
 //   flows and unsolicited datagrams.
