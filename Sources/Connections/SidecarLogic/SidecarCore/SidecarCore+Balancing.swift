@@ -109,7 +109,7 @@ extension SidecarCore {
     }
 
     /// Lets the flows that are waiting for the HTTP process to start continue without that process. Called after the program has
-    /// exited, because the launcher then starts no more processes.
+    /// exited, because the launcher then starts no HTTP process.
     mutating func releaseFlowsAwaitingHTTPBalancer() {
         if balancing.state == .starting { handleBalancingInput(.state(.unavailable)) }
     }
