@@ -1,4 +1,5 @@
-// Writes a `WorkloadConfiguration` as a config file that lists every key.
+// Writes a `WorkloadConfiguration` as a config file that lists every key, except `isWrittenOnlyIfSet` keys that have their
+// default value.
 
 import Workloads
 

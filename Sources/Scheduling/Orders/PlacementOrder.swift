@@ -7,8 +7,8 @@
 //   [ time, subject, options… ]                unsigned, and only for the host where the order was issued
 //
 // The certificate is of the kind `placement`, is signed by a root, and names the workloads that its key may deploy. The domain's
-// orders are kept in a shared store that every host can write. So each host trusts an order only by its signature, and never
-// replaces a newer order with an older one.
+// orders are kept in a shared store that every host can write. So each host trusts an order only by its signature, and doesn't
+// replace a newer order with an older one, unless the newer order's signing key was revoked.
 
 import Identity
 import Primitives
@@ -220,7 +220,8 @@ extension PlacementOrder {
         isPause = fields.isTrue(4)
     }
 
-    /// Decodes a signed or unsigned order without verifying it, because this host's runner has already accepted it.
+    /// Decodes a signed or unsigned order without verifying it. Use this for an order that this host's runner has already
+    /// accepted, or to inspect an order before it is verified.
     package init?(accepted bytes: [UInt8]) {
         guard let first = try? CBORFields(array: CBOR(canonical: bytes)).bytes(0) else {
             try? self.init(unsigned: bytes)

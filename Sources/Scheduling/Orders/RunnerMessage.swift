@@ -64,8 +64,8 @@ package enum RunnerResponse: Hashable, Sendable {
     /// The status of each host, and whether it is responding.
     case hosts([HostStatusWithLiveness])
     case placed(DeployedWorkloadList)
-    /// Asks the receiver to write an entry to the key-value store that all hosts share. An entry with the key `beat` is only
-    /// broadcast, not stored.
+    /// Asks the receiver to write an entry to the key-value store that all hosts share. An entry with the key `beat` or `route`
+    /// is only broadcast, not stored.
     case tell(key: String, value: [UInt8])
     /// The runner's current revision, to pass to the next `watch`.
     case revision(UInt64)
@@ -125,7 +125,7 @@ package struct ManagedWorkload: Hashable, Sendable {
     /// Whether the instance is running but not yet ready, and so is hidden from callers.
     package var isUnready = false
 
-    /// For an autoscaled workload, a description of the number of instances and the reason. Empty otherwise.
+    /// For instance 0 of an autoscaled workload, a description of the number of instances and the reason. Empty otherwise.
     package var scale = ""
 
     package var slot: Slot { Slot(workload, number) }

@@ -1,5 +1,5 @@
-// A problem that an operator should know about while it lasts. Its text never contains a program's output, because it is sent to
-// third-party servers.
+// A problem that an operator should know about while it lasts. Its text must not contain a program's output, because it is sent
+// to third-party servers.
 
 import Primitives
 import Workloads

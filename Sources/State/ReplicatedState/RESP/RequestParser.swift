@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   Bytes are appended as they arrive, in pieces of any size. `next()` resumes where it stopped, and returns one request at a
-//   time. No byte is scanned twice: the search for a line's end resumes where it left off, and a long argument is copied straight
+//   time. Parsing takes linear time: the search for a line's end resumes where it left off, and a long argument is copied straight
 //   into its own buffer. Memory grows with the bytes received, never with a declared length.
 //
 //   Errors and their order are those of Redis 7.0 (networking.c). After an error, the connection is closed.

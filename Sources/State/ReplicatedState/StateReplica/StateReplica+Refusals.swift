@@ -65,7 +65,7 @@ struct ClockSkewRejection: Sendable {
     var milliseconds: Int64
 }
 
-/// Rate-limits log messages about rejections. A rejected message is resent every second, but is logged once a minute.
+/// Rate-limits log messages about rejections. A rejected message may be resent every second, but is logged once a minute.
 package struct RejectionLogLimiter: Sendable {
     private struct PeerRejectionKey: Hashable {
         let peer: InstanceID

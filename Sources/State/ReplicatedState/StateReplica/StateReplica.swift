@@ -17,8 +17,8 @@
 //   always`, replies wait for that too.
 //
 //   Each start uses a new epoch of the replica's ID, which is on disk before the first command runs. So no dot (change ID) is
-//   ever reused, even if the previous epoch's last deltas reached other replicas but not the disk. They come back as another
-//   replica's changes.
+//   reused, even if the previous epoch's last deltas reached other replicas but not the disk. They come back as another replica's
+//   changes. StateReplica+Epochs.swift handles a disk that was rolled back.
 
 import Primitives
 
@@ -314,6 +314,7 @@ extension StateReplica {
 
 extension StateReplica {
     /// Passes the replies that may be sent now to `visit`. Under `fsync: always`, replies wait until their changes are durable.
+    /// While the disk is full, some replies don't wait; see `holdRepliesUntilDurable`.
     package mutating func takeOutput(
         _ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void
     ) {

@@ -36,8 +36,8 @@ package protocol StateStoreReplica: SendableMetatype {
     mutating func takeOutput(_ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void)
     var repliesAwaitDiskSync: Bool { mutating get }
     var needsDiskOutcomesNow: Bool { mutating get }
-    /// As long as disk syncs take less than this, they run on the replica's own thread. Handing such a short sync to the disk
-    /// thread would gain nothing.
+    /// As long as disk syncs take less than this, the log's commits normally run on the replica's own thread. Handing such a
+    /// short sync to the disk thread would gain nothing.
     var inlineSyncThreshold: MonotonicTime.Duration { mutating get }
 
     // MARK: Replicas
@@ -60,7 +60,7 @@ extension StateReplica: StateStoreReplica {
         if isServing { server.publish(text, to: channel) }
     }
 
-    /// Does nothing. No peer waits for an eventually consistent replica, so it needs no keepalive.
+    /// Does nothing. Keepalives prevent Raft's timeouts, and an eventually consistent replica doesn't use Raft.
     package mutating func setKeepaliveHandler(_ give: @escaping (RaftKeepalive?) -> Void) {}
     package mutating func nextDeadline(at now: Now) -> MonotonicTime? { nextDeadline() }
     package var inlineSyncThreshold: MonotonicTime.Duration {
@@ -78,8 +78,8 @@ extension StrongReplica: StateStoreReplica {
     package mutating func setKeepaliveHandler(_ give: @escaping (RaftKeepalive?) -> Void) {
         pulseGiven = give
     }
-    /// Disk syncs that are faster than this run on the replica's own thread. The Raft leader has a shorter threshold, because it
-    /// can make progress without its own disk once the followers have its entries.
+    /// While disk syncs are faster than this, the log's commits normally run on the replica's own thread. The Raft leader has a
+    /// shorter threshold, because it can make progress without its own disk once the followers have its entries.
     package var inlineSyncThreshold: MonotonicTime.Duration {
         mutating get {
             guard isServing else { return .milliseconds(0) }

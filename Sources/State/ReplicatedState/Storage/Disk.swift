@@ -11,7 +11,7 @@
 //   after the directory's next sync. After a crash, each byte of an unsynced write has either its old or its new value. A read
 //   may return anything, because disks degrade. After a failed sync, the state of the data is unknown: the kernel may have
 //   dropped it and report success the next time (Rebello et al. 2020, "Can Applications Recover from fsync Failures?"). So a
-//   failed sync is never retried.
+//   failed sync of a file is never retried.
 
 package struct DiskJobID: Hashable, Sendable {
     package var number: UInt64
@@ -30,7 +30,7 @@ package struct DiskJob: Equatable, Sendable {
 
 /// An operation in the disk's directory. `file` is a plain name, without a slash.
 package enum DiskOperation: Hashable, Sendable {
-    /// Lists every regular file in the directory. The answer is `files`.
+    /// Lists the regular files in the directory, except its lock file. The answer is `files`.
     case list
     /// Reads up to `count` bytes, fewer at the end of the file. The answer is `bytes`. A missing file reads as empty.
     case read(file: String, offset: Int, count: Int)

@@ -1,4 +1,4 @@
-// Reads and checks every file in a state's directory without changing anything, for `mesh state verify`.
+// Reads and checks the log's segments and snapshots in a state's directory without changing anything, for `mesh state verify`.
 
 package struct StateVerificationReport: Hashable, Sendable {
     package struct File: Hashable, Sendable {
@@ -51,7 +51,8 @@ package struct StateDirectoryVerifier {
         self.perform = perform
     }
 
-    /// Checks all files of a state's directory. `perform` executes disk operations, and is given only lists and reads.
+    /// Checks the log's segments and snapshots in a state's directory. `perform` executes disk operations, and is given only
+    /// lists and reads.
     package static func verifyDirectory(
         using perform: @escaping (DiskOperation) throws(DiskFailure) -> DiskOperationResult
     ) throws(DiskFailure) -> StateVerificationReport {

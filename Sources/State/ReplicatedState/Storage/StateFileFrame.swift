@@ -1,4 +1,4 @@
-// The two building blocks of every state file: a header, followed by frames.
+// The two building blocks of a state's segments, snapshots and exports: a header, followed by frames.
 //
 // Theory of operation
 //

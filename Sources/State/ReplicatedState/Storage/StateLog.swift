@@ -17,7 +17,8 @@
 //   chunks of a frozen copy. Once the snapshot is durable under its final name, older snapshots and the segments before S are
 //   removed, and one segment becomes the spare.
 //
-//   A failed sync always terminates the process (Disk.swift). A write that fails for lack of space is retried.
+//   A failed sync of a segment terminates the process (Disk.swift). A write of records that fails for lack of space is retried. A
+//   snapshot that runs out of space is discarded.
 //
 //   Files: `log-NUMBER` and `snapshot-SEQUENCE`, both with 16 hexadecimal digits, `spare` and `clean`. Unfinished files end in
 //   `.tmp`, and abandoned damaged files begin with `damaged-`.

@@ -8,8 +8,8 @@
 //
 //   In the last segment, the log ends at the first invalid frame, unless a later frame proves otherwise. Each frame states which
 //   records were durable when it was written. A valid frame written after the missing record became durable proves that durable
-//   data was lost, and the log doesn't open. Without such proof, the remaining frames belong to a write that was never
-//   acknowledged. They are overwritten with zeros, so that they can't be mistaken for the continuation of later writes.
+//   data was lost, and the log doesn't open. Without such proof, the remaining frames count as a write that a crash interrupted.
+//   They are overwritten with zeros, so that they can't be mistaken for the continuation of later writes.
 //
 //   After a clean shutdown, the marker file records where the log ends, and a shorter log is damaged. The marker is durably
 //   removed before the log accepts a record.

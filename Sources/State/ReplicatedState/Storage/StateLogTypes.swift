@@ -8,7 +8,7 @@ package struct StateLogConfiguration: Hashable, Sendable {
         case always
         /// Records are written immediately, and synced at most this much later.
         case interval(MonotonicTime.Duration)
-        /// Data is synced only when a segment, a snapshot or the log is closed, or on `requestSync`.
+        /// New records are synced only when a segment, a snapshot or the log is closed, or on `requestSync`.
         case none
     }
 

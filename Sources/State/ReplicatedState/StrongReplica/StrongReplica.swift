@@ -7,15 +7,15 @@
 //                       ▲                        │    │
 //                       └── committed changes ───┘    └── records ──▶ RaftStorage ──▶ disk
 //
-//   The I/O shell passes in events and performs the effects, and calls `runEndOfLoopIterationWork` after each turn of its loop. The clients'
-//   commands of one turn go to the leader as one request (`StateServer+Group.swift` decides which commands). The leader runs it
-//   immediately on its own keyspace, and its changes and answers become one log entry. The answers are sent once that entry is
-//   committed. Reads run locally, after the leader has confirmed a read index.
+//   The I/O shell passes in events and performs the effects, and calls `runEndOfLoopIterationWork` after each turn of its loop.
+//   The clients' commands of one turn go to the leader as one request (`StateServer+Group.swift` decides which commands). The
+//   leader runs it immediately on its own keyspace, and its changes and answers become one log entry. The answers are sent once
+//   that entry is committed. Reads run locally, after the leader has confirmed a read index.
 //
 //   **There is only one keyspace.** `appliedIndex` is the last entry applied to it. On a follower that entry is committed; the
 //   leader is ahead. A client that has read an uncommitted change is answered once it is committed. A partitioned leader may have
 //   run requests that the others never receive. If its log is truncated below `appliedIndex`, the keyspace is reloaded from disk
-//   (`beginKeyspaceReload`), and the replica is silent meanwhile.
+//   (`beginKeyspaceReload`), and the replica takes no part in Raft meanwhile.
 //
 //   **Snapshots**, for the local disk and for other replicas, hold only committed state. So a leader briefly delays requests
 //   until all its entries are committed.

@@ -23,12 +23,12 @@ extension StateConfiguration {
         ("stream-node-max-bytes", "4096"), ("tcp-keepalive", "300"),
         ("timeout", "0"),
     ]
-    /// Settings that accept only their default value, because the server wouldn't honour any other.
+    /// Settings that accept only their current value, because the server wouldn't honour any other.
     static let fixed = [
         "databases", "appendonly", "appendfsync", "maxmemory-policy", "save",
         "activedefrag", "min-replicas-to-write", "acl-pubsub-default", "maxmemory-clients",
     ]
-    /// Settings that redis-server accepts only at startup.
+    /// Settings that are fixed at startup. CONFIG SET accepts only their current value.
     static let immutable = ["bind", "daemonize", "port", "replicaof", "slaveof"]
     /// Numeric settings that have an effect, with their ranges.
     static let effective: [String: ClosedRange<Int>] = [

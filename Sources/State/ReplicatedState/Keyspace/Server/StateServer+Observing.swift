@@ -1,6 +1,6 @@
 // Observation of commands: statistics, SLOWLOG, LATENCY and MONITOR.
 //
-// The clock is read once per command: one command's end time is the next one's start time. A command that took less than
+// The clock is normally read once per command: one command's end time is the next one's start time. A command that took less than
 // `observedDuration` is only counted in the statistics.
 
 import Primitives

@@ -1,6 +1,6 @@
 // Parses client input and dispatches commands (Redis's networking.c and server.c).
 //
-// Every method on the per-command path is `mutating`. To call a non-mutating method on a server that is being modified, the
+// Methods on the usual per-command path are `mutating`. To call a non-mutating method on a server that is being modified, the
 // compiler would copy the whole server, about a kilobyte, for the duration of the call.
 
 import Primitives

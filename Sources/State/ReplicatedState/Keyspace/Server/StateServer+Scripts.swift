@@ -251,7 +251,7 @@ extension StateServer {
         keyspace.reply.writeOK()
     }
 
-    /// Implements SCRIPT KILL, which always fails, because a script finishes before the next command is read.
+    /// Implements SCRIPT KILL, which always fails, because a script finishes before the server runs the next command.
     mutating func killScript() throws(RedisError) {
         throw RedisError(coded: "NOTBUSY No scripts in execution right now.")
     }

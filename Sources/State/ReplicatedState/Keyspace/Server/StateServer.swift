@@ -7,7 +7,7 @@
 //   it as the sidecar does.
 //
 //   While a connection's requests run, its output buffer is swapped into the keyspace's reply buffer, and its parser into the
-//   server. `setCurrentClient` switches the reply buffer between connections, and is the only way to reply to another one.
+//   server. `setCurrentClient` switches the reply buffer between connections, and is how the server replies to another one.
 //
 //   Within one call, the connection's requests run in order, each followed by the blocked clients that it wakes. Then the
 //   requests that those clients had sent meanwhile run. `takeMutations` returns the changes in that order. A shell that makes
@@ -106,7 +106,7 @@ package struct StateServer {
     var notices: [String] = []
     var nextNotice = MonotonicTime(nanoseconds: 0)
     var hooks = StateServerCallbacks()
-    /// The error, with its code, that every write gets while changes can't be stored.
+    /// The error, with its code, with which writes are refused while changes can't be stored.
     package var writeRefusal: String?
 
     package init(configuration: StateConfiguration, seed: UInt64, now: Now) {

@@ -6,8 +6,8 @@
 //   growth causes no stall. Every index holds a live entry, so a random entry is found by choosing a random index.
 //
 //   Each bucket heads a chain of entry indices. When there are as many entries as buckets, a bucket array of twice the size is
-//   allocated. Each change then migrates one bucket, and lookups check both arrays. Until a table first exceeds eight entries, it
-//   has no buckets and is searched linearly.
+//   allocated. Each insertion or removal then migrates one bucket, and lookups check both arrays. Until a table first exceeds
+//   eight entries, it has no buckets and is searched linearly.
 //
 //   Order: until a table outgrows one page, its entries are in insertion order, as in Redis's small hashes. In a larger table,
 //   the last entry fills the gap left by a removed one. The order depends on the operations performed, never on the hash seed.

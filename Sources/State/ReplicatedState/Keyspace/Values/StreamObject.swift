@@ -67,7 +67,7 @@ final class StreamObject {
     }
 
     private var entries: ContiguousArray<Entry> = []
-    /// The index of the first entry. Trimming advances it, and the trimmed entries are freed later in bulk.
+    /// The index of the first entry. Trimming advances it, and the slots of trimmed entries are removed later in bulk.
     private var start = 0
     /// The stream's last ID. A newly added entry must have a higher one.
     private(set) var last = EntryID.least
