@@ -1,4 +1,4 @@
-// Canonical CBOR: the single encoding of every structure that mesh signs, hashes or sends.
+// Canonical CBOR: the encoding of mesh's certificates, announcements and most other structured messages.
 //
 // Theory of operation
 //

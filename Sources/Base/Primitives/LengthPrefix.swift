@@ -1,4 +1,4 @@
-/// The framing on mesh's stream sockets: a 4-byte big-endian length, followed by that many bytes.
+/// The framing on many of mesh's stream sockets: a 4-byte big-endian length, followed by that many bytes.
 package enum LengthPrefix {
     /// A frame is longer than its reader's limit. Nothing after it can be read.
     package struct TooLong: Error, Equatable, CustomStringConvertible {

@@ -4,7 +4,7 @@
 import Glibc
 
 /// Removes a file, a link, or a directory with everything in it. Never follows a symbolic link at the end of the path or below
-/// it, and never descends into mounts. After a failure it removes the rest, and then throws the first error.
+/// it, and never descends into mounts below the path. After a failure it removes the rest, and then throws the first error.
 ///
 /// - Returns: false if the path didn't exist.
 @discardableResult

@@ -1,4 +1,4 @@
-// The entry point of mesh-node. There is one node per user and host, which is started on demand and exits when it isn't needed.
+// The entry point of mesh-node. Normally a user has one node per host, which starts on demand and exits when it isn't needed.
 
 import Glibc
 

@@ -1,5 +1,5 @@
 // A host's multicast message on its local network. It carries the host's current endpoints and its certificates, encrypted so
-// that only hosts of its domain can read them.
+// that reading them takes the domain's discovery key.
 //
 //   16 bytes of salt ‖ ChaChaPoly(k, 0, [1, announcement, leaf, issuer])      k = B(B(discovery key, purpose), salt)
 //

@@ -71,8 +71,7 @@ struct NeighbourSelection: Sendable {
 
     func isExcluded(_ host: String, at now: MonotonicTime) -> Bool { avoided[host].map { now < $0 } ?? false }
 
-    /// Returns the FNV-1a hash of a host's name. A weak hash suffices, because host names are certified and so can't be chosen
-    /// for their hash.
+    /// Returns the FNV-1a hash of a host's name. A weak hash suffices, because the names come from certified hosts.
     private static func peerID(of name: String) -> OverlayPeerSelector.Peer {
         name.utf8.reduce(0xCBF2_9CE4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01B3 }
     }

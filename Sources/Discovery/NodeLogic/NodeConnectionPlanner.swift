@@ -17,7 +17,7 @@
 //   Above about 20 hosts, only a few randomly chosen hosts are dialled (NeighbourSelection). Seeds are then dialled only while
 //   there are few other neighbours, because otherwise all hosts would depend on them.
 //
-//   The I/O layer dials, listens, announces and reports the results; it never decides whether to retry.
+//   The I/O layer dials, listens, announces and reports the results; this type decides whether to dial again.
 
 import Identity
 import Overlay

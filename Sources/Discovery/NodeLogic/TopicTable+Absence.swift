@@ -4,8 +4,9 @@
 //
 //   a neighbour's connection closes ──5 s──▶ does its port answer? ──no──▶ this host's announcement lists it as "missed"
 //
-//   A host that two others report missing is considered down until it publishes a new announcement. A host that sees itself
-//   reported missing announces itself immediately, so false reports can't keep it marked as down for long.
+//   A host that two others report missing is considered down until it reconnects or publishes a new announcement. A host that
+//   sees itself reported missing announces itself again, at most every 30 s, so false reports can't keep it marked as down for
+//   long.
 //
 //   A report contains the id of the missing host's latest announcement. A node that has a later announcement ignores the report.
 //

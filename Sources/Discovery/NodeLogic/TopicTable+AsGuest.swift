@@ -1,5 +1,5 @@
 // The side of a guest (a container that joined without being a host) in its connection to a host; see TopicTable+Guests. The
-// guest sends only its own discovery topics and workloads, and forwards nothing.
+// guest announces its own discovery topics and workloads, and doesn't forward other nodes' announcements.
 
 import Identity
 import Primitives

@@ -1,6 +1,6 @@
-// The list of guests (containers that joined without being hosts) and their workloads, which commands display. A host notifies
-// its neighbours only when a guest arrives, changes or leaves, so an idle guest causes no traffic between hosts. Connections
-// between workloads don't depend on this list, and the list isn't persisted.
+// The list of guests (containers that joined without being hosts) and their workloads, which commands display. A host sends its
+// guests to a new neighbour, and after that only reports a guest that arrives, changes or leaves. Connections between workloads
+// don't depend on this list, and the list isn't persisted.
 
 import Identity
 import Primitives

@@ -4,7 +4,8 @@
 //
 //   A guest isn't a neighbour: it takes no part in gossip, and doesn't appear in lists of hosts. The host treats a guest almost
 //   like a sidecar. The host subscribes to the guest's topics, forwards their updates to the guest, and spreads the announcements
-//   of the guest's own workloads. Other hosts, including those of earlier releases, see only these workloads.
+//   of the guest's own workloads. Other hosts, including those of earlier releases, need no connection to the guest's node to
+//   find these workloads.
 //
 //   A container's processes are killed together, so no node is left to publish the tombstones (exit notices) of its instances.
 //   The guest therefore deposits the tombstones with its host in advance. The host publishes them if the connection closes and

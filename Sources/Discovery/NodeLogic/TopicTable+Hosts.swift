@@ -150,8 +150,7 @@ extension TopicTable {
     // MARK: Removed hosts
 
     /// The key ids that the current policy revokes, such as those of hosts' certificate authorities (issuers). A host with a
-    /// revoked issuer
-    /// isn't accepted as a gossip neighbour.
+    /// revoked issuer isn't accepted as a gossip neighbour.
     package var revokedIssuers: Set<[UInt8]> {
         signedPolicies.revokedKeyIDs
     }

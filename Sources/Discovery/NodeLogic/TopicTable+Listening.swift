@@ -1,4 +1,5 @@
-// Topic subscriptions between hosts: announcements are forwarded only towards the hosts that listen to their topics.
+// Topic subscriptions between hosts: in a small domain, announcements are forwarded only towards the hosts that listen to their
+// topics. For large domains, see TopicTable+Updates.
 //
 // Theory of operation
 //
@@ -11,8 +12,8 @@
 //   A neighbour that never declares its topics, such as one of release 0.1.0, is assumed to listen to everything, and this host
 //   then listens to everything on its behalf.
 //
-//   A host announces new topics immediately, and receives all current announcements on them in reply. It withdraws unused topics
-//   only minutes later, so that a workload that restarts soon finds its callees already known.
+//   A host announces new topics immediately, and receives all current announcements on them in reply. It normally withdraws
+//   unused topics minutes later, so that a workload that restarts soon finds its callees already known.
 
 import Identity
 import Primitives

@@ -5,8 +5,8 @@
 //   A new neighbour is sent the known hosts, every tombstone, and the local and remote announcements on the topics that it
 //   listens to (TopicTable+Listening); after that, each change. In large domains it is sent only what it lacks
 //   (TopicTable+Updates). A neighbour's messages are verified like local ones, stored, delivered to local subscribers and relayed
-//   to the other neighbours. Duplicate and outdated messages aren't relayed, so even a cycle of nodes carries each announcement
-//   once along each connection.
+//   to the other neighbours. Duplicate and outdated messages aren't relayed, so an announcement doesn't keep circling in a cycle
+//   of nodes.
 //
 //   An announcement's time to live starts at its origin, and doesn't restart at each host: its current age is sent along with its
 //   signed bytes. A node that understates the age gains no more than it could by delaying the bytes, and the expiry of the
@@ -22,7 +22,7 @@ extension TopicTable {
     ) {
         neighbours[neighbour] = NeighbourState(host: host, came: now.monotonic)
         sentChains[neighbour] = []
-        // If this node runs in a container that joined without being a host (a guest), send nothing until the host has accepted it.
+        // If this node runs in a container that joined without being a host (a guest), send its state later, once the host accepts it.
         guard !isGuest else { return }
         let isToldAll = sendChecksumsOrRequireFullSync(
             to: neighbour, hostName: host, at: now, effects: &effects)

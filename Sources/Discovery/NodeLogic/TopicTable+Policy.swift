@@ -1,8 +1,8 @@
 // Distribution of the signed policy through a node: it arrives from clients and other nodes, and is forwarded to all of them.
 //
 // The node doesn't evaluate the policy's rules. It verifies, stores and forwards the newest policy, so that a starting sidecar
-// finds it on its own host, and each policy reaches a host only once. A client receives policy messages once it has registered,
-// or has sent a policy message itself, as `mesh policy apply` does.
+// finds it on its own host, and a host normally downloads each policy once. A client receives policy messages once it has
+// registered, or has sent a policy message itself, as `mesh policy apply` does.
 
 import Identity
 import Primitives

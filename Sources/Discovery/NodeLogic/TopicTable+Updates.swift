@@ -3,12 +3,13 @@
 //
 // Theory of operation
 //
-// A node's first message to a new neighbour holds the checksums of the node's inventory (its stored updates). A neighbour that
-// sends anything else first, or nothing, doesn't support IDs and is sent everything.
+// The topic table's first message to a new neighbour holds the checksums of the node's inventory (its stored updates). A
+// neighbour that sends anything else first, or nothing, is assumed not to support IDs, and is sent all stored updates that it
+// needs.
 //
-// With up to about 20 hosts, every neighbour is sent everything. Above that, a new neighbour is sent only the updates that its
-// checksums show to be missing. A new update is still pushed to the neighbours at once, unless it only renews known data. Such a
-// renewal is pushed along a tree of connections, and neighbours outside the tree receive only its ID.
+// With up to about 20 hosts, every neighbour is sent the updates that it needs in full. Above that, a new neighbour is sent only
+// the updates that its checksums show to be missing. A new update is still pushed to the neighbours at once, unless it only
+// renews known data. Such a renewal is pushed along a tree of connections, and neighbours outside the tree receive only its ID.
 //
 // In a large domain, all hosts store the announcements of every topic that any host subscribes to, so that any two hosts can
 // compare their inventories. An update's own signature and ordering decide whether it is accepted; its ID only identifies the

@@ -161,7 +161,7 @@ extension Gossip {
         recordFault(.withholds, at: index, now, effects: &effects)
     }
 
-    /// Counts a control message. An honest neighbour sends only a few per second.
+    /// Counts a control message. An honest neighbour normally sends a few per second.
     private mutating func countControlMessageForRateLimit(
         neighbourIndex index: Int, at now: MonotonicTime, effects: inout [Effect]
     ) {

@@ -15,7 +15,7 @@
 //   A neighbour gets a fault for offering updates that it lacks, sending forged ones, or flooding this node with requests. After
 //   several faults it is replaced; an honest neighbour cancels its faults with good answers.
 //
-//   If a domain is small enough to be fully connected, every update is pushed to every node.
+//   If a domain is small enough to be fully connected, an update is pushed to each neighbour that is interested in it.
 //
 //   This type only decides what to send and when. Its caller verifies, stores and sends the updates.
 //

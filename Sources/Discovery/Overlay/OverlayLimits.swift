@@ -20,8 +20,8 @@ extension Limits {
     /// The maximum number of neighbours with which a node exchanges lists of update IDs (digests). Any further neighbours are
     /// sent every update immediately.
     package static let gossipLinksMaximum = 64
-    /// The maximum number of neighbours to which new updates are pushed immediately. The other neighbours get lists of update
-    /// IDs, and request what they lack.
+    /// The usual limit on the neighbours to which all new updates are pushed immediately. The other neighbours may get lists of
+    /// update IDs instead, and request what they lack.
     package static let gossipPushesMaximum = 4
     /// The number of extra neighbours, beyond `gossipPushesMaximum`, to which a node may push updates. A neighbour qualifies by
     /// being the first to deliver some update to this node.

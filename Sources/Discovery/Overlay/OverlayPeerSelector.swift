@@ -8,8 +8,8 @@
 //                                                                       even if there are enough links
 //
 //   Each node manages only the links that it initiated, and leaves incoming links open. With six random links per node, a domain
-//   stays connected when a third of it fails at once. After a partition each side has enough links of its own, so only the
-//   retries of lost nodes reunite them.
+//   is likely to stay connected when a third of it fails at once. After a partition each side has enough links of its own, so
+//   lost nodes are retried to reunite the sides.
 //
 //   After Leitão, Pereira and Rodrigues: HyParView (2007).
 

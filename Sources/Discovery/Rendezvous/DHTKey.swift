@@ -62,8 +62,8 @@ package struct DHTKey: Hashable, Comparable, Sendable {
 // MARK: - Keys derived from addresses
 
 extension DHTKey {
-    /// Returns whether this node key is derived from the endpoint's address (BEP-42), which prevents an attacker from placing
-    /// nodes near a chosen key. Nodes on local networks are exempt.
+    /// Returns whether this node key is derived from the endpoint's address (BEP-42), which makes it hard for an attacker to
+    /// place nodes near a chosen key. Nodes on local networks are exempt.
     func isDerivedFromAddress(of endpoint: DHTEndpoint) -> Bool {
         guard endpoint.scope == .everywhere else { return true }
         let wanted = DHTKey.addressChecksum(of: endpoint, randomByte: UInt8(truncatingIfNeeded: low))

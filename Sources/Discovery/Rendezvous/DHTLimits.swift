@@ -39,7 +39,7 @@ package enum DHTLimits {
     static let questionsPerSecond: UInt64 = 50
     static let storedKeysMaximum = 4_096
     static let storedPeersMaximum = 128
-    /// How long this node stores an announcement. Other DHT nodes use the same duration.
+    /// How long this node stores an announcement. Other DHT nodes normally use a similar duration.
     static let announcementLife = MonotonicTime.Duration.seconds(30 * 60)
     static let tokenDuration = MonotonicTime.Duration.seconds(5 * 60)
     static let peersAnswered = 50

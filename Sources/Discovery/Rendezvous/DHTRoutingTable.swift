@@ -1,5 +1,5 @@
-// Kademlia's routing table of the DHT nodes that have answered. The table keeps all nodes that are near this node's key, and a
-// few distant ones.
+// Kademlia's routing table of the DHT nodes that have answered. The table keeps up to eight nodes per distance range, and so most
+// nodes near this node's key but few distant ones.
 
 import Primitives
 

@@ -4,7 +4,7 @@
 //
 //   The search tracks two sets of candidates: the eight nearest, and the eight nearest whose keys are derived from their
 //   addresses (BEP-42). An attacker can choose keys near the target and fill the first set, but would need thousands of addresses
-//   for the second. The search ends once every node in both sets has answered or timed out.
+//   for the second. The search ends once every node in both sets has answered or timed out, or when it has used up its queries.
 //
 //   A malicious node can still return nodes that don't exist. Each costs one of the search's limited number of queries.
 

@@ -1,5 +1,5 @@
-// Schedules a host's DHT searches, which also announce the host. While hosts are missing, searches start soon and then back off.
-// Otherwise they run only often enough to keep the announcement from expiring.
+// Schedules a host's DHT searches, which also announce the host. While hosts are missing or searches fail, searches start soon
+// and then back off. Otherwise they normally run just often enough to keep the announcement from expiring.
 
 import Primitives
 

@@ -3,9 +3,9 @@
 // Theory of operation
 //
 //   Anybody may publish addresses in the DHT. So a few are tried immediately and then one every ten seconds, starting with those
-//   that the most nodes have returned: an honest host's announcement is stored on eight nodes or more, while a malicious node is
-//   a single source. An address that fails is retried after half a minute, with the delay doubling each time; it is forgotten
-//   once the DHT no longer returns it.
+//   that the most nodes have returned: an honest host's announcement is normally stored on eight nodes or more, while a malicious
+//   node is a single source. An address that fails is retried after half a minute, with the delay doubling each time; it is
+//   forgotten if it fails after the DHT hasn't returned it for an hour.
 
 import Primitives
 

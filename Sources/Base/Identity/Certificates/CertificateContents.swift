@@ -138,7 +138,7 @@ extension CertificateContents {
         /// A non-critical field. A reader that skips the interpreter still gets the digest of the script itself.
         static let interpreter: UInt64 = 70
         /// A non-critical field, which a reader may ignore. The field lets a key be revoked together with its host. Earlier
-        /// releases can safely ignore it, because policies also revoke each of a host's keys individually.
+        /// releases can safely ignore it, because removing a host also revokes the host's known keys individually.
         static let hostKeyID: UInt64 = 72
     }
 

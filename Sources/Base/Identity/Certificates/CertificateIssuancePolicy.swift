@@ -2,10 +2,10 @@
 //
 // Theory of operation
 //
-//   The kernel identifies the requesting user. An issuer serves its own user, who may use any workload name, because names aren't
-//   a security boundary within one user. In system mode (as root) the issuer also serves users to whom a root launcher has
-//   granted a name, for as long as that launcher runs. If the issuer serves all users of the host, a root-owned file assigns
-//   names to users (`UserWorkloadRules`).
+//   The kernel identifies the requesting user. An issuer serves its own user, who may use any workload name that the issuer may
+//   certify, because names aren't a security boundary within one user. In system mode (as root) the issuer also serves users to
+//   whom a root launcher has granted a name, for as long as that launcher runs. If the issuer serves all users of the host, a
+//   root-owned file assigns names to users (`UserWorkloadRules`).
 //
 //   An instance is live while a process that received a certificate for it is running. If an instance accepts connections or has
 //   state, a second live instance of that name needs the same configuration, or `--join`, because callers and replicas treat both

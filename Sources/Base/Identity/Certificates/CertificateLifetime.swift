@@ -74,6 +74,6 @@ extension Int {
 }
 
 extension Limits {
-    /// The shortest delay between attempts to renew a certificate. Only the very short lifetimes of tests reach it.
+    /// The shortest delay between attempts to renew a certificate. The minimum applies to lifetimes of under a second.
     package static let renewalRetryMinimum = MonotonicTime.Duration.milliseconds(100)
 }

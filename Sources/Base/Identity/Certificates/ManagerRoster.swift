@@ -15,7 +15,7 @@
 //   decides for itself whether to accept one.
 //
 //   The roster has to fit into a trust bundle and into a handshake. Once the roster is full, the root that was removed earliest
-//   is dropped, along with the keys that it still certified. Hosts replace their certificates before that
+//   is dropped, along with the keys that it still certified. Hosts try to replace their certificates before that
 //   (`isRemovedRootNearEviction`).
 
 import Primitives

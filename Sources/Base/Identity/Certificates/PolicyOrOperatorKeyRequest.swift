@@ -3,7 +3,7 @@
 //
 // If the root key is offline, the person who has it signs each request manually, as for a host's certificate authority (see
 // TrustExchange), but returns only the certificate. If a host stores the root key, that host automatically signs the requests of
-// the hosts that it admitted (see HostRegistry).
+// the hosts that it admitted and that may administer the domain (see HostRegistry).
 
 import Primitives
 

@@ -1,5 +1,5 @@
 // The state that an issuer saves for its successor: which processes hold which workload names. It is stored in the runtime
-// directory, so it lasts only until reboot, like the processes.
+// directory, and isn't needed after a reboot, which ends the processes.
 //
 // Theory of operation
 //

@@ -11,9 +11,9 @@
 //   workloads. Leaf, issuer and root must all be valid at the time of verification, and the identity expires when the first of
 //   them does.
 //
-//   A bundle isn't signed: it is trusted because of where it was found (the operator's directory, or the local issuer's socket),
-//   never because of who sent it. An operator changes it manually, or it changes through signed statements about managers
-//   (ManagerRoster), which it stores in a field that earlier releases ignore.
+//   A bundle isn't signed: it is trusted because of where it came from, such as the operator's directory, the local issuer's
+//   socket, or the connection that a join token authenticated. An operator changes it manually, or it changes through signed
+//   statements about managers (ManagerRoster), which it stores in a field that earlier releases ignore.
 
 import Primitives
 
@@ -45,8 +45,8 @@ package struct TrustBundle: Hashable, Sendable {
     }
 
     /// Applies signed statements that change the set of manager hosts, and returns the new bundle, or this bundle if no statement
-    /// is valid. The sequence number increases by one per valid statement, so that hosts with the same statements have the same
-    /// number.
+    /// is valid. The sequence number increases by one per valid statement, so that hosts with the same statements normally have
+    /// the same number.
     package func applyingManagerStatements(
         _ statements: [ManagerChangeStatement],
         acceptsTakeover accepts: (ManagerChangeStatement, ManagerRoster) -> Bool = { _, _ in false }

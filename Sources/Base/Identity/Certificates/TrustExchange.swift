@@ -4,8 +4,8 @@
 //     root's machine  mesh trust sign     ──▶  IssuerCertificateGrant: bundle, discovery key, issuer's certificate
 //     host            mesh trust install
 //
-// The private keys never leave the machines that generated them. The grant contains the discovery key, which must stay secret
-// within the domain, but which gives no access without a certificate.
+// The exchange transfers no private signing key. The grant contains the discovery key, which must stay secret within the domain,
+// but which gives no access to workloads without a certificate.
 
 import Primitives
 

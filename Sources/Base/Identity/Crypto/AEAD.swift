@@ -6,7 +6,7 @@
 //   record, but costs 2 MB and a few milliseconds to load. So records smaller than `bulkByteCountMinimum` use libsodium, and the
 //   others use libcrypto, which is loaded for the first such record. If it can't be loaded, libsodium handles all records.
 //
-//   The overloads that take arrays are for handshakes and small control messages. They never load libcrypto.
+//   The overloads that take arrays are mainly for handshakes and small control messages. They never load libcrypto.
 
 import CCrypto
 import CSodium

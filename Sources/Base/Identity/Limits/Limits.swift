@@ -59,7 +59,7 @@ extension Limits {
     package static let runnerLogBytesMaximum = 1 << 20
     /// The maximum number of workloads that a host's runner manages.
     package static let managedWorkloadsMaximum = 4_096
-    /// The time after which a runner with no managed workloads and no requests exits.
+    /// The time after which a runner exits if it has nothing to do, such as managing workloads, answering requests or sending alerts.
     package static let runnerIdleTimeout = MonotonicTime.Duration.seconds(5)
     /// The delay before restarting a program that has exited: the initial value, and the maximum after many consecutive exits.
     package static let restartPause = MonotonicTime.Duration.milliseconds(100)

@@ -34,8 +34,8 @@ extension Limits {
     package static let probeInterval = MonotonicTime.Duration.seconds(1)
     package static let recordInterval = MonotonicTime.Duration.seconds(60)
     package static let renewalRetry = MonotonicTime.Duration.seconds(30)
-    /// How long an instance's announcement stays valid. An instance is still considered up for this long after its host and node
-    /// vanish. In a large domain, most of an idle host's traffic consists of renewals of announcements.
+    /// How long an instance's announcement stays valid. An instance may still be considered up for this long after its host and
+    /// node vanish. In a large domain, most of an idle host's traffic consists of renewals of announcements.
     package static let announcementLife = MonotonicTime.Duration.seconds(420)
     package static let announcementRenewal = announcementLife / 3 * 2
 

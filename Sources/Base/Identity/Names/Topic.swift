@@ -42,7 +42,7 @@ package enum TopicName {
     }
 }
 
-/// The 32-byte key for the keyed hash of topic names. Only members of the trust domain know the key.
+/// The 32-byte key for the keyed hash of topic names. The key is given to the members of the trust domain.
 package struct DiscoveryKey: Hashable, Sendable {
     package let bytes: [UInt8]
 

@@ -1,4 +1,4 @@
-// The system calls that libc and the Swift runtime need in every mesh process.
+// The system calls that libc and the Swift runtime need in a confined mesh process.
 
 import CLinuxShims
 import Glibc

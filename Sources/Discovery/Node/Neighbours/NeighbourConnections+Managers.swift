@@ -59,7 +59,7 @@ extension NeighbourConnections {
     }
 
     /// Schedules a request that passes the received changes to the set of managers to this host's certificate issuer. Only one
-    /// request is in flight at a time, and it includes all changes so far.
+    /// request is in flight at a time, and it includes as many of the new changes as fit.
     func scheduleStatementImport() {
         guard !learning.isDue else { return }
         learning.isDue = true

@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   Each neighbour (a connected node on another host) can recognize handshakes for this host's sidecars, and forwards them. This
-//   helps any two hosts that can't reach each other, for whatever reason, and needs no coordination. A caller whose direct path
-//   has failed tries the neighbours of its own host (`detours`), and one of them may reach the callee's host.
+//   Each neighbour (a connected node on another host) can recognize handshakes for this host's sidecars, and forwards them unless
+//   its relaying is off. This helps hosts that can't reach each other, and needs no coordination. A caller whose direct path has
+//   failed tries the neighbours of its own host (`detours`), and one of them may reach the callee's host.
 //
 //   A host that accepts no inbound connections also lists relays in its sidecars' announcements. A host that knows some other
 //   host only indirectly lists relays too, because callers of earlier releases use only announced relays.
@@ -22,8 +22,8 @@ struct HostReachability {
     /// Whether each neighbour could connect to this host's port.
     private(set) var probes: [TopicTable.NeighbourConnectionID: Bool] = [:]
     private(set) var willing: Set<TopicTable.NeighbourConnectionID> = []
-    /// This host's endpoint as a neighbour last saw it. Nil if the neighbour saw the connection's own local address, which is the
-    /// case without NAT.
+    /// This host's endpoint as a neighbour last saw it. Nil before the first report, or if the neighbour saw the connection's own
+    /// local address, which is the case without NAT.
     var seenAt: Endpoint?
     var relays: [Endpoint] = []
     /// The endpoints of the neighbours that act as relays when this host's sidecars can't connect directly.

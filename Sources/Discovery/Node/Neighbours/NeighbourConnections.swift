@@ -8,11 +8,11 @@
 //   Configuration changes apply live: listeners and seed connections that are no longer listed are closed, and new
 //   ones opened. Connections that were accepted on a closed listener stay open.
 //
-//   Unauthenticated peers can connect too. Each listener has a thread (`PeerAcceptor`) that checks their first handshake
-//   message, and only peers that know the domain's key or an open invitation reach the event loop.
+//   Unauthenticated peers can connect too. Each listener has a thread (`PeerAcceptor`) that checks their first handshake message,
+//   and only a message for a known key, such as the domain's or an open invitation's, reaches the event loop.
 //
-//   Two nodes that are seeds of each other have two connections. Each update is sent on both, and the duplicate is
-//   recognized and not forwarded.
+//   Two nodes that are seeds of each other have two connections. An update may be sent on both, and the duplicate is recognized
+//   and not forwarded.
 
 import Glibc
 import Identity

@@ -122,8 +122,8 @@ final class NeighbourLink: ChannelInboundHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        // A reset during the handshake means a refusal, because a node closes a connection with an invalid first message without
-        // reading it.
+        // Treat a reset during the handshake as a refusal, because a node closes a connection with an invalid first message
+        // without reading it.
         let isRefused = !wasEstablished && (error as? IOError)?.errnoCode == ECONNRESET
         close(isRefused ? remoteCloseReason : "\(error)")
     }

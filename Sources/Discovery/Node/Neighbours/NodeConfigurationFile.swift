@@ -74,7 +74,7 @@ enum NodeConfigurationFile {
     }
 
     /// Runs a command and returns its status and output, or nil if it can't be started. Standard error is read after standard
-    /// output, which is safe because the child's errors are far smaller than a pipe's buffer.
+    /// output, so the child's errors must fit into a pipe's buffer.
     private static func runCommand(_ words: [String]) -> CommandResult? {
         var (output, error): ([Int32], [Int32]) = ([-1, -1], [-1, -1])
         guard pipe(&output) == 0 else { return nil }

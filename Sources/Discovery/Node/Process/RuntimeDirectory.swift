@@ -5,7 +5,8 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// The runtime directory, whose lock makes this process its user's only node. The lock is held until the process exits.
+/// The runtime directory, whose lock makes this process the only node that serves the directory. The lock is held until the
+/// process exits.
 struct RuntimeDirectory {
     let paths: MeshPaths
     private var lock: Int32 = -1

@@ -6,9 +6,9 @@
 //      ▲                          ▲                                                   │
 //      └─── encrypted bytes ──▶ Splicer ◀──── a connection with that number ──────────┘
 //
-//   An unreachable host tells this one how to recognize the first handshake messages for its sidecars. A matching
-//   connection waits, unread, until the callee connects with the number that it was sent. From then on this process
-//   only forwards bytes: the handshake and the session are end to end.
+//   Each neighbour (a connected host) tells this host how to recognize the first handshake messages for its sidecars. A matching
+//   connection waits, unread, until the callee connects with the number that it was sent. From then on this process only forwards
+//   bytes: the handshake and the session are end to end.
 //
 //   If this host can't reach the callee's host either, it notifies its neighbours. One that can reach it fetches the
 //   connection as the callee would, and relays it further. A connection passes through at most two relays.

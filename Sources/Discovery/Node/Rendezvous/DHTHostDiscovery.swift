@@ -6,8 +6,8 @@
 //   `DiscoveredAddressScheduler` collects the results, and passes a few at a time to `NodeConnectionPlanner`.
 //
 //   While no DHT node is known, the `bootstrap` names are looked up before each search. The mesh node does that itself, because
-//   it may use the DNS resolver. DHT nodes that have responded are saved to disk. Results are used only while a host is missing.
-//   Otherwise anyone who publishes addresses in the DHT would be dialled constantly.
+//   it may use the DNS resolver. DHT nodes that have responded are saved to disk. New results are accepted only while a host is
+//   missing. Otherwise anyone who publishes addresses in the DHT would be dialled constantly.
 
 import Glibc
 import Identity

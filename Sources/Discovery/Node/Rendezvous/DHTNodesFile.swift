@@ -28,7 +28,7 @@ struct DHTNodesFile {
         }
     }
 
-    /// Saves the DHT nodes without syncing, because losing the file only delays the next search briefly.
+    /// Saves the DHT nodes without syncing, because a search can start with the bootstrap nodes if the file is lost.
     func save(_ endpoints: [DHTEndpoint], forBootstrapNames bootstrap: [String]) {
         let bytes = CBOR.array([
             .unsigned(Self.schema), .texts(bootstrap), endpoints.item,

@@ -1,5 +1,5 @@
-// The sandbox that the DHT process enters before it receives outside traffic. The process can't open files or sockets, or start
-// threads or programs.
+// The sandbox that the DHT process enters before it receives outside traffic. The sandbox forbids opening files or sockets, and
+// starting threads or programs.
 
 import CLinuxShims
 import Glibc

@@ -372,7 +372,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             }
             passInputToTopicTable(.saved(memories))
         } catch {
-            // Continue without the saved state. At worst, some instances that have exited are listed again until their
+            // Continue without the saved state. Some instances that have exited may then be listed again until their
             // announcements expire.
             logger.error("ignoring \(directory.paths.nodeMemoryFile): \(error); starting without saved state")
         }
@@ -389,8 +389,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
                 table.loadSavedSupersededPolicy(bytes)
             }
         } catch {
-            // Continue without the policy, which a neighbouring node may send again. Until then, sidecars whose certificates
-            // require the policy block all traffic.
+            // Continue without the policy, which a neighbouring node may send again. Until then, a sidecar that needs the policy
+            // and has no copy of it may block traffic.
             logger.error("\(error)")
         }
     }
@@ -406,7 +406,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         } catch { logger.error("\(error)") }
     }
 
-    /// Saves the known hosts without syncing, because the next connection restores the list if the file is lost.
+    /// Saves the known hosts without syncing, because this node learns of the running hosts again when it next connects.
     private func persistKnownHosts(_ bytes: [UInt8]) {
         let path = directory.paths.knownHostsFile
         do throws(FileError) {
