@@ -2,16 +2,16 @@
 //
 // Theory of operation
 //
-//   The core has no threads. It produces jobs (`takePendingJobs`), each of which owns the data that it changes and shares the rest
-//   copy-on-write. The I/O shell runs a job on any thread, then calls `markDone` on the state's thread and ends the event loop
-//   turn.
+//   The core has no threads. It produces jobs (`takePendingJobs`), each of which owns the data that it changes and shares the
+//   rest copy-on-write. The I/O shell runs a job on any thread, then calls `markDone` on the state's thread and ends the event
+//   loop turn.
 //
-//   - A removed value is freed by a job.
-//   - RENAME, COPY, MOVE and FLUSHDB record one `LazyMutationBatch`, however much data they move.
+//   - A large removed value is freed by a job.
+//   - RENAME, COPY, MOVE and FLUSHDB can record one `LazyMutationBatch`, however much data they move.
 //   - A command that touches many elements runs in a job, on copies of its keys (StateServer+Background.swift).
 //   - An eventually consistent replica hands its store to a job temporarily (StateReplica+Background.swift).
 //
-//   Requests for a job's keys wait (`KeyLock`), so that every command stays atomic.
+//   Writes to a job's keys wait (`KeyLock`), and for some jobs reads do too, so that every command stays atomic.
 import Primitives
 
 /// Work that runs off the state's thread. `@unchecked Sendable`: between `takePendingJobs` and `markDone`, only `run` accesses a
@@ -67,7 +67,7 @@ package final class LazyMutationBatch: Hashable, @unchecked Sendable {
     package func hash(into hasher: inout Hasher) { hasher.combine(summary) }
 }
 
-/// A set of locked keys, in any database. Requests that need them must wait.
+/// A set of locked keys, in any database. Writes to them must wait, and so must reads if `holdsReads` is set.
 struct KeyLock {
     /// The locked keys, or nil if all keys are locked.
     var keys: Set<ByteString>? = []

@@ -3,8 +3,8 @@
 import Primitives
 
 extension Keyspace {
-    /// Applies trusted mutations without recording them. Invalid ones are skipped rather than causing a trap. Watchers are
-    /// notified, and keys with blocked clients are added to `ready`.
+    /// Applies trusted mutations without recording them. Invalid ones are skipped or clamped rather than causing a trap. Watchers
+    /// are notified, and keys with blocked clients are added to `ready`.
     mutating func apply(_ mutations: [Mutation]) {
         let wasRecording = isRecording
         let before = selected

@@ -6,14 +6,14 @@ extension Keyspace {
     // MARK: Lookup
 
     /// Returns the key's index in `databases[selected].items`, or nil if the key is missing or expired. An expired key is
-    /// removed. The index is valid until a key is added or removed.
+    /// removed, unless a background job has locked it. The index is valid until a key is added or removed.
     @inline(__always)
     mutating func findItemIndex(_ key: ByteString) -> Int? {
         guard let index = databases[selected].items.index(of: key) else { return nil }
         let expiry = databases[selected].items[index].value.expiry
         if expiry != Item.never, ends > expiry {
-            // If a background job has locked the expired key, report it as missing but don't remove it. Only read commands get
-            // here while the key is locked.
+            // If a background job has locked the expired key, report it as missing but don't remove it. Write commands normally
+            // wait for the lock, but read commands may get here.
             if large.locksKeys, large.blocksAccess(key, writes: true) { return nil }
             removeItem(key, at: index, recording: .expire(databaseQualifiedKey(key)))
             if !touched.isEmpty { touched[touched.count - 1].hasExpired = true }
@@ -132,7 +132,7 @@ extension Keyspace {
         return item.value
     }
 
-    /// Deletes a key without queuing a keyspace event. Returns whether the key existed.
+    /// Deletes a key without queuing the keyspace event `del`. Returns whether the key existed.
     @discardableResult
     mutating func deleteKey(_ key: ByteString) -> Bool {
         guard let index = findItemIndex(key) else { return false }

@@ -51,8 +51,8 @@ extension CRDTKeyEntry.Contents {
 }
 
 extension ReplicatedStore {
-    /// The bytes of replication metadata (change IDs, timestamps and sums) of all keys. A removed key counts until every replica
-    /// knows of the removal.
+    /// The bytes of replication metadata (change IDs, timestamps and sums) of all keys. A removed key may still count until its
+    /// leftover sums or expiry are garbage-collected.
     var footprint: Int { entries.count * 46 + entryBytes }
 }
 

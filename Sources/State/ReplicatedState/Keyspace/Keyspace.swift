@@ -2,15 +2,15 @@
 //
 // Theory of operation
 //
-//   A command depends only on this structure: the databases, the arguments, and the time and random numbers that are set before
-//   it runs. It writes its answer to `reply`, and appends its changes to `mutations`. It has no access to the connection. If it
-//   needs something from the connection, such as blocking on a key, it sets a field that the server checks afterwards.
+//   A data command depends only on this structure: the databases, the arguments, and the time and random numbers that are set
+//   before it runs. It writes its answer to `reply`, and appends its changes to `mutations`. It has no access to the connection.
+//   If it needs something from the connection, such as blocking on a key, it sets a field that the server checks afterwards.
 //
 //   An expired key is removed when a command accesses it or by the timer, whichever is first. Both record a mutation. The time is
 //   wall clock time, and is fixed during a command or a whole transaction.
 //
-//   Mutations use a single key space: a key of database n > 0 is recorded with the prefix 0, n, and a key of database 0 that
-//   begins with a zero byte with the prefix 0, 0. So the replicated store needn't know about databases.
+//   Mutations use a single key space: a key of database n > 0 is normally recorded with the prefix 0, n, and a key of database 0
+//   that begins with a zero byte with the prefix 0, 0. So the replicated store needn't know about databases.
 
 import Primitives
 
@@ -41,7 +41,7 @@ package struct Keyspace {
     /// keys expire only while the Raft leader is running requests or expiring keys. At other times the cutoff is `Int64.min`.
     var ends: Int64 = 0
     var dice: CommandRandomGenerator
-    /// Whether the command may block. This is false inside a transaction or a script.
+    /// Whether the command may block. For example, this is false inside a transaction or a script.
     var mayWait = true
     var isInScript = false
 
@@ -161,7 +161,7 @@ package struct Keyspace {
     }
 }
 
-/// A connection's number, as returned by CLIENT ID. Numbers are never reused.
+/// A connection's number, as returned by CLIENT ID. Numbers aren't reused until the server restarts.
 package struct ClientID: Hashable, Comparable, Sendable {
     package let number: UInt64
     package init(_ number: UInt64) { self.number = number }

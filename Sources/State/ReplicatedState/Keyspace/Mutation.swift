@@ -9,7 +9,7 @@
 //
 //   Under `eventual` consistency, the replicated store assigns a dot (a change ID) to each local mutation, and builds a delta
 //   from them. A delta from another replica is merged into the store, which returns the mutations that bring the keyspace up to
-//   date. So the keyspace knows nothing of replicas, and the store knows nothing of commands.
+//   date. So the keyspace needn't know how replicas merge changes, and the store needn't run commands.
 //
 //   When a key's last element is removed, the key and its expiry are deleted without a separate mutation.
 
@@ -19,7 +19,8 @@ package enum Mutation: Hashable, Sendable {
     /// Deletes the key, its value and its expiry.
     case delete(ByteString)
     /// Deletes the key because it expired. Under `eventual` consistency, the replica that set the expiry time now in effect sends
-    /// the deletion to the others. Another replica sends the deletion only if that replica has left or is late.
+    /// the deletion to the others. Another replica sends the deletion if that replica has left or is late, or to handle its own
+    /// writes to the expired key.
     case expire(ByteString)
     /// Deletes every key.
     case deleteAll

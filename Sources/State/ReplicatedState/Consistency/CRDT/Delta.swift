@@ -11,7 +11,7 @@ package struct Delta: Hashable, Sendable {
     package let from: UInt64
     package let time: HybridTimestamp
     /// The entries of the origin's version vector that have changed since its previous delta, sorted by replica. The origin
-    /// itself isn't included.
+    /// itself isn't included. The first delta after a restart also lists the unchanged entries.
     package let dependencies: VersionVector
     let operations: [CRDTOperation]
     /// The sorted replicas that the delta refers to, except its origin.

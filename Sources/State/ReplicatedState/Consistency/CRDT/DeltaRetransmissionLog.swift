@@ -51,7 +51,7 @@ package struct DeltaRetransmissionLog: Sendable {
         return records[low...]
     }
 
-    /// Drops the deltas that replica `origin` created, up to `counter`. Every replica already has these deltas.
+    /// Drops the deltas that replica `origin` created, up to `counter`.
     ///
     /// - Parameter least: dropping stops once the log uses no more than this many bytes of memory.
     mutating func dropRecords(ofOrigin origin: Int, upTo counter: UInt64, keepingBytes least: Int = 0) {

@@ -15,7 +15,8 @@ enum GossipMessage: Hashable, Sendable {
     /// arrived of a delta that is sent in pieces.
     case acknowledgement(VersionVector, DeltaFragmentProgress?)
     /// The sender can't supply changes that the recipient needs, because the sender's log no longer holds them. The ID is that of
-    /// the replica that made the changes.
+    /// the replica that made the changes. Also sent if the recipient has changes beyond a departed replica's agreed last change,
+    /// so that the recipient fetches the sender's state.
     case truncated(ReplicaID)
     /// Asks how the receiver's state differs from the sender's in these key ranges.
     case rangesAsked(session: UInt64, round: UInt64, [RangeHashQuery])
@@ -40,8 +41,9 @@ enum GossipMessage: Hashable, Sendable {
         /// which a departed replica's changes were declared final. See `ReplicatedStore.birth` and `ReplicatedStore.lastSeal`.
         var birth: HybridTimestamp
         var lastSeal: HybridTimestamp
-        /// `closed` lists the departed replicas from which the sender accepts no more changes. `seals` gives the agreed final
-        /// change of departed replicas, as far as the sender knows. Both lists are sorted by replica.
+        /// `closed` lists the departed replicas whose changes the sender now accepts only through other replicas. `seals` gives
+        /// the agreed final change of departed replicas, until all live replicas are known to have seen that agreement. Both
+        /// lists are sorted by replica.
         var closed: [DepartedReplica]
         var seals: [DepartedReplicaSeal]
     }

@@ -3,8 +3,8 @@
 // Theory of operation
 //
 //   A peer that is merely slow looks like one that has lost deltas. If all other replicas answered each of its digests with all
-//   the missing deltas, the peer would fall further behind. So with many peers, only three replicas at a time relay deltas to
-//   that peer, and the pauses between repairs grow.
+//   the missing deltas, the peer would fall further behind. So with many peers, normally only three replicas at a time relay
+//   deltas to that peer, and the pauses between repairs grow.
 //
 //   A digest lists every replica, so only some peers get a digest each second. A quiet peer is one whose liveness is checked by
 //   other means. Such a peer gets a digest when its state differs from this replica's, and otherwise rarely.
@@ -106,8 +106,8 @@ extension StateGossip {
         peers[index].pace.checksAt = now + Limits.gossipInterval / 2 * (1 << UInt64(min(stalls, 4)))
     }
 
-    /// Returns whether this replica should now forward other replicas' deltas to `peer`. Only a few replicas do so at a time. The
-    /// replicas take turns in the order of their id hashes, starting after the hash of `peer`.
+    /// Returns whether this replica should now forward other replicas' deltas to `peer`. Normally only a few replicas do so at a
+    /// time. The replicas take turns in the order of their id hashes, starting after the hash of `peer`.
     private func isOwnTurnToRelayDeltas(
         to peer: ReplicaID, as own: ReplicaID, connectedReplicas direct: Set<ReplicaID>,
         pacing pace: PeerDigestAndRepairState

@@ -5,7 +5,7 @@ import Primitives
 extension StateGossip {
     struct Peer: Sendable {
         let id: InstanceID
-        /// The peer's replica id, which is learned from its first digest.
+        /// The peer's replica id, from its latest digest. Nil before the first digest, or if the latest one was rejected.
         var replica: ReplicaID?
         /// The time at which the peer's last message arrived.
         var heardAt = MonotonicTime(nanoseconds: 0)
@@ -25,7 +25,7 @@ extension StateGossip {
         /// How much has been sent of an encoded change (delta) that is too large for one message. Among the changes by the same
         /// replica, this change is the next to send.
         var partial: GossipMessage.DeltaFragmentProgress?
-        /// Whether the peer has acknowledged a fragment of a large delta since its last digest (version summary).
+        /// Whether the peer has acknowledged a fragment of a large delta since its progress was last checked.
         var hasProgressed = false
         var assembly = DeltaReassembler()
         /// Whether this replica has told the peer, since the peer's last version summary (digest), that the local log lacks

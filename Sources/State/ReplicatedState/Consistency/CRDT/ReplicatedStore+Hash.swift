@@ -1,4 +1,4 @@
-// A hash of everything that a store shows to clients, or may show later. Stores with equal version vectors have equal hashes.
+// A hash of everything that a store shows to clients, or may show later. Stores with equal version vectors normally have equal hashes.
 
 extension ReplicatedStore {
     /// Returns an order-independent hash of all keys. Data that only awaits garbage collection is omitted, because replicas

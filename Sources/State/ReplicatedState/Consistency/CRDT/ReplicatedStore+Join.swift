@@ -11,8 +11,9 @@ package enum DeltaApplicationError: Error, Equatable, Sendable {
     case tooManyReplicas(ReplicaID)
     /// Another replica is using this replica's id: there are changes under this id that this replica didn't make.
     case impostor(ReplicaID)
-    /// This store accepts no more changes under that `ReplicaID`, for example because the replica has left. The replica must
-    /// rejoin with a higher restart counter (`epoch`) in its ID.
+    /// This store rejects changes under that `ReplicaID`, for example because the replica has left. Such a replica must rejoin
+    /// with a higher restart counter (`epoch`) in its ID. This error can also mean that the ID hasn't appeared in any peer's
+    /// state summary (digest) yet.
     case sealed(ReplicaID)
     /// The replica is rejected even if it rejoins with a higher restart counter (`epoch`). Either the replica was removed
     /// permanently, or its data may be too old: from before the removal of other replicas whose ids this store has since dropped.

@@ -10,8 +10,8 @@
 // to get them from a replica that already had more. Then the live replica with the lowest id writes a seal, which is a change
 // like any other.
 //
-// A replica writes a first change as soon as it meets another replica (`begin`). The new replica is then in the others' logs, and
-// they wait for it, even if it writes nothing else.
+// A replica writes a first change in its first gossip round after it meets another replica (`begin`). The new replica is then in
+// the others' logs, and they wait for it, even if it writes nothing else.
 //
 // Seeing the seal implies seeing all changes of the sealed replica, because the seal depends on them. Once every live replica is
 // known to have seen the seal, the sealed replica is retired: its counter leaves the version vectors. Its id is dropped

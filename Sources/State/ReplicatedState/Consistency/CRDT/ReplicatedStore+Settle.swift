@@ -35,7 +35,8 @@ extension ReplicatedStore {
         }
     }
 
-    /// Garbage-collects the metadata and logged deltas that every replica has seen.
+    /// Garbage-collects the metadata and logged deltas that every live replica has seen. Some data that only absent replicas
+    /// still lack may be dropped too.
     package mutating func collectGarbage() {
         markRestartedOrRemovedReplicasAsLeft()
         for index in seen.indices {

@@ -8,7 +8,7 @@
 //
 //   `commitMutations` creates a delta from the changes of local commands. `mergeDelta` applies another replica's delta,
 //   immediately or when its dependencies have arrived, and returns the mutations that bring the keyspace up to date. Two stores
-//   with equal version vectors are equal, and so are their state hashes.
+//   with equal version vectors normally show the same data, and have equal state hashes.
 //
 //   For each replica the store also tracks its causal context: the changes that it had seen when it last wrote, and that its
 //   removals have therefore observed. The minimum of all contexts is causally stable, so fully removed (hollow) sums and the
@@ -232,7 +232,7 @@ extension ReplicatedStore {
 /// closed, `bound` records which changes this replica has seen. The batch is collected once every replica has seen those changes.
 struct GarbageCollectionQueue: Sendable {
     private(set) var open: Set<ByteString> = []
-    /// The keys that can't be garbage-collected until the unreachable replicas return.
+    /// The keys that can't be garbage-collected until the unreachable replicas return or leave.
     private(set) var kept: Set<ByteString> = []
     private(set) var closed: [ByteString] = []
     private(set) var bound: [UInt64] = []

@@ -91,7 +91,8 @@ extension RaftCore {
         if let witness, witness.heardAt + configuration.replacement <= now, changeWitness(to: nil, at: now) {
             return
         }
-        // Keep a removed member as a peer while it is reachable, until it has received the entry that removes it.
+        // Keep a voter that joint consensus has removed as a peer while it is reachable, until it has received the entry that
+        // removes it.
         let all = members.allMembers
         let index = log.membersIndex
         self.leaderState?.peers.removeAll {

@@ -12,13 +12,13 @@
 //   instant disk, only later. All records of a turn, and those written during a sync, share one sync. A leader sends entries
 //   before they are on its own disk, and counts itself toward the quorum once they are.
 //
-//   **Elections.** A follower without a leader first asks whether the others would vote for it (a pre-vote, which changes no
+//   **Elections.** A follower without a leader first asks whether the others would vote for it (a pre-vote, which starts no new
 //   term), so a partitioned replica causes no disruption when it returns. A follower with a leader votes for no other replica,
-//   and a leader steps down if a majority doesn't answer it.
+//   except in a leadership transfer. A leader steps down if a majority doesn't answer it.
 //
-//   **Entries** hold changes, never commands. The leader's owner runs a request on its own state (`execute`), and
-//   proposes the resulting changes together with the answer. The replica that received the request answers when it has committed
-//   the entry. So answers need no separate message, and a retry finds its entry.
+//   **Entries** hold changes, never commands. The leader's owner runs a request on its own state (`execute`), and proposes the
+//   resulting changes together with the answer. The replica that received the request answers when it has committed the entry. So
+//   answers need no separate message, and a retry finds its entry.
 //
 //   **Reads** run on any replica's committed state, once it has reached the read index. The leader supplies its commit index as
 //   the read index, after confirming by a round of messages that it is still the leader. Each read attempt and each round has a
@@ -54,7 +54,8 @@ package struct RaftCore: Sendable {
     var disconnected: [RaftNodeID] = []
     /// The replicas whose connection the transport reports as congested. This replica sends them no log entries and no retries.
     package var congested: [RaftNodeID] = []
-    /// Whether no leader has been heard from yet, or the previous leader is known to be disconnected.
+    /// Whether no leader has been heard from yet, or the previous leader is known to be disconnected. Cleared when this replica
+    /// starts a real election, unlike a pre-vote.
     var isLeaderless = true
 
     /// The numbers of the last record submitted to the disk (`written`) and of the last record synced (`durable`).

@@ -4,7 +4,7 @@ package enum RaftEffect: Hashable, Sendable {
     case persist(RaftDiskRecord)
     case send(to: RaftNodeID, RaftMessage)
     /// Apply the entry to the committed state. Skip it if `isRepeated` is true, which means that the entry's request has already
-    /// run. Successive `committed` effects have consecutive indices.
+    /// run. Successive `committed` effects have consecutive indices, unless a snapshot was installed between them.
     case committed(index: UInt64, RaftEntry, isRepeated: Bool)
     /// The entries from this index on were removed from the log. A former leader may already have applied some of them.
     case truncated(from: UInt64)

@@ -81,7 +81,8 @@ struct RaftLeaderState: Sendable {
 
     /// The index of this leader's first entry. Once that entry is committed, the leader's commit index is up to date.
     let first: UInt64
-    /// The Raft client sessions as they will be once all log entries are committed, but without the stored replies to requests.
+    /// The Raft client sessions as they will be once all log entries are committed. The requests that were recorded here before
+    /// their commit have empty replies.
     var sessions: RaftClientSessions
     var heartbeatAt: MonotonicTime
     /// When to notify the followers of the latest commit index, unless new entries carry it sooner.

@@ -1,6 +1,6 @@
 /// The entries after a snapshot, in memory, and the memberships that they set.
 struct RaftLog {
-    /// The last entry that the snapshot includes.
+    /// The position just before the first entry in `entries`. The latest snapshot may include later entries too.
     private(set) var base: RaftLogPosition
     private(set) var entries: [RaftEntry]
     /// The entries' approximate size in memory.

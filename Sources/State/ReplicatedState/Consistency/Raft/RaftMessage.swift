@@ -32,7 +32,8 @@ package struct RaftMessage: Hashable, Sendable {
 
     package struct RequestVote: Hashable, Sendable {
         package var last: RaftLogPosition
-        /// Whether this is a pre-vote, which only asks whether the receiver would vote, and changes no persistent state.
+        /// Whether this is a pre-vote, which only asks whether the receiver would vote. A pre-vote starts no new term and records
+        /// no vote.
         package var isPreVote: Bool
         /// Whether the leader requested this election, in which case followers vote even though they have a leader.
         package var isLeadershipTransfer: Bool

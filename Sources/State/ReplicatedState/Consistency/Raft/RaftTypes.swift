@@ -83,7 +83,8 @@ package struct RaftHardState: Hashable, Sendable {
 }
 
 /// A replica's timing and limits. A leader sends a heartbeat each `heartbeatInterval`; without one, a follower starts an election
-/// after `electionTimeout`, or up to twice that.
+/// after `electionTimeout`, or up to twice that. The follower waits less if it has had no leader yet, or its leader has
+/// disconnected.
 package struct RaftConfiguration: Hashable, Sendable {
     package var id: RaftNodeID
     package var heartbeatInterval: MonotonicTime.Duration

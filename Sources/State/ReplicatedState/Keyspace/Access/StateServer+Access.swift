@@ -46,7 +46,7 @@ extension StateServer {
     }
 
     mutating func authenticate(user name: ByteString, password: ByteString) throws(RedisError) {
-        // Check an unknown name against an empty user, so that the check takes the same time.
+        // Check an unknown name against an empty user, so that the check takes about the same time.
         guard (user(named: name) ?? ACLUser()).acceptsPassword(password) else {
             logDenial(ACLDenial(reason: .auth, object: "AUTH"), forUser: name)
             throw RedisError(coded: "WRONGPASS invalid username-password pair or user is disabled.")
@@ -143,7 +143,8 @@ extension StateServer {
         refreshPerCommandCheckFlags()
     }
 
-    /// Closes a connection whose user was deleted, or that would keep receiving data that it may no longer see.
+    /// Closes a connection whose user was deleted, or whose subscriptions or MONITOR are no longer allowed. Also closes a
+    /// connection that is waiting for data and is no longer authenticated.
     private mutating func closeIfAccessRevoked(_ client: StateClient) {
         guard let user = administration.users[client.user] else {
             if client.user != ACLUser.defaultName { closeAfterOutput(client) }

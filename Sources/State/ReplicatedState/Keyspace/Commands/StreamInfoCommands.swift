@@ -59,8 +59,8 @@ extension Keyspace {
             position.read == StreamConsumerGroup.ReadPosition.unknown ? nil : position.read,
             stream.lag(of: group)
         )
-        // With replicas, compute the lag by counting the undelivered entries, because the replicas' `entries-read` counters can't
-        // be summed.
+        // Under eventual consistency, compute the lag by counting the undelivered entries, because the replicas' `entries-read`
+        // counters can't be summed.
         if settings.hasReplicas, lag != nil {
             let due = Int64(stream.undeliveredCount(for: group))
             read = read.map { _ in stream.totalAddedCount &- due }

@@ -229,8 +229,8 @@ extension Keyspace {
         }
     }
 
-    /// Adds `count` to the stream's count of removed entries. Does nothing if another replica runs release 0.1.0, because that
-    /// replica would lose the count.
+    /// Adds `count` to the stream's count of removed entries. Does nothing if another replica of a strongly consistent store runs
+    /// release 0.1.0, because that replica would lose the count.
     private mutating func updateStreamRemovalCounters(
         adding count: Int, key: ByteString, stream object: StreamObject,
         highestDeletedID deleted: EntryID = .least
@@ -371,7 +371,7 @@ extension Keyspace {
         return EntryID(milliseconds: milliseconds, sequence: sequence)
     }
 
-    /// Parses a decimal number. Returns nil if a byte isn't a digit or the number overflows.
+    /// Parses a decimal number. Returns nil unless `digits` consists of 1 to 20 digits and the number fits in 64 bits.
     private static func parseUnsigned(_ digits: ArraySlice<UInt8>) -> UInt64? {
         guard !digits.isEmpty, digits.count <= 20 else { return nil }
         var value: UInt64 = 0

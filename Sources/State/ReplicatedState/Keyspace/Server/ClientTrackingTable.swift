@@ -13,7 +13,7 @@ import Primitives
 /// A client's CLIENT TRACKING options.
 struct ClientTrackingOptions {
     enum TrackingMode {
-        /// Every key that the client reads is tracked.
+        /// Reads are tracked regardless of CLIENT CACHING, except in broadcasting mode.
         case everything
         /// Reads are tracked only after CLIENT CACHING YES.
         case optIn

@@ -36,7 +36,8 @@ final class StateClient {
     var libraryVersion = ByteString.empty
     var isAuthenticated: Bool
     var user = ACLUser.defaultName
-    /// Whether the client has logged in with credentials, rather than getting the default user's passwordless access.
+    /// Whether the client has logged in as an ACL user, or has changed its own user with ACL SETUSER. Logging in as the default
+    /// user doesn't count while that user's ACL rules require no password.
     var hasSignedIn = false
     var noEvict = false
     var replies = ReplyMode.all
