@@ -37,13 +37,13 @@ package enum RunnerProgram {
         // Drop the AppArmor profile inherited from `mesh`. Otherwise the setup commands that the runner runs for workloads would
         // inherit that profile too.
         LinuxSecurityModule.dropUnconfinedModeAppArmorProfile()
-        // Never use /run/user, because it is removed when the user's last session ends.
+        // Don't default to /run/user, because it is removed when the user's last session ends.
         let paths = MeshPaths.fromEnvironment(isRuntimeDirectoryUsable: { _ in false })
         do throws(RunnerFailure) {
             try makePrivateDirectory(paths.state)
             try makePrivateDirectory(paths.runtime)
             // Look up the login session's paths before creating the runner's directory. Once that directory exists, the same
-            // lookup returns the runner's runtime directory instead, in every process of this user.
+            // lookup normally returns the runner's runtime directory instead, also in this user's other processes.
             let session = MeshPaths.fromEnvironment(isRuntimeDirectoryUsable: { Directory.isPrivate($0) })
             try makePrivateDirectory(paths.runnerDirectory)
             guard let lock = try acquireLock(paths) else {
@@ -151,8 +151,8 @@ package enum RunnerProgram {
         exit(byte == 1 ? 0 : failure)
     }
 
-    /// The resource limits and priority of a runner in the background. These are the values that a new login gets, regardless of
-    /// which process started the runner.
+    /// The resource limits and priority of a runner in the background. These are the values that a new login gets. A hard limit
+    /// inherited from the process that started the runner may keep a limit lower.
     private static let standing = mesh_standing(
         open_files: 1024, address_space: .max, data: .max, file_size: .max, processor_seconds: .max,
         processes: .max, nice: 0)

@@ -6,7 +6,7 @@ import Glibc
 import SystemIO
 
 enum SystemShutdownDetector {
-    /// Whether systemd is shutting down. Always false if systemd didn't start the runner.
+    /// Whether systemd is shutting down. Always false without the variable `INVOCATION_ID`, which systemd sets for a unit's processes.
     static var isInProgress: Bool {
         guard getenv("INVOCATION_ID") != nil else { return false }
         var ends: [Int32] = [-1, -1]

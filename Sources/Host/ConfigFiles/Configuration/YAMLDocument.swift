@@ -150,7 +150,7 @@ package enum YAMLDocument {
         case .scalar(let scalar):
             try rejectExplicitTag(node, "str", line)
             let isPlain = scalar.style == .plain
-            // Trim non-ASCII spaces from an unquoted string, because YAML trims only U+0020.
+            // Trim non-ASCII spaces from an unquoted string, because YAML trims only ASCII spaces and tabs.
             let text = isPlain ? TextFileNormalizer.trimmingNonASCIISpaces(scalar.string) : scalar.string
             return YAMLValue(content: .text(text, isPlain: isPlain), line: line)
         case .sequence(let sequence):

@@ -1,7 +1,7 @@
 // A Container Device Interface (CDI) file, in JSON or YAML: the devices of one kind, and what each needs. Does no I/O.
 //
-// The file's hooks are programs for a container engine, and are never run. The hooks of NVIDIA's toolkit are emulated from their
-// arguments.
+// The file's hooks are programs for a container engine, and are never run. Two hooks of NVIDIA's toolkit, `create-symlinks` and
+// `update-ldcache`, are emulated from their arguments.
 
 import HostSupport
 import Workloads

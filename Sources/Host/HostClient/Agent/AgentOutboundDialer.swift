@@ -1,4 +1,4 @@
-// The host agent's single `mesh/host-call` workload, through which all of the agent's jobs connect to other hosts.
+// The host agent's shared `mesh/host-call` workload, through which the agent's jobs normally connect to other hosts.
 //
 // Theory of operation
 //

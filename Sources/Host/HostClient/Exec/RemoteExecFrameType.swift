@@ -16,8 +16,8 @@ package enum RemoteExecFrameType: UInt8 {
     /// own input; see `NonConsumingStdinReader`.
     case read
 
-    /// The maximum size of an input frame, and the maximum number of unacknowledged frames. That much data fits into the
-    /// connection's buffers, so the two ends can't deadlock.
+    /// The maximum size of an input frame, and the maximum number of unacknowledged frames. That much data is meant to fit into
+    /// the connection's buffers, so that the two ends don't deadlock.
     package static let (inputBytes, window) = (32 << 10, 4)
 
     package func encodeFrame(payload bytes: some Sequence<UInt8>) -> [UInt8] { [rawValue] + bytes }

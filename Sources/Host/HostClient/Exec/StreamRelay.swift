@@ -10,7 +10,7 @@ struct StreamRelay {
     private var waiting: ArraySlice<UInt8> = []
     private var hasEnded = false
     /// The reader whose bytes were copied to the program without being consumed from standard input. Nil once the program has
-    /// read those bytes, and if this relay doesn't carry standard input.
+    /// read those bytes, and if this relay doesn't peek at standard input.
     private var offer: NonConsumingStdinReader?
     private var watch: FirstPipeReadDetector?
     /// The error of the write that ended the relay, if any.

@@ -12,8 +12,8 @@ import Workloads
 package struct DomainManagers {
     package let files: StoredTrustState
     package let hosts: [KnownHost]
-    /// Set if this host is excluded from the domain or its certificate is invalid, so that it can't run workloads. See
-    /// `HostMembership.exclusionOrExpiryFinding`.
+    /// Set if this host is excluded from the domain or its certificate must be renewed with a join token, so that it can't run
+    /// workloads. See `HostMembership.exclusionOrExpiryFinding`.
     let problem: CheckFinding?
     let revoked: Set<[UInt8]>
 

@@ -1,5 +1,5 @@
 // Sends batches of deployment orders. The runner applies a batch atomically, and only if each workload's current order is still
-// the one that the batch expects to replace.
+// the one that the batch expects to replace. A runner of an earlier release gets the orders one at a time instead.
 
 import HostSupport
 import Identity
@@ -33,7 +33,7 @@ extension DomainHosts {
         }
     }
 
-    /// Fetches an order from the runner without verifying it, because the runner already has.
+    /// Fetches an order that the runner has accepted, without verifying the order here.
     package func fetchDeploymentOrderFromRunner(_ request: RunnerRequest) throws(CommandError)
         -> PlacementOrder?
     {
@@ -47,7 +47,7 @@ extension DomainHosts {
         subjects.map { makeDeploymentOrder(for: $0).issuedAt }.max() ?? WallTime.current()
     }
 
-    /// Submits several deployment orders as one atomic batch.
+    /// Submits several deployment orders as one atomic batch, or one at a time if the runner doesn't support batches.
     ///
     /// - Parameter given: a timestamp that was chosen in advance; nil to use `timestampForNextBatch`.
     /// - Returns: false, with nothing changed, if a workload's current order isn't the one that its entry expects to replace.

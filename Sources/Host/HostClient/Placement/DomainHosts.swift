@@ -182,7 +182,7 @@ package struct DomainHosts {
         return try? DomainHosts(runner)
     }
 
-    /// Starts the runner if needed, and returns the domain's hosts, or only this host if it isn't in a domain.
+    /// Starts the runner if needed, and returns the domain's hosts, or only this host if it can't take part in a domain's scheduling.
     package static func connectOrStart(_ directories: MeshDirectories) throws -> DomainHosts {
         let runner = try RunnerClient.connectOrStart(directories)
         let hosts = try DomainHosts(runner, begins: true) ?? DomainHosts(own: runner)

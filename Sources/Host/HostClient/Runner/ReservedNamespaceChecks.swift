@@ -1,4 +1,4 @@
-// Guards the namespace `mesh`, which is reserved for mesh's own workloads. Every host may run those workloads, and their
+// Guards the namespace `mesh`, which is reserved for mesh's own workloads. Normally every host may run those workloads, and their
 // deployments aren't encrypted. Releases up to 0.2.0 allowed users' projects in that namespace; such projects are listed so that
 // they can be removed.
 

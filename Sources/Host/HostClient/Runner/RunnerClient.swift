@@ -132,7 +132,7 @@ package final class RunnerClient {
         return answer != .end
     }
 
-    /// Caches all responses from now on. Intended for read-only commands that don't wait for a change.
+    /// Caches all responses except refusals from now on. Intended for read-only commands that don't wait for a change.
     package func enableResponseCache() { answers = [:] }
 
     package func sendRequest(_ request: RunnerRequest) throws(CommandError) -> RunnerResponse {

@@ -51,8 +51,8 @@ package struct VolumeLineageStore {
         return try body()
     }
 
-    /// Writes the file that identifies a volume's data. If the file exists, this works even without free space, so that data can
-    /// be moved off a full disk.
+    /// Writes the file that identifies a volume's data. If the file exists, this normally works even without free space, so that
+    /// data can be moved off a full disk.
     package func write(_ record: VolumeIdentityRecord, of volume: String) throws(CommandError) {
         let path: String = recordPath(volume)
         let bytes: [UInt8] = record.item.encoded()

@@ -10,7 +10,7 @@ import Workloads
 
 package struct WaitingWorkload {
     package let workload: WorkloadName
-    /// The only host that may run the workload; empty if any may.
+    /// The only host that may run the workload; empty if the workload isn't tied to one host.
     package let home: String
     /// Why the workload waits, as a clause such as `its data is on d, which is unreachable`.
     package let reason: String

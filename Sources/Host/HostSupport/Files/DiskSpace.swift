@@ -1,7 +1,7 @@
 import Glibc
 import SystemIO
 
-/// Checks free disk space, so that snapshots never use up the last space on a disk, which a database may need.
+/// Checks free disk space, to keep snapshots from using up the last space on a disk, which a database may need.
 package enum DiskSpace {
     /// Throws unless `bytes` fit while leaving a reserve free: a twentieth of the disk, or 1 GiB if that is less.
     package static func requireSpace(_ bytes: Int, at directory: String) throws {

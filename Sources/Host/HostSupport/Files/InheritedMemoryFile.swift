@@ -5,7 +5,7 @@ import CLinuxShims
 import Glibc
 import SystemIO
 
-/// An in-memory file that is inherited by every program started while this object exists.
+/// An in-memory file that programs started while this object exists inherit, unless their descriptors are closed first.
 package final class InheritedMemoryFile {
     package let descriptor: Int32
     /// The path by which a child program opens the file.

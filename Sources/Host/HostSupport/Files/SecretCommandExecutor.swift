@@ -97,7 +97,8 @@ package enum SecretCommandExecutor {
         return parts.joined(separator: "\"")
     }
 
-    /// The environment for a process that outlives this one: this process's variables, without those that unlock a secret store.
+    /// The environment for a process that outlives this one: this process's variables, without the well-known ones that unlock a
+    /// secret store.
     package static var environmentWithoutSecrets: [String] {
         let keys = [
             "SOPS_AGE_KEY=", "OP_SESSION_", "OP_SERVICE_ACCOUNT_TOKEN=", "BW_SESSION=", "VAULT_TOKEN=",

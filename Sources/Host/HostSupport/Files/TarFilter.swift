@@ -20,7 +20,7 @@ package struct TarFilter {
         package var name: [UInt8]?
         /// The name that replaces `name` in the output.
         package var newName: [UInt8]?
-        /// Whether setuid and setgid bits and device nodes are dropped.
+        /// Whether device nodes, and the setuid and setgid bits of entries other than directories, are dropped.
         package var dropsPrivileges: Bool = false
         /// Returns whether the receiver already has this directory. If so, its entry is omitted, so that the directory retains
         /// its mode.

@@ -34,7 +34,8 @@ extension MeshPaths {
         getenv(name).map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
     }
 
-    /// Returns $HOME if the user owns that directory, otherwise the home directory from the user database.
+    /// Returns $HOME if the user owns that directory, otherwise the home directory from the user database. Returns nil if the
+    /// user owns neither.
     private static func homeDirectory(of userID: UInt32) -> String? {
         if let home = nonEmptyEnvironmentValue("HOME"), FileStatus(home)?.owner == userID { return home }
         guard let entry = getpwuid(userID), let directory = entry.pointee.pw_dir else { return nil }

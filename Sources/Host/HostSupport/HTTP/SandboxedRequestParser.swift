@@ -1,4 +1,5 @@
-// Reads and parses a client's request in a sandboxed process that can't open files or sockets, or start programs.
+// Reads and parses a client's request in a sandboxed process that can't open files or sockets, or start programs. If a step of
+// the confinement fails, the process logs the failure and continues.
 //
 // The parent process, which has the user's rights, sees only the result as canonical CBOR, and treats that result as untrusted input.
 

@@ -17,8 +17,8 @@ package enum UserNamespaceRunner {
             [launcher, "--inside-ids"] + words, through: pipe, hasStalled: hasStalled)
     }
 
-    /// Removes directory trees whose files may belong to subordinate user IDs. Only a program that `mesh-launch` starts can use
-    /// those IDs. rm(1) is used because the launcher of every release can run it, and it doesn't follow symlinks.
+    /// Removes directory trees whose files may belong to subordinate user IDs. A program that `mesh-launch` starts can use those
+    /// IDs. rm(1) is used because the launcher of every release can run it, and it doesn't follow symlinks.
     package static func removeTrees(_ paths: [String], staysOnFileSystem: Bool = false) throws(CommandError)
         -> ExternalToolResult
     {

@@ -48,8 +48,8 @@ extension PlacementContext {
             throw RunnerFailure(
                 "another host made a conflicting change", fix: "check mesh ps --wide and try again")
         }
-        // If the workload's spec is unchanged, reuse the timestamp from the stored order. Stopping the workload then changes only
-        // one byte of the file that stores the order.
+        // If the workload's spec is unchanged, reuse the timestamp from the stored order. Stopping the workload then normally
+        // changes only one byte of the file that stores the order.
         if let known, scope == .host, !isChange, !hasPresignedFallback(for: known.order) {
             order.issuedAt = known.order.issuedAt
         }

@@ -33,7 +33,7 @@ extension PlacementContext {
                 isReached || DeploymentOrderEncryptor.workload(forStoreKey: $0) == nil
             }
             ?? []
-        // Reload the keys before encrypting any deployment order, so that a host that was just removed can't read the order.
+        // Reload the keys before encrypting any deployment order, so that the order isn't encrypted for a host that was just removed.
         if updates.contains(where: { DeploymentOrderEncryptor.workload(forStoreKey: $0.key) != nil }) {
             reloadDecryptionKeys()
         }

@@ -178,7 +178,7 @@ final class ShutdownSequence {
 
 extension Limits {
     /// How long a host that is shutting down waits for other hosts to take over its workloads. This time plus the programs' time
-    /// to stop fits within the stop timeout of the runner's systemd unit.
+    /// to stop normally fits within the stop timeout of the runner's systemd unit.
     static let handOverDuration = MonotonicTime.Duration.seconds(45)
     static let markingDuration: MonotonicTime.Duration = .seconds(10)
     static let lastCopiesDuration: MonotonicTime.Duration = .seconds(45)

@@ -86,7 +86,7 @@ final class ImageUpdateScheduler {
         }
     }
 
-    /// Publishes an update's result for `mesh ps` on every host.
+    /// Publishes an update's result in this host's status, for `mesh ps`.
     private func publishUpdateResult(failure: String?, of name: WorkloadName, in placing: PlacementContext) {
         placing.facts.setbacks.removeAll { $0.workload == name && !$0.wasOrderReplaced }
         if let failure, let version = placing.works[name]?.version {
