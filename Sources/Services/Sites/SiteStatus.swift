@@ -19,8 +19,8 @@ package struct SiteStatus: Equatable {
     var ownPlan = ""
     var domainPlan = ""
     var store = ""
-    /// Whether the site records (certificates and keys) have been exchanged with all other hosts, except hosts that are failing
-    /// or too slow.
+    /// Whether the site records (certificates and keys) have been exchanged with all other hosts, except hosts that are
+    /// unreachable, failing or too slow.
     var isShared = false
     /// The error that prevents all sites from being served.
     var problem: CommandError?

@@ -126,8 +126,8 @@ package struct SiteStatusReport {
         }
     }
 
-    /// Retries the failed certificate requests of the sites in `rows`. The retry skips mesh's own backoff, but respects a retry
-    /// time that the certificate authority has set.
+    /// Retries the failed certificate requests of the sites in `rows`. The retry skips mesh's own backoff. Unless forced, it
+    /// respects a retry time that the certificate authority has set.
     ///
     /// - Parameter isForced: whether to renew all ACME certificates of those sites, even valid ones.
     package func requestCertificates(_ rows: [Row], isForced: Bool) throws {

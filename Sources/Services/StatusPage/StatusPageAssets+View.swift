@@ -1,5 +1,5 @@
-// The second part of the status page's script, which renders the view. Names and logs are inserted only as text nodes, and the
-// content security policy forbids every other way.
+// The second part of the status page's script, which renders the view. Names and logs are inserted only as text nodes or
+// attribute values, and the content security policy forbids inserting strings as HTML.
 
 extension StatusPageAssets {
     static let viewScript = #"""

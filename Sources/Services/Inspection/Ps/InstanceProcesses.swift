@@ -37,7 +37,7 @@ package enum InstanceProcesses {
             $0.process != 0 && names.contains($0.workload.description)
         }
         if let number = query.details["signal"].integer {
-            // Send the signal to each instance's launcher process, which passes it on to the program.
+            // Send the signal to each instance's launcher process, which normally passes it on to the program.
             for instance in instances
             where kill(instance.process, Int32(clamping: number)) < 0 && errno != ESRCH {
                 throw CommandError(

@@ -48,7 +48,7 @@ struct LocalPsTableRows {
                 continue
             }
             // List the instances that no host runs only if the workload was deployed to this host alone. For a workload that was
-            // deployed to the whole domain, `WaitingWorkload` reports such instances.
+            // deployed to the whole domain, `WaitingWorkload` reports the case in which no instance runs at all.
             let missing = hosts.scope == .domain ? [] : view.unassignedSlots(of: work.workload)
             rows.removeAll { !$0.isPlaced && missing.contains($0.slot) }
             rows += missing.map { ManagedWorkload(work, .waiting, number: $0.number) }

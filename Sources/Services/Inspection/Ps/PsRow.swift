@@ -87,8 +87,8 @@ package struct PsRow {
         host == nil && kept.state == .stopped && kept.duration.nanoseconds == 0
     }
 
-    /// Whether the instance is waiting to start or is unhealthy. False if the instance's host is unreachable, because
-    /// `WaitingWorkload` evaluates the instances of unreachable hosts.
+    /// Whether the instance is waiting to start or is unhealthy. False if the instance's host is unreachable. In that case,
+    /// `WaitingWorkload` reports the workload if no reachable host runs it.
     var hasProblem: Bool { !isLost && (kept.state == .waiting || kept.health?.state == .unhealthy) }
 
     var stateAndDuration: [String] {

@@ -5,8 +5,8 @@
 //   A signature line signs the previous line's chain hash, and so all earlier lines, with the key of the
 //   certificate that it carries. It is valid if the signature verifies, the certificate names the instance that
 //   owns the file, and the trust domain trusted the certificate when the line was written. The identity that
-//   reported the preceding flows must be the identity that signs. A sidecar never writes more than
-//   `Limits.recordSignatureLines` lines without a signature.
+//   reported the preceding flows must be the identity that signs. A sidecar that has its key signs after at most
+//   `Limits.recordSignatureLines` lines, so a longer unsigned run is reported.
 
 import HostSupport
 import Identity

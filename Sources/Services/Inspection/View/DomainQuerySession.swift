@@ -24,7 +24,7 @@ package struct HostQueryScope {
 
 package struct DomainQuerySession {
     package let paths: MeshPaths
-    /// The interface to the domain's hosts; nil if only the local host is selected, or if this host's runner isn't running in a domain.
+    /// The interface to the domain's hosts; nil with `--local`, or if this host's runner isn't running in a domain.
     package private(set) var domain: DomainHosts?
     /// The statuses of the selected hosts, which may include the local host; empty if `domain` is nil.
     package private(set) var known: [DomainHosts.Host] = []

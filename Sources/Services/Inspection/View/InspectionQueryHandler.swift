@@ -85,7 +85,8 @@ package struct InspectionQueryHandler {
         ])
     }
 
-    /// Returns the final records of the newest `last` flows that were closed, denied or refused. Only the end of each file is searched.
+    /// Returns the final records of up to `last` recent flows that were closed, denied or refused. Only the end of each file is
+    /// searched, and the search stops once it has found enough records.
     private func endedFlows(in files: [FlowRecordFile], last: Int) -> JSON {
         var found: [JSON] = []
         for file in files where found.count < last {

@@ -1,7 +1,8 @@
 // Runs the ACME client lego to obtain a certificate for one name (RFC 8555).
 //
-// The response to an HTTP challenge is `TOKEN.THUMBPRINT`, with the thumbprint of the domain's shared account. Every host's Caddy
-// can therefore answer every challenge with one fixed rule, and it doesn't matter which host the authority reaches.
+// The response to an HTTP challenge is `TOKEN.THUMBPRINT`, with the thumbprint of the domain's shared account. Each host that
+// serves the name can therefore answer its challenges with one fixed Caddy rule, and it doesn't matter which of those hosts the
+// authority reaches.
 
 import AgentLogic
 import CLinuxShims

@@ -1,9 +1,9 @@
 // Decides which host generates the keys and orders the certificates that HTTPS sites need.
 //
-// The hosts that are reachable and capable of the task take turns in name order. The turn advances after each failure, and after
-// five minutes without progress. Before acting, a host synchronizes its keys and certificates with all other hosts. Another host
-// may already have the certificate, and the others need the ACME account to answer the challenge. If two hosts act concurrently,
-// the only cost is a redundant certificate.
+// The hosts that are reachable and capable of the task take turns in name order. The turn advances after each failed certificate
+// order, and after five minutes without progress. Before acting, a host synchronizes its keys and certificates with the other
+// responsive hosts. Another host may already have the certificate, and the others need the ACME account to answer the challenge.
+// If two hosts act concurrently, one of the two keys or certificates is discarded later.
 
 import AgentLogic
 import HostSupport

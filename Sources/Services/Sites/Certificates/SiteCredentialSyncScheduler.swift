@@ -10,7 +10,7 @@ import Primitives
 import SystemIO
 import Workloads
 
-/// A task of the site agent that runs in a child process, so that a slow host or certificate authority blocks nothing else.
+/// A task of the site agent that runs in a child process, so that a slow host or certificate authority doesn't block the agent.
 final class SiteAgentSubprocess {
     /// The job's start time, from `MonotonicTime.millisecondsExcludingSuspend`.
     let begin = MonotonicTime.millisecondsExcludingSuspend()

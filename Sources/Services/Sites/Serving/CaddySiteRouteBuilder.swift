@@ -68,8 +68,8 @@ struct CaddySiteRouteBuilder {
         ]
     }
 
-    /// Returns a reverse proxy handler. Without keep-alive, each request uses a new connection. Rolling out a new version of the
-    /// workload then loses no requests, because a rollout never drops new connections.
+    /// Returns a reverse proxy handler. Without keep-alive, each request uses a new connection. This avoids losing a request on a
+    /// reused connection that closes while a new version of the workload is rolled out.
     private func reverseProxyHandler(
         to call: WorkloadConfiguration.OutboundAccessRule, keepsAlive: Bool? = nil,
         httpVersions versions: [String] = []

@@ -232,8 +232,8 @@ struct CaddySupervisor {
         guard rename(fresh, configFile) == 0 else { throw DiskSpace.writeError(directory) }
     }
 
-    /// Loads the config through Caddy's admin socket; Caddy ignores an unchanged config. A rejected config isn't written to the
-    /// file, so that the next start uses the last valid config.
+    /// Loads the config through Caddy's admin socket; Caddy ignores an unchanged config. If Caddy accepts the config, also writes
+    /// it to the startup file.
     ///
     /// - Returns: false if Caddy or its sidecar doesn't respond yet.
     private mutating func loadConfiguration(

@@ -20,8 +20,7 @@ import Workloads
 
 package enum LegacyEmbeddedFileRepair {
     /// Returns the volumes whose files are unsafe to embed in `spec`. A volume qualifies if it doesn't pin `spec` to its host,
-    /// and either `spec` writes to the volume or another workload owns the volume. Other volumes are read-only and keep their
-    /// embedded files.
+    /// and either `spec` writes to the volume or another workload owns the volume. Other volumes keep any embedded files.
     static func volumesWithUnsafeEmbeddedFiles(
         of spec: WorkloadSpec, in works: [DeployedWorkloadList.PlacedWorkload]
     )
@@ -36,7 +35,7 @@ package enum LegacyEmbeddedFileRepair {
     }
 
     /// Returns `spec` without the embedded files that `volumesWithUnsafeEmbeddedFiles` finds unsafe. Also pins the workload to
-    /// the host that stores the affected volumes, if that causes no restart.
+    /// the host that stores the affected volumes, if its placement allows that and no restart results.
     static func removingUnsafeEmbeddedFiles(
         from spec: WorkloadSpec, in works: [DeployedWorkloadList.PlacedWorkload], on hosts: [HostStatus]
     )

@@ -113,7 +113,8 @@ struct BackupRestoreTrial {
         }
     }
 
-    /// Returns the trial's configuration, which copies only the settings that give no access outside the workload.
+    /// Returns the trial's configuration, which has no peers, egress or ports. The image settings are copied, including host
+    /// devices. Named volumes are redirected to the trial's copies, and host directories become read-only.
     private func isolatedConfiguration(_ original: WorkloadConfiguration, _ volumes: [String])
         -> WorkloadConfiguration
     {

@@ -112,7 +112,8 @@ package struct HostedRepository {
 
     private func write(_ body: [UInt8], to name: String) throws {
         let path = "\(directory)/\(name)"
-        // Never overwrite `config`, and require every other file to be named by its hash, so that no file's content can be replaced.
+        // Never overwrite `config`, and require every other file to be named by its hash, so that a write can't change an
+        // existing file.
         guard name == "config" ? FileStatus(path) == nil : name.hasSuffix(SHA256.hash(body).hex) else {
             throw CommandError(
                 "the repository rejected \(name): hash mismatch, or the file already exists", fix: "try again"

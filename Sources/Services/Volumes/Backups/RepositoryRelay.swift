@@ -1,8 +1,8 @@
 // The client side of backups to another host (`to: host:NAME`). The relay listens on a loopback port, and forwards restic's
 // requests to the `HostedRepository` on the backup host.
 //
-// A random token in the URL path keeps other local users out. The relay runs as a child process. It exits at the first failure,
-// because restic would otherwise retry for minutes without reporting the reason.
+// A random token in the URL path keeps other local users out. The relay runs as a child process. It exits as soon as a request to
+// the backup host fails, because restic would otherwise retry for minutes without reporting the reason.
 
 import AgentLogic
 import Glibc

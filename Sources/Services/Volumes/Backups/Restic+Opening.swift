@@ -17,7 +17,7 @@ extension Restic {
     /// restic itself tries at most this many key files.
     private static let keyFilesMaximum = 20
 
-    /// Opens the repository for a backup, and creates it if the destination has never had a repository.
+    /// Opens the repository for a backup, and creates it unless the destination is known to have had a repository.
     ///
     /// - Returns: the repository's id.
     func openOrCreateRepository(at destination: BackupDestination) throws -> String {
@@ -167,8 +167,8 @@ extension Restic {
         }
         command.keyHint = fitting
         // Look for files that were encrypted with a second master key. Also look on the first open, because a second key with
-        // another password isn't in `unfit`. Only a local directory needs this check, because a host that receives backups never
-        // replaces a repository's config.
+        // another password isn't in `unfit`. Check only a local directory. A host that receives backups doesn't need the check,
+        // because it refuses to overwrite a repository's config.
         if let directory, !unfit.isEmpty || !destination.wasOpened {
             let count = try ResticWrongKeyFileFinder(
                 directory: RepositoryDirectory(path: directory), command: command

@@ -140,7 +140,7 @@ package struct ScheduledBackup {
 
     /// Takes a snapshot of the volumes and saves it to the restic repository.
     ///
-    /// - Parameter new: the volumes that this host has never backed up.
+    /// - Parameter new: the volumes for which this host has no recorded backup. Empty for a forced backup.
     /// - Returns: false if the repository already has a backup of any volume in `new`. No backup is made in that case.
     private func snapshotAndBackUp(
         _ restic: Restic, using store: SnapshotStore, unlessAlreadyBackedUp new: [String]

@@ -1,5 +1,5 @@
-// Cleans up the local volumes of a service that has moved to another host. The volumes are deleted only if the new host provably
-// has every byte. Otherwise they are kept under another name, because they may hold writes that no copy has.
+// Cleans up the local volumes of a service that has moved to another host. A volume is deleted only if the new host provably
+// received every byte. Otherwise the volume is kept under another name, because it may hold writes that no copy has.
 
 import AgentLogic
 import HostClient
@@ -93,8 +93,8 @@ package enum OldHomeVolumeCleanup {
     }
 
     /// Returns whether the service's new host has all the data of these volumes. The volumes must be unchanged since the move,
-    /// and that host's versions must derive from them. The versions aren't checked if that host's release keeps no version
-    /// histories.
+    /// and that host's versions must derive from them. The versions aren't checked if that host is no longer in the domain, or if
+    /// its release keeps no version histories.
     private static func newHomeHostHasAllData(_ group: VolumeGroup, _ paths: MeshPaths) throws -> Bool {
         guard
             let receipt = try? FileContent.read(

@@ -1,4 +1,5 @@
-// This host's copy of another host's volumes. Updates are atomic: the copy is always either the older or the newer snapshot.
+// This host's copy of another host's volumes. Updates use a journal. Once an interrupted update is replayed, the copy is either
+// the older or the newer snapshot.
 
 import AgentLogic
 import CLinuxShims
@@ -64,7 +65,7 @@ package struct StoredVolumeCopy {
     }
 
     /// Returns an error if this host can't map the user and group IDs of the copy's files. Also saves the result in the copy's
-    /// `VolumeRecord`, so that other hosts don't rely on a copy that can't be unpacked.
+    /// `VolumeRecord`, so that other hosts can see that the copy can't be unpacked.
     private func checkAndRecordFileOwnerMapping() throws -> CommandError? {
         guard var held = record else { return nil }
         var failure: CommandError?

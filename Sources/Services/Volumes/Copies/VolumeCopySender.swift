@@ -20,7 +20,7 @@ package final class VolumeCopySender {
     private var record: VolumeRecord
     private var points: OutgoingLineageUpdater
 
-    /// This host's CPU architecture. Sent with each copy, because databases can't read files written on another architecture.
+    /// This host's CPU architecture. Sent with each copy, because a database may not read files written on another architecture.
     package static var cpuArchitecture: String {
         var name = utsname()
         uname(&name)
@@ -99,8 +99,9 @@ package final class VolumeCopySender {
             byHost: link.peer.host, in: snapshot.store)
     }
 
-    /// Updates the copy of the volumes that `host` stores. If the content is unchanged, only the copy's timestamp is refreshed.
-    /// Such a refresh creates no new version of the volumes, and so writes nothing on the sending host.
+    /// Updates the copy of the volumes that `host` stores. If the content is unchanged, normally only the copy's metadata is
+    /// refreshed. Such a refresh creates no new version of the volumes, and so doesn't write their version histories on the
+    /// sending host.
     ///
     /// - Parameter isRoutine: whether to skip a copy that is unchanged and still recent.
     private func updateCopy(on host: String, hostStatus holder: HostStatus?, isRoutine: Bool) throws {

@@ -101,8 +101,8 @@ struct BindMountEditSet: Equatable {
     }
 }
 
-/// The response to a `BindMountEditSet` from the host that stores the volume. If any edit can't be applied, for example because
-/// of a conflict, no file was written.
+/// The response to a `BindMountEditSet` from the host that stores the volume. If the response reports a blocked edit, for example
+/// because of a conflict, no file was written.
 struct FileEditsResponse: Equatable {
     /// The files that both the user and the service have changed.
     var conflicts: [String] = []

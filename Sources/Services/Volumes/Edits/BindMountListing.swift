@@ -80,7 +80,7 @@ struct BindMountListing: Equatable {
     }
 
     /// Saves this file listing as the listing of the directory in which the volume's data started. Errors are ignored, because
-    /// the listing can be rebuilt.
+    /// the listing can normally be rebuilt.
     func saveIgnoringErrors(for volume: String, _ paths: MeshPaths) {
         try? save(for: volume, isCheckout: false, paths: paths)
     }

@@ -10,7 +10,8 @@ enum GitCheckout {
         guard FileBytes.entryNames(inDirectory: directory).contains(where: { !$0.hasPrefix(".") }) else {
             return false
         }
-        // Run git from the parent directory, so that it can't use a repository configuration that the service has written.
+        // Run git from the parent directory, so that it doesn't use a repository configuration that the service has written in
+        // `directory`.
         func runGitListFiles(_ options: [String]) -> [UInt8]? {
             let run: ExternalToolResult? = try? ExternalToolResult.run(
                 [

@@ -251,8 +251,8 @@ package struct VolumeRestoration {
             try aside.restoreSetAsideVersion(paths)
             return try switchServicesToRestoredVolume(volume, isBackup: false, paths)
         }
-        // Reject the saved version of the volume only if another host is known to have that version. A version that was saved
-        // just now doesn't appear in any host's status yet.
+        // Reject the saved version of the volume here only if another host is known to have that version. A version that was
+        // saved just now doesn't appear in any host's status yet.
         let owners: [String] = try hosts.allHosts().map(\.hostStatus).filter {
             $0.volumes.contains(aside.qualifiedName)
         }

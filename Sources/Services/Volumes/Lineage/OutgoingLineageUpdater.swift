@@ -1,5 +1,5 @@
-// Updates the version histories (lineages) of the volumes that this host sends to another host. The new version is first written
-// to an extended attribute of the volume's directory, and then to the stored history. Only then is the data offered.
+// Updates the version histories (lineages) of the volumes that this host sends to another host. The new version is normally first
+// written to an extended attribute of the volume's directory, and then to the stored history. Only then is the data offered.
 
 import HostClient
 import HostSupport
