@@ -202,8 +202,8 @@ extension ComposePlan {
     ) {
         var configuration = workload.configuration
         defer { workload.configuration = configuration }
-        // Skip the first member, which is the service that owns the shared network. That service never depends on the services
-        // that share its network, because Docker rejects that as a cycle.
+        // Skip the first member, which is the service that owns the shared network. Any dependency of that service on the
+        // services that share its network is dropped. Docker rejects such a dependency as a cycle.
         for (index, member) in workload.members.enumerated().dropFirst() {
             let inner = member.configuration.needs.filter { moved[$0.workload] == configuration.workload }
             configuration.programs[index].needs =

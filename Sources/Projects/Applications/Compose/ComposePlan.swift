@@ -104,8 +104,8 @@ package struct ComposePlan {
         }
     }
 
-    /// Returns a finding if the project's name has non-ASCII letters. Such a name can't be used unchanged as the namespace, which
-    /// allows only Latin letters, digits and hyphens.
+    /// Returns a finding if the project's name comes from the `name` key and has non-ASCII letters. Such a name can't be used
+    /// unchanged as the namespace, which allows only Latin letters, digits and hyphens.
     private static func findingsForNonASCIIProjectName(of project: ComposeProject) -> [ComposeFinding] {
         guard let value = project.root["name"], value.text == project.name,
             !project.identity.nonASCIILetters.isEmpty

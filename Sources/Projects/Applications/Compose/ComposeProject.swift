@@ -92,7 +92,7 @@ package struct ComposeProject: Sendable {
             to: try loader.mergedTree(trees), of: identity)
         let (root, steps) = try PreStartStepExpander.addingPreStartStepsAsServices(
             to: joined.resolvingContainerNames(ofProject: ComposeProjectIdentity.normalized(named)))
-        // Validate `profiles` now. An invalid value would leave its service without profiles, and the service would then always start.
+        // Validate `profiles` now. An invalid value could leave its service without profiles, and the service would then always start.
         for service in root["services"]?.entries ?? [] {
             _ = try service.value["profiles"]?.requireStrings("profiles")
         }

@@ -171,7 +171,8 @@ extension ComposeServiceParser {
         return source
     }
 
-    /// Returns the reason why a host path can't be mounted into a container, or nil if it can.
+    /// Returns the reason why a host path is left unmounted: the path is a container engine's socket, or is in a masked
+    /// directory. Returns nil for any other path.
     private static func unmountableReason(forHostPath path: String) -> String? {
         if engineSockets.contains(where: { path.hasSuffix("/" + $0) }),
             case .refused(let what, let fix) = noEngine

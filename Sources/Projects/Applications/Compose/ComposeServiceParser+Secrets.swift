@@ -27,7 +27,8 @@ extension ComposeServiceParser {
         return .output(command)
     }
 
-    /// Parses the command that prints a secret. No shell runs it, so that a variable's value can't inject a command.
+    /// Parses the command that prints a secret. mesh runs the command without a shell, so that shell syntax in a variable's value
+    /// isn't interpreted.
     private static func parseSecretCommand(_ value: ComposeValue) throws(FileLineDiagnostic) -> [String] {
         let words: [String]
         if let text = value.text {

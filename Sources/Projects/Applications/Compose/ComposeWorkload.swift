@@ -104,7 +104,7 @@ package struct ComposeWorkload: Sendable {
     package var members: [ComposeWorkload] = []
     package var networks: [ComposeNetworkMembership] = []
     /// The mesh settings (`x-mesh` keys) that the service doesn't set itself, but inherits from the compose file's top level or
-    /// from a volume. An inherited setting applies only if the service has data.
+    /// from a volume. An inherited setting other than `pause` applies only if the service has data.
     package var inheritedKeys: Set<String> = []
     /// The Kubernetes StatefulSet that the workload belongs to, as `NAMESPACE/NAME`, if the set's members start in parallel. Nil
     /// if they start in a fixed sequence, which already makes them update one at a time.
@@ -156,7 +156,7 @@ package struct ComposeBuild: Hashable, Sendable {
 
 /// The facilities of the host that are needed to convert a project's services, such as choosing free ports.
 package struct ComposeConversionContext {
-    /// Chooses a free host port in the range for a published port. The choice stays the same from then on.
+    /// Chooses a free host port in the range for a published port. Normally keeps the port of the workload's current deployment.
     package var freePort: (WorkloadName, PortPublication, ClosedRange<UInt16>) -> UInt16?
     /// The command of the program that relays connections to `state.mesh`.
     package var stateRelay: [String]
@@ -197,7 +197,7 @@ extension Set<ServicePort> {
             guard let port = find(rest) else { return nil }
             guard contains(ServicePort(port, flowProtocol)) else { return port }
             // If any port is allowed, call `find` again with the same range. The kernel chooses the port in that case, and
-            // chooses a different one each time.
+            // normally chooses a different one each time.
             if rest == 1...UInt16.max { continue }
             guard port < rest.upperBound else { return nil }
             rest = port + 1...rest.upperBound

@@ -5,7 +5,8 @@ package struct Dockerfile {
     package private(set) var images: [(written: String, name: String)] = []
     /// The line of the first here-document (`RUN <<EOF`), which requires buildah 1.33 or later.
     package private(set) var hereDocumentLine: Int?
-    /// The Dockerfile's text without `--link`. That flag only improves Docker's caching, and buildah rejects it.
+    /// The Dockerfile's text, with `--link` removed from the first line of each `COPY` or `ADD`. That flag only improves Docker's
+    /// caching, and buildah rejects it.
     package private(set) var text = ""
     /// The build stages. `base` is the external image that a stage ultimately derives from.
     private var stages: [(name: String, base: String, setsHealth: Bool)] = []

@@ -142,7 +142,7 @@ package enum DotEnv {
                 let isComment = position > start && next == UInt8(ascii: "#")
                 let text = readRestOfLine()
                 guard !isComment else { return ("", true) }
-                // A `#` starts a comment only if a space precedes it.
+                // Once an unquoted value has begun, a `#` starts a comment only if a space precedes it.
                 let end = text.indices.dropLast().first {
                     text[$0] == UInt8(ascii: " ") && text[$0 + 1] == UInt8(ascii: "#")
                 }

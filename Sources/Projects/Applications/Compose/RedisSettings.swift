@@ -1,11 +1,12 @@
-// The names of the settings that a service passes to Redis, Valkey, KeyDB or Dragonfly. Their values are never stored.
+// The names of the settings that a service passes to Redis, Valkey, KeyDB or Dragonfly. Their values aren't stored, except for
+// the paths of config files.
 
 struct RedisSettings {
     /// The names of the settings that restrict client access. Also lists unreadable config files, which might contain such settings.
     private(set) var access: [String] = []
     private(set) var others: [String] = []
 
-    /// The password-related settings, which are detected wherever they occur, even in a script that writes a config file.
+    /// The password-related settings, which are detected even without a leading `--`, as in a script that writes a config file.
     private static let passwords: Set<String> = ["requirepass", "aclfile", "rename-command"]
     private static let restrictions: Set<String> = passwords.union([
         "user", "include", "tls-port", "tls-cert-file", "tls",

@@ -90,8 +90,8 @@ struct IngressConverter {
             || ["mesh/", "x-mesh"].contains(where: annotation.lowercased().hasPrefix)
     }
 
-    /// Adds a site (a name that mesh serves over HTTPS) that denies all requests matching the Ingress rule. Returns false if the
-    /// rule has no valid name, or if there is no workload to attach the site to.
+    /// Adds a site (a name that mesh serves over HTTP or HTTPS) that denies all requests matching the Ingress rule. Returns false
+    /// if the rule has no valid name, or if there is no workload to attach the site to.
     private mutating func addDenyAllSite(
         _ backend: ComposeValue, host: String?, path: ComposeValue?, of ingress: ManifestObject
     ) -> Bool {

@@ -33,7 +33,7 @@ package enum ManifestKind: String, Sendable, CaseIterable {
 
     enum VersionSupport: Equatable {
         case current
-        /// The object has an earlier API version, whose fields are the same as those of the version `current`.
+        /// The object has an earlier API version, which mesh reads as the version `current`.
         case earlier(current: String)
         case unknown(current: String)
     }
@@ -44,7 +44,7 @@ package enum ManifestKind: String, Sendable, CaseIterable {
         return versions.contains(version) ? .earlier(current: versions[0]) : .unknown(current: versions[0])
     }
 
-    /// The supported API versions, newest first.
+    /// The supported API versions, starting with the current one.
     package var versions: [String] {
         switch self {
         case .pod, .replicationController, .service, .configMap, .secret, .persistentVolumeClaim,

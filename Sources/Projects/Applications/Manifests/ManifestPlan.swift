@@ -16,8 +16,8 @@ package struct ManifestPlan {
     /// The files that make up the workloads' volumes.
     package private(set) var files: [ManifestDefinedFile] = []
 
-    /// A function that chooses a free host port from the given range for a workload's published port. The published port keeps
-    /// that host port from then on.
+    /// A function that chooses a free host port from the given range for a workload's published port. The published port normally
+    /// keeps that host port in later deployments.
     package typealias FreePort = (WorkloadName, PortPublication, ClosedRange<UInt16>) -> UInt16?
 
     private var names: Set<WorkloadName> = []

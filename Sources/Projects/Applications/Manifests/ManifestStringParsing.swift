@@ -67,8 +67,8 @@ package enum ManifestStringParsing {
         "this is a template ({{ … }}), which must be rendered first",
         fix: "apply the output of helm template NAME CHART")
 
-    /// Returns the number of the first line with Helm template syntax, or nil if there is none. Matches only Helm's own keywords,
-    /// because manifests may contain templates for other tools.
+    /// Returns the number of the first line with Helm template syntax, or nil if there is none. Matches only keywords that are
+    /// typical of Helm, because manifests may contain templates for other tools.
     package static func firstHelmTemplateLine(in text: String) -> Int? {
         guard text.contains("{{") else { return nil }
         let words = [

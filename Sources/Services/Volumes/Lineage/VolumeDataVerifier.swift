@@ -272,8 +272,8 @@ package struct VolumeDataVerifier {
                 record = stored ?? VolumeIdentityRecord()
                 record.hold = VolumeIdentityRecord.StartBlocker(.unreadable)
             }
-            // If the check failed while a program is using the directory, report the failure without saving it. The check at the
-            // program's next start decides whether the volume may be used.
+            // If the check failed while a program is using the directory, and no program is about to start, report the failure
+            // without saving it. The check at the program's next start decides whether the volume may be used.
             if let hold = record.hold, isInUse, !prepares { return hold }
             if stored?.chosenOver != nil, record.chosenOver == nil {
                 HostVolumeInventory.markRestoredVolumeAsStarted(volume, paths)
@@ -295,8 +295,8 @@ package struct VolumeDataVerifier {
             && FileStatus(origin)?.isDirectory == true
     }
 
-    /// Returns whether a bind mount failed the data check only because of a deliberate change: the user moved its path, or
-    /// replaced its directory with `git checkout`.
+    /// Returns whether a bind mount seems to have failed the data check because of a deliberate change: the user moved its path,
+    /// or replaced its directory with `git checkout`.
     private func isBlockedByDeliberateChange(
         record: VolumeIdentityRecord, volume: ManagedVolume, bindSource origin: String,
         startCheck gate: VolumeDirectoryVerifier,

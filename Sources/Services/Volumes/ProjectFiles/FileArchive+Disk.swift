@@ -62,8 +62,8 @@ extension FileArchive {
         return found
     }
 
-    /// Writes `entries` into an existing directory. If two have the same path, the first wins. Links are created last, so that
-    /// nothing is written through a link.
+    /// Writes `entries` into an existing directory. If two have the same path, the first wins, except that a link loses to a file
+    /// or directory. Links are created last, so that nothing is written through a link.
     ///
     /// - Parameter keepsModes: whether to preserve the write permissions of the group and of others.
     package static func extract(
@@ -128,7 +128,7 @@ extension FileArchive.Entry {
 
     fileprivate init(at location: String, as path: String, _ status: stat) throws(CommandError) {
         // Drop the write permissions of group and others. These permissions vary with each checkout's umask, and the archived
-        // files are never written to.
+        // files are normally only read.
         self.init(path: path, kind: .directory, mode: status.st_mode & 0o755)
         switch status.st_mode & S_IFMT {
         case S_IFLNK:

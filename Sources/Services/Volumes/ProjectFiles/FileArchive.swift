@@ -1,4 +1,4 @@
-// A project's files in a canonical encoding without timestamps, so that every checkout yields the same digest.
+// A project's files in a canonical encoding without timestamps, so that the digest doesn't depend on when the files were checked out.
 
 import Identity
 import Primitives

@@ -1,8 +1,8 @@
 // The directory that stores one snapshot: a `PagedIndex`, and a content file for each file, named by its node id.
 //
-// All files belong to mesh's user and carry none of the volume's names, links or modes, so that a host can store another host's
-// snapshot without trusting that snapshot. The store is located next to the volumes, and `SnapshotUnpacker` uses hard links to
-// turn the store into volumes.
+// Until the snapshot is unpacked, all files belong to mesh's user and carry none of the volume's names, links or modes. A host
+// can thus store another host's snapshot without trusting that snapshot. The store is normally located next to the volumes, and
+// `SnapshotUnpacker` uses hard links to turn the store into volumes.
 
 import AgentLogic
 import CLinuxShims
@@ -20,7 +20,7 @@ package final class SnapshotStore {
         case own
         /// A copy of another host's volumes.
         case copy
-        /// A copy of another host's volumes that is being turned into local volumes. The copy is never updated again.
+        /// A copy of another host's volumes that is being turned into local volumes. The copy receives no more snapshots.
         case taken
         case backup
         /// A snapshot that lists the files but doesn't store their contents, for volumes that are being moved to another host
@@ -74,7 +74,8 @@ package final class SnapshotStore {
         }
     }
 
-    /// Returns false if the snapshot has no file named `pg_control`, and so no PostgreSQL cluster. Reads only the index's root.
+    /// Returns false if the index's root shows that the snapshot has no file named `pg_control`, and so no PostgreSQL cluster.
+    /// Returns true for an unpaged index, which has no root.
     static func mayContainPostgresCluster(_ directory: String) -> Bool {
         guard let bytes = FileBytes.read(directory + "/index"), SnapshotIndexRoot.isEncodedRoot(bytes) else {
             return true

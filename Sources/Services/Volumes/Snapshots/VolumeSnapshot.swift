@@ -60,7 +60,7 @@ struct VolumeSnapshot {
             }
             overrun = worker.overrun
             // A scan that was interrupted leaves an index that doesn't match the files, so scan again. Skip this if `overrun` is
-            // set: the pause was then only predicted to take too long, and no scan was interrupted.
+            // set: the pause was then only predicted to take too long, and the last scan wasn't interrupted.
             if !isWhole, overrun == nil {
                 _ = try worker.runScanPass(VolumeWriterProcesses(of: volumes, in: paths))
             }

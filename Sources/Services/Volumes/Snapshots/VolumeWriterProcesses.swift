@@ -1,4 +1,5 @@
-// The running instances on this host that may write to a set of volumes, and their processes.
+// The running instances on this host that may write to a set of volumes, and their processes. Instances that run no image or are
+// draining are left out.
 
 import CLinuxShims
 import Glibc

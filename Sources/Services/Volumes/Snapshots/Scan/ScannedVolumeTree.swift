@@ -23,7 +23,8 @@ final class ScannedVolumeTree {
 
     private(set) var index: PagedIndex
     private(set) var directories: [UInt64: ScannedDirectory] = [:]
-    /// The change time of each node that is known to be up to date, in nanoseconds.
+    /// Whether the next `save` writes any new change times to the `stamps` file. An outdated `stamps` file is harmless as long as
+    /// every write to a file in a volume updates that file's change time.
     private(set) var stamps: [UInt64: UInt64] = [:]
     /// The nodes (inodes) that aren't known to be up to date. These nodes have no change time in `stamps`.
     private(set) var unsettled: Set<UInt64> = []

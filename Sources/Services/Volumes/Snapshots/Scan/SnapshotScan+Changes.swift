@@ -80,7 +80,7 @@ extension SnapshotScan {
     private func openNode(_ id: UInt64, skippingDirectories passed: Set<UInt64> = []) throws -> OpenedFile? {
         func openEntryIfNodeIDMatches(_ name: [UInt8], in above: Int32, pathBytes: Int) -> OpenedFile? {
             var status = stat()
-            // Check the file type before opening, so that a device is never opened.
+            // Check the file type before opening, to avoid opening a device.
             guard fstatat(above, name.nulTerminated, &status, AT_SYMLINK_NOFOLLOW) == 0,
                 nodeID(status) == id,
                 status.st_mode & S_IFMT == (tree.directories[id] == nil ? S_IFREG : S_IFDIR),

@@ -1,4 +1,5 @@
-// Receives another host's snapshot into a store. Updates are atomic: the store always holds either the older or the newer snapshot.
+// Receives another host's snapshot into a store. Updates are atomic: after an interruption and any journal replay, the store
+// holds either the older or the newer snapshot.
 //
 // Theory of operation
 //
@@ -6,8 +7,8 @@
 //   blocks of existing files go into a journal. Once everything is on disk, the new root is written as `next`. From then
 //   on the update is committed: the journal is replayed, also after a crash, and `next` replaces the old root.
 //
-//   Each step examines only the pages that differ. The whole store is examined only if an interrupted transfer has left
-//   the file `unfinished`.
+//   Each step normally examines only the pages that differ. The whole store is examined if, for example, an interrupted
+//   transfer has left the file `unfinished`.
 
 import AgentLogic
 import CLinuxShims
@@ -175,7 +176,7 @@ struct SnapshotCopyReceiver {
             }
         }
         guard !isDraft else { return }
-        // Preallocate the blocks, so that the journal replay can't run out of space midway.
+        // Preallocate the blocks where the file system supports that, to keep the journal replay from running out of space midway.
         for file in wanted where !file.isNew {
             let node = try new.node(file.id)?.node
             let target = try? OpenSnapshotFile(

@@ -35,8 +35,8 @@ struct SnapshotSender {
         digest = index.digest
     }
 
-    /// Offers the snapshot, and returns once the other host has it on disk. The connection can't be reused after sending a draft
-    /// (an inconsistent snapshot of volumes that are being written).
+    /// Offers the snapshot, and returns once the other host has it on disk. A draft (an inconsistent snapshot of volumes that are
+    /// being written) isn't sent to a host on release 0.2.0. The connection can't be reused after offering a draft.
     func sendSnapshot(offer: HostMessage, over link: some SnapshotTransferConnection) throws {
         try link.send(offer.encoded())
         switch try link.awaitResponse() {
