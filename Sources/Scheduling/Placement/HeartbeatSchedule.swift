@@ -163,7 +163,8 @@ extension HostPlacer {
         }
     }
 
-    /// Makes an almost due heartbeat due now. Hosts thus align their heartbeats, and each host wakes only once to handle all of them.
+    /// Makes an almost due heartbeat due now. Hosts thus tend to align their heartbeats, so that a host wakes less often to
+    /// handle them.
     mutating func expediteHeartbeatIfNearlyDue(at now: MonotonicTime) {
         if let due = watch.dueAt, now < due, due <= now + Limits.heartbeatSlack { watch.dueAt = now }
     }

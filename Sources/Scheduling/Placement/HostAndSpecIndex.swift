@@ -58,8 +58,8 @@ struct HostAndSpecIndex: Sendable {
     var changedAt = MonotonicTime(nanoseconds: 0)
     /// Whether a host was added or forgotten since the last decision.
     var areHostsChanged = false
-    /// The hosts from which this host expects heartbeats. A host outside this set counts as alive until one of its monitoring
-    /// hosts reports it dead.
+    /// The hosts from which this host expects heartbeats. A host outside this set counts as alive. Such a host is added to the
+    /// set when, for example, one of its monitoring hosts reports it silent.
     var awaited: Set<String> = []
     /// The ring neighbours that this host monitors, or nil if it monitors all hosts.
     var neighbours: Set<String>?

@@ -175,8 +175,8 @@ extension HostPlacer {
         else {
             return nil
         }
-        // If the workload writes to volumes, move each version at most once. Each move leaves a volume behind, so a version that
-        // fails on every host would fill the disks.
+        // If the workload writes to volumes, move each version off this host at most once. Each move leaves a volume behind, so a
+        // version that fails on every host would fill the disks.
         if facts.volumeWriters.contains(slot.workload),
             abandonedVersions.updateValue(spec.version, forKey: slot) == spec.version
         {

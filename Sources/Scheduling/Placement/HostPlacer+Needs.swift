@@ -1,8 +1,8 @@
 // Dependencies (`needs`): workloads that must be started, healthy or completed before a dependent workload starts.
 //
-// A workload's first start always waits for its dependencies. Restarts and updates wait too, unless no live host runs the
-// dependency or can accept it. The replacement of a lost instance doesn't wait. A running program is never stopped because of a
-// dependency.
+// A workload's first start waits for its dependencies. Restarts and updates wait too, unless no live host runs the dependency
+// or can accept it. That exception also covers the first start of a workload that runs on every host. The replacement of a lost
+// instance doesn't wait. A running program is never stopped because of a dependency.
 
 import Identity
 import Primitives

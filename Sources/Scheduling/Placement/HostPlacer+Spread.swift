@@ -37,7 +37,7 @@ extension HostPlacer {
             host.reservations.isEmpty
                 && !host.assignments.values.contains { $0.standing == .leaving || $0.standing == .ending }
         }
-        // Every host picks the same instance to move, so only one instance in the whole domain moves.
+        // Hosts that know the same statuses pick the same host, so normally only one instance in the whole domain moves.
         guard isQuiet, let (host, slot) = crowded.min(by: { $0.0 < $1.0 }), host == hostStatus.host else {
             return
         }

@@ -13,7 +13,8 @@
 //
 //   Starting an instance thus takes one round of updates. Only the reserved host decides whether to accept. If hosts disagree,
 //   because of updates in flight or a partition, a slot may run twice. The assignment with the lower epoch, which ran first, then
-//   wins. The other instances stop once the winner is ready. So a partition never stops an instance that was already running.
+//   wins. The other instances stop once the winner is ready. So a partition normally stops no instance that was already running.
+//   A service with automatic failover is an exception, because it stops when its host's lease expires.
 //
 //   Liveness depends only on heartbeats and the local clock. Missing information stops nothing: a spec is removed only
 //   explicitly, never by being absent.

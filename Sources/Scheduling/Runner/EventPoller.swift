@@ -60,7 +60,8 @@ final class EventPoller {
         sources[token] = nil
     }
 
-    /// Drops a token without removing its descriptor from the epoll instance. Closing the descriptor does that.
+    /// Drops a token without removing its descriptor from the epoll instance. Closing the descriptor does that, unless another
+    /// process has it open too.
     func removeToken(_ token: UInt64) { sources[token] = nil }
 
     func replaceSource(of token: UInt64, with source: Source) { sources[token] = source }

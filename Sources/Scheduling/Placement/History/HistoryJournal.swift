@@ -2,8 +2,8 @@
 //
 // Theory of operation
 //
-//   Entries are stored in small pages, so that an event rewrites only one page on each disk of the domain. Entries are ordered
-//   only by their times. If an event keeps repeating, its last entry counts the repetitions.
+//   Entries are stored in small pages, so that an event normally rewrites only one page on each disk of the domain. Entries are
+//   ordered only by their times. If an event keeps repeating, its last entry counts the repetitions.
 //
 //   A new entry replaces an entry older than five weeks, or else starts a new page. Once all pages are full, entries are grouped
 //   by workload and kind, and the largest group loses its oldest entry. So a noisy workload can't wipe out the history of other

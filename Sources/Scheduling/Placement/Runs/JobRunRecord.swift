@@ -1,4 +1,4 @@
-// A record of the last run of a job's instance. Every host stores the record and republishes it in its host status.
+// A record of the last run of a job's instance. Hosts store the record and republish it in their host statuses.
 
 import Primitives
 import Workloads

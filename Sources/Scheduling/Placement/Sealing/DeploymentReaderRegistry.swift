@@ -1,7 +1,7 @@
 // Tracks the public keys to which deployments are encrypted. Each host publishes such a key in the store that all hosts share.
-// The store entry is called a reader record, and is signed by the host's CA (issuer) key. If the host's operator key covers more
-// workload names, the host publishes a second record, signed by that key. The certificate in a record says which workloads'
-// deployments the key may read. A record has this format:
+// The store entry is called a reader record, and is signed by the host's CA (issuer) key. Unless that key covers all workload
+// names, a host with an operator key publishes a second record, signed by the operator key. The certificate in a record says
+// which workloads' deployments the key may read. A record has this format:
 //
 //     [ [X25519 key, signature], certificate ]
 //

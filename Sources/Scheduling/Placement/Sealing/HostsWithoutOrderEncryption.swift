@@ -1,16 +1,17 @@
 // Tracks the hosts whose release predates encrypted deployment orders, and the workloads whose orders must be in plain text for
 // those hosts.
 //
-// A host's status is unsigned, so a status alone never causes an order to be written in plain text. Signed data is required too:
-// the host's own announcement, and the workload names in its issuer's certificate. So a host that pretends to run an old release
-// exposes only orders that it may read anyway.
+// A host's status is unsigned, so a status alone doesn't cause an order to be written in plain text. Signed data is required
+// too: the host's own announcement, and the workload names in its issuer's certificate. So a host that pretends to run an old
+// release exposes only orders that it may read anyway. The exception is a local node of an earlier release (`hasEarlierNode`).
+// The status of any host that this node knows is then believed, and that host is assumed to run any workload.
 
 import Identity
 import Primitives
 
 package struct HostsWithoutOrderEncryption: Hashable, Sendable {
     /// The hosts whose reported release can't decrypt deployments. Each host maps to the name patterns of the workloads that it
-    /// has proved it may run.
+    /// has proved it may run. If `hasEarlierNode` is set, a host that the node knows maps to all workloads.
     package private(set) var names: [String: [IdentityPattern]] = [:]
     private var living: Set<String> = []
     /// Whether this host's `mesh-node` process is from a release that predates encrypted deployments. Such a process doesn't

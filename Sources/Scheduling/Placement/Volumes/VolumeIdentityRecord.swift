@@ -36,8 +36,8 @@ package struct VolumeIdentityRecord: Hashable, Sendable {
     /// The volume's ID and version history. Nil if this value exists only to store `hold`, the reason why no program may start on
     /// the volume.
     package var lineage: VolumeLineage?
-    /// The volume version that is written in an extended attribute of the directory, or nil if the directory lacks that
-    /// attribute. A volume that is a single file never has the attribute.
+    /// The volume version that was last read from or written to an extended attribute of the directory, or nil if there is none.
+    /// A volume that is a single file never has the attribute.
     package var marked: VolumeVersion?
     /// Whether the volume's directory has ever existed. The first launch creates it.
     package var isMade = false

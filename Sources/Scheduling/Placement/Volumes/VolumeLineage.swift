@@ -4,7 +4,7 @@
 //
 //   A volume's name doesn't identify its data, because a disk may be empty or rolled back to a disk image. So a volume has a
 //   random ID, and its home host creates a new version (`point`) for everything that it sends. A version's epoch and number
-//   decide which copy of the volume is used. The history decides which copy may be overwritten: only a copy that is an ancestor
+//   decide which copy of the volume is used. The history decides which copy may be overwritten: normally only an ancestor
 //   of the new content. Version numbers alone can't prove ancestry, because a rolled-back disk reaches the same numbers again.
 
 import Primitives

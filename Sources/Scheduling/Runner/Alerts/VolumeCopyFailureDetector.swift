@@ -11,7 +11,7 @@ import Workloads
 
 struct VolumeCopyFailureDetector {
     /// How long a copy must keep failing before an alert is raised. This is five rounds of copying, so a reboot of the host that
-    /// stores the copy raises no alert.
+    /// stores the copy normally raises no alert.
     static let lateDuration = MonotonicTime.Duration.seconds(300)
 
     private var failingSince: [WorkloadName: MonotonicTime] = [:]

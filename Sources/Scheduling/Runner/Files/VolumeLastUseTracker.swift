@@ -117,7 +117,7 @@ extension Limits {
 }
 
 private enum FileTimestamps {
-    /// Returns a file's ctime in seconds since 1970, without following a symlink, or nil if the file doesn't exist.
+    /// Returns a file's ctime in seconds since 1970, without following a symlink, or nil if the file is missing or inaccessible.
     static func changeTime(_ path: String) -> UInt64? {
         var status = stat()
         return lstat(path, &status) == 0 ? UInt64(clamping: status.st_ctim.tv_sec) : nil

@@ -1,4 +1,4 @@
-// Pulls a new version's images while the previous version keeps serving. The host where `mesh apply` ran has already pulled them.
+// Pulls a new version's images while the previous version keeps serving. The host where `mesh apply` ran normally has them already.
 
 import CLinuxShims
 import Glibc

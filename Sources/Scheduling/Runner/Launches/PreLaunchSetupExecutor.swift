@@ -84,7 +84,8 @@ struct PreLaunchSetupExecutor {
         return fields.count > 8 && UInt64(fields[8]).map { $0 & 0x40 == 0 } == true
     }
 
-    /// Returns whether the launcher's program, which must already have started, has exited. The launcher is then only cleaning up.
+    /// Returns whether the launcher's program, which must already have started, has exited. The launcher may still be delivering
+    /// the program's last traffic, or cleaning up.
     static func hasProgramExited(underLauncher launcher: pid_t) -> Bool {
         !children(of: launcher).contains { child, name in
             (name == "mesh-launch" || name == "init") && !children(of: child).isEmpty

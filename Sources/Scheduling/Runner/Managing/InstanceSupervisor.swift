@@ -7,9 +7,9 @@
 //    ▲                 │                           │
 //    └──── exited ─────┴───────────────────────────┘
 //
-//   A program that exits by itself is restarted after a backoff that doubles with each consecutive exit, so that a crash
-//   loop costs almost nothing. A run that lasts longer than the maximum backoff resets it. A program that was stopped
-//   on purpose is restarted without backoff, if at all.
+//   If its spec allows, a program that exits by itself is restarted after a backoff that doubles with each consecutive exit, so
+//   that a crash loop costs almost nothing. A run that lasts longer than the maximum backoff resets it. A program that was
+//   stopped on request is restarted without backoff, if at all. A stop for bad health or at a deadline counts as a failure.
 
 import Identity
 import Orders

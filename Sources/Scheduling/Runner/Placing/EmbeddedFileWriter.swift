@@ -39,8 +39,8 @@ final class EmbeddedFileWriter {
         volumes.formUnion(spec.generatedVolumes.map(spec.qualifiedName(ofVolume:)))
     }
 
-    /// Finds the volumes that an earlier runner process created from files embedded in deployment orders. A regular file with the
-    /// name of a generated volume is such a volume, because only a runner creates files with those names.
+    /// Finds the generated volumes that were on disk before this runner process started. A regular file with the name of a
+    /// generated volume counts as such a volume, whether an earlier runner or a `mesh` command wrote the file.
     func discoverVolumesOfPreviousRunner(_ supervisor: InstanceSupervisor) {
         let directory: String = paths.volumesDirectory
         let left: [String] = FileBytes.entryNames(inDirectory: directory).flatMap { namespace in

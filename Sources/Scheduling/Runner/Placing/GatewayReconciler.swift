@@ -108,7 +108,8 @@ final class GatewayReconciler {
 }
 
 extension RunningInstanceLocator {
-    /// Returns whether `process` is the launcher of a gateway (a sidecar without a program), and that sidecar accepts requests.
+    /// Returns whether `process` is the launcher of a gateway (a sidecar without a program), and that sidecar has created its
+    /// socket for requests.
     func isGatewayAcceptingRequests(_ process: pid_t) -> Bool {
         guard let socket = instanceFilePath(MeshPaths.adminSocketName, of: process) else { return false }
         return access(socket, F_OK) == 0 && runningConfiguration(of: process)?.isGateway == true
