@@ -1,9 +1,9 @@
 // Chooses the home host of a workload that must never run twice: the one host that may run it. The workload's deployment order
-// names that host, so that no other host takes over unless automatic failover (`takeover`) is configured.
+// names that host, so that no other host takes over by itself unless automatic failover (`takeover`) is configured.
 //
-// Workloads that share volumes get the same home host. They run on the host that has their newest data, whether or not that host
-// responds. This type never starts them from an older copy. A user who has seen the copy's age can do that, for example with
-// `mesh hosts drain HOST --off` (see `ManualFailoverPlan`).
+// Workloads that share volumes get the same home host. They stay on the host to which their volumes are assigned, or else go to
+// the host that has their newest data, whether or not that host responds. This type never starts them from an older copy. A user
+// who has seen the copy's age can do that, for example with `mesh hosts drain HOST --off` (see `ManualFailoverPlan`).
 
 import Identity
 import Orders

@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   The forecast has no rules of its own. It builds the view that the other hosts would have once the lost host's time-limited
+//   The forecast has few rules of its own. It builds the view that the other hosts would have once the lost host's time-limited
 //   permissions to run services (leases) had expired. It then runs the real decision code on that view: the scheduler, the vote
 //   on leases, the `VolumeController`, and `ManualFailoverPlan` for the command that a user would run.
 
@@ -20,7 +20,7 @@ package struct HostLossForecast {
         case lacksHost(left: Int, obstacle: HostPlacementDiagnosis?)
         case takesOver(by: String, age: Int?)
         /// The service starts on another host, named by `on`, once a user runs `mesh hosts drain --off`. `age` is the age of the
-        /// service's data on that host, or nil for a workload without data.
+        /// service's data on that host, or nil if the workload has no data or the age is unknown.
         case waitsForCommand(on: String, age: Int?)
         /// Like `waitsForCommand`, but the user must also pass `--accept-age` to `mesh hosts drain --off`. The option is needed
         /// because an unresponsive host has newer data, or because the copy on the new host lacks some volumes.
@@ -142,7 +142,7 @@ package struct HostLossForecast {
     // MARK: Volume groups
 
     private func outcomeOfLosingHomeHost(of group: VolumeGroup) -> ServiceOutcome? {
-        // Nothing is lost if these services have no volumes and are all stopped, so report no outcome.
+        // Report no outcome if these services have no volumes and are all stopped.
         guard !group.volumes.isEmpty || !group.members.allSatisfy(\.isStopped) else { return nil }
         if let mount = group.fixedMount { return .waitsForHost(mount) }
         let copies: VolumeDataRanking = after.rankedCopies(of: group.volumes, homeHost: host)

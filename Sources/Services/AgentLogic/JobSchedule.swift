@@ -1,5 +1,5 @@
-// Schedules the agent's jobs. A job never overlaps itself. It repeats after its interval, usually about a minute, or after its
-// retry delay if it failed.
+// Schedules the agent's jobs. Two jobs with the same key never overlap. A job repeats after its interval, usually about a minute,
+// or after its retry delay if it failed.
 
 import Primitives
 

@@ -1,5 +1,5 @@
-// The backoff between an agent's periodic reconciliations. Changes wake the agent, so periodic runs are
-// needed only for time-based work.
+// The backoff between an agent's periodic reconciliations. Changes in the runner's state wake the agent, so periodic runs are
+// needed mainly for time-based work.
 
 package struct ReconciliationBackoff {
     private static let longestMilliseconds = 30_000

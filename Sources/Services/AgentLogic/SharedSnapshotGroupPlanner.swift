@@ -80,9 +80,9 @@ package struct SharedSnapshotGroupPlanner {
         return found
     }
 
-    /// Returns the backup repository and backup key ID of a set of services that share volumes. Such sets are snapshotted
-    /// together only if both values match, so that each service's backups still open with the key that the user chose for that
-    /// service.
+    /// Returns the backup repository and backup key ID of a set of services that share volumes. Two sets that both have backups
+    /// are snapshotted together only if both values match, so that each service's backups still open with the key that the user
+    /// chose for that service.
     private static func backupDestination(of part: VolumeGroup) -> [String]? {
         part.backups.first.map { [$0.repository, $0.usedKeyID] }
     }

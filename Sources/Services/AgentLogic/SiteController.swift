@@ -135,7 +135,8 @@ package struct SiteController {
 }
 
 extension WebsiteConfiguration {
-    /// Returns whether this site admits every client that `other` admits.
+    /// Returns whether this site is known to admit every client that `other` admits. The entries of the allow lists are compared
+    /// for equality, so a wider address range doesn't count as covering a narrower one.
     fileprivate func admitsAllClients(of other: WebsiteConfiguration) -> Bool {
         func allowListCovers<Entry: Hashable>(_ own: [Entry], _ others: [Entry]) -> Bool {
             own.isEmpty || !others.isEmpty && Set(own).isSuperset(of: others)

@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   save the current release ─► dependencies ─► trial ─► install ─► trial ─► node ─► each sidecar ─► runner
-//   └────────────── a failure changes nothing ──────┘   └────────── a failure rolls back ───────────────┘
+//   └───────── a failure leaves mesh unchanged ─────┘   └────────── a failure rolls back ───────────────┘
 //
 //   A trial is a test run of the executables. The rollback continues even after one of its steps has failed, so that as much as
 //   possible is running again. The rollback restores the executables before the package, because apt's lock may be held for

@@ -2,10 +2,10 @@
 //
 // Theory of operation
 //
-//   The agent calls `jobsToRunNow` after each change, and starts each job that its `JobSchedule` allows. A job that isn't equal to any
+//   The agent calls `jobsToRunNow` after changes, and starts each job that its `JobSchedule` allows. A job that isn't equal to any
 //   earlier job runs immediately, so a `VolumeJob` contains every fact whose change makes the job urgent. Jobs consult
-//   `VolumeDirectoryVerifier` and `VolumeCopyRetentionRules` before they send, overwrite or delete data. A deployment order only proposes a home host.
-//   The home host's lease is what prevents a second host from writing.
+//   `VolumeDirectoryVerifier` and `VolumeCopyRetentionRules` before they send, overwrite or delete data. With automatic failover,
+//   a deployment order only proposes a home host. The home host's lease is what prevents a second host from writing.
 
 import Identity
 import Orders

@@ -1,5 +1,6 @@
-// Decides which volume data may be overwritten or deleted. That is allowed only if another disk holds the same data, or a later
-// version that was derived from it. All other data is kept under another name.
+// Decides which volume data may be overwritten or deleted. That is normally allowed only if another disk holds the same data, or
+// a later version that was derived from it. Other data is kept under another name. A copy that has no version history isn't
+// protected in this way.
 
 import Orders
 import Placement
@@ -65,7 +66,7 @@ package enum VolumeCopyRetentionRules {
     /// a later version that was derived from it.
     ///
     /// - Parameter others: the version histories of the other host's volumes, as that host reported them over a direct
-    ///   connection. The status that a host publishes never justifies a deletion.
+    ///   connection. Don't pass the histories from a host's published status.
     package static func mayDeleteLocalData(
         withLineages own: [String: VolumeLineage], remoteLineages others: [String: VolumeLineage]
     )

@@ -155,7 +155,7 @@ package struct VolumeDirectoryVerifier {
     }
 
     /// Returns an identity record that accepts the directory as the volume, whatever it contains. The record starts a new version
-    /// history, which makes every other host move its copy to another name.
+    /// history. A host that is then sent the volume moves its copy of the old history to another name.
     ///
     /// - Parameter highest: the highest epoch (count of changes of the volume's host) in the deployment, or in any copy or
     ///   directory of the volume.

@@ -224,7 +224,7 @@ extension [HostStatusAndLiveness] {
     package var isMinorityAlive: Bool { count(where: \.isAlive) * 2 < count }
 
     /// Whether a majority of the hosts is alive. Exactly half counts as a majority if it includes the host whose name sorts
-    /// first. So the two halves of a split network can't both start a workload.
+    /// first. So the two halves of a split network can't both count as a majority, provided that they know the same hosts.
     package var isMajorityAlive: Bool {
         let living: [HostStatusAndLiveness] = filter(\.isAlive)
         let first: String? = map(\.hostStatus.host).min()

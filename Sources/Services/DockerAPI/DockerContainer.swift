@@ -43,8 +43,8 @@ struct DockerContainer: Equatable {
     var project: String { slot.workload.namespace }
     var network: String { project + "_default" }
 
-    /// The container's ID. As in Docker, the ID changes when the labels change. This is needed because proxies reread labels only
-    /// when a container starts.
+    /// The container's ID. As in Docker, the ID changes when the service's labels change. This is needed because proxies reread
+    /// labels only when a container starts.
     var id: String { SHA256.hash(Array(([slot.description] + ownLabels).joined(separator: "\0").utf8)).hex }
 
     var name: String {
@@ -59,8 +59,8 @@ struct DockerContainer: Equatable {
     }
 
     /// Returns whether this container and `former` describe the same run of the program. On another host, the run counts as the
-    /// same if either the config version or the start time is unchanged. A new config changes only the version, and a restart of
-    /// that host's runner changes only the start time.
+    /// same if either the config version or the start time is unchanged. A new config that needs no restart changes only the
+    /// version, and a restart of that host's runner changes only the start time.
     func isSameProgramRun(as former: DockerContainer) -> Bool {
         guard host == former.host, restarts <= former.restarts else { return false }
         return run == former.run || host != nil && abs(since - former.since) <= 1

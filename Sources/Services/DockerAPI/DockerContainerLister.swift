@@ -19,7 +19,7 @@ struct DockerContainerLister {
     let paths: MeshPaths
 
     /// Returns the containers, waiting for a runner that is restarting. If the runner doesn't receive the domain's state in time,
-    /// only this host's containers are returned.
+    /// the containers of other hosts may be missing.
     func listContainersWaitingForRunner() throws(CommandError) -> [DockerContainer] {
         let start = MonotonicTime.millisecondsExcludingSuspend()
         while case let waited = MonotonicTime.millisecondsExcludingSuspend() - start, waited < 15_000 {

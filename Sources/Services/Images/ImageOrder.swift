@@ -9,7 +9,8 @@ import Workloads
 
 extension ImageStore {
     /// Fetches an image from its registry or from another host of the domain. If a digest is specified, other hosts are tried
-    /// first; otherwise they are tried when the registry fails.
+    /// first, unless this host needs the registry's variant for its architecture. Without a digest, other hosts are tried for a
+    /// deployed image when the registry fails.
     ///
     /// - Parameter ordered: the digests from a deployment order; by default those in the launcher's environment.
     package func fetchFromRegistryOrOtherHost(

@@ -367,8 +367,8 @@ package struct ImageStore {
         return -1
     }
 
-    /// Records that `image` was pulled from the registry of `name`, or from another host instead. An image that isn't recorded
-    /// here is fetched again only by `--pull`.
+    /// Records that `image` was pulled from the registry of `name`, or from another host instead. `pullAgain` skips an image that
+    /// isn't recorded here.
     func recordRegistryOrigin(_ image: StoredImage, as name: ContainerImageName) {
         unlink(originSymlinkPath(name))
         symlink(image.digest, originSymlinkPath(name))

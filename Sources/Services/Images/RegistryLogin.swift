@@ -1,4 +1,4 @@
-// A user name and password for a registry. skopeo reads them from an in-memory file, so that no other process sees them.
+// A user name and password for a registry. skopeo reads them from an in-memory file, so that they don't appear in its command line.
 
 import Glibc
 import HostSupport

@@ -12,7 +12,7 @@ package enum RegistryTagProbe {
         case digest(String)
         /// The registry requires a login, or rejects the one that was sent.
         case refused
-        /// The tag's digest can be determined only by pulling the image.
+        /// The probe couldn't determine the tag's digest, for example because the registry is unreachable or may have a mirror.
         case unknown
     }
 
@@ -67,7 +67,7 @@ package enum RegistryTagProbe {
         func authChallengeParameter(_ key: String) -> String? {
             parts.dropLast().firstIndex { $0.hasSuffix(key + "=") }.map { parts[$0 + 1] }
         }
-        // Require HTTPS for a remote token service, so that the password isn't sent in the clear.
+        // Require HTTPS for the token service unless the registry is on this host, so that the password isn't sent in the clear.
         guard let realm = authChallengeParameter("realm"),
             realm.hasPrefix("https://") || name.hasLocalRegistry && realm.hasPrefix("http://")
         else { return nil }

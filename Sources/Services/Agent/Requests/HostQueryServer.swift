@@ -1,5 +1,5 @@
-// Answers a query from another host. The querying host is authorized by its operator key. The answer covers only the workloads
-// for which that key has rights, and is given only while the key is valid.
+// Answers a query from another host. The querying host is authorized by its operator key. The answer omits the workloads for
+// which that key has no rights. The key's validity is checked again while the answer is sent.
 
 import AgentLogic
 import Glibc

@@ -118,7 +118,8 @@ struct SidecarReplacer {
         // callers connected to that peer learn of the replacement and wait for it. Limit the wait, because a peer may have
         // exited.
         _ = waitUntil(seconds: max(1, readySeconds / 3)) { hasWorkloadExited || peers.isSuperset(of: known) }
-        // Wait until the sidecar's replica of the strongly consistent store has caught up. Only then may the next replica be replaced.
+        // Wait until the sidecar's replica of the strongly consistent store has caught up, before the next replica is replaced. A
+        // timeout is an error only if the replica was a voter.
         if instance.configuration?.consistency == .strong {
             let wasVoting = ["leader", "follower"].contains(before?["role"].text)
             let seconds = wasVoting ? SidecarReplacer.recoverySeconds : readySeconds

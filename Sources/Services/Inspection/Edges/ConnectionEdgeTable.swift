@@ -238,6 +238,6 @@ extension ConnectionEdge {
         return parts.joined(separator: ", ")
     }
 
-    /// Whether the edge has only denied attempts, and no flows.
+    /// Whether the edge has denied attempts, and no flows.
     var isOnlyDenied: Bool { flows == 0 && denied > 0 }
 }

@@ -3,8 +3,9 @@
 // Theory of operation
 //
 //   Each host sends its lines in order. The earliest line is printed once every host has a line queued, or has reported
-//   that it has no more for now. A host's lines are read only when its queue is empty, so memory use stays small. While
-//   following, a new line is held briefly in case other hosts have earlier ones.
+//   that it has no more for now. A host's lines are normally read only when its queue is empty, so memory use stays small. To
+//   select the last lines of several hosts, those lines are all read first. While following, a new line is held briefly in case
+//   other hosts have earlier ones.
 
 import Glibc
 import HostClient

@@ -8,7 +8,7 @@ struct LogArgumentResolver {
     private(set) var patterns: [String] = []
     /// Whether the patterns may match several workloads.
     private(set) var isGroup: Bool
-    /// Whether the selected workloads exist only on this host, and not on other hosts.
+    /// Whether the selected workloads are known to exist only on this host, and not on other hosts.
     private(set) var isHere = true
 
     /// - Parameters:

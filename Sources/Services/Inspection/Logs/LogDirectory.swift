@@ -53,7 +53,8 @@ package struct LogDirectory {
         return fcntl(lock, F_GETLK, &asked) == 0 && asked.l_type != Int16(F_UNLCK) ? asked.l_pid : nil
     }
 
-    /// Opens the directory's files for reading, oldest first. A concurrent rename neither duplicates nor hides a file.
+    /// Opens the directory's files for reading, oldest first. A concurrent rename doesn't duplicate a file. The search stops at
+    /// the first missing name, so files may be missed while the log is being rotated.
     func openLogFiles() -> [OpenLogFile] {
         var files: [OpenLogFile] = []
         var number = 0

@@ -12,7 +12,7 @@ struct MergedLogReader {
     private let filter: LogFilter?
     /// Entries older than this are skipped.
     private let since: [UInt8]?
-    /// The only stream to include; nil for both.
+    /// The only one of the program's streams to include; nil for both. mesh's own notices are included in either case.
     private let only: OutputLine.Stream?
 
     /// - Parameters:
