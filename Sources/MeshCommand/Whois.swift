@@ -104,8 +104,8 @@ struct Whois: Command {
         return found
     }
 
-    /// Finds the workload instance that has `address` as its own virtual IP. Such an address is derived from the instance's
-    /// deployment, and so is the same for all sidecars.
+    /// Finds the workload instance that has `address` as its own virtual IP. The last 16 bits of such an address are derived from
+    /// the instance's deployment, and so are normally the same for all sidecars.
     private func findByInstanceAddress(at address: IPAddress, _ instances: [Instance]) -> [Finding] {
         guard let number = instances.lazy.compactMap({ $0.virtualIPv4Address(for: address) }).first else {
             return []

@@ -87,7 +87,8 @@ struct HostsBackup: Command {
     }
 
     /// Returns the volumes that programs are writing to, grouped so that the volumes of one program are together. Volumes that
-    /// are symbolic links are included too, because the state directory's archive would contain only the link.
+    /// are symbolic links are included too, because the state directory's archive would contain only the link. The links that
+    /// stand for bind mounts are left out.
     private static func volumesInUse(_ paths: MeshPaths) -> [[ManagedVolume]] {
         var groups: [(launches: Set<pid_t>, volumes: [ManagedVolume])] = []
         for volume in ManagedVolume.all(in: paths) where !volume.isBindMountLink {

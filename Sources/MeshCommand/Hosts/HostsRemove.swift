@@ -57,7 +57,7 @@ struct HostsRemove: Command {
         var guests = try GuestsAffectedByManagerRemoval(removal, keeps: keepGuests, paths)
         try guests.confirmDisconnectingGuests(isConfirmed: yes)
         try removal.takeOverIfNeededAndRequestRemoval()
-        // Verify that this host has a policy key before changing anything.
+        // Verify that this host has a policy key before signing the deployment orders again and revoking the host.
         _ = try PolicyKey.loadInstalled(paths)
         let ending = try removal.keyIDsToRevoke()
         let doubtful = removal.ambiguousKeys

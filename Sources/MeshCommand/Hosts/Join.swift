@@ -148,7 +148,8 @@ struct Join: Command {
         let isLinked = try node.waitUntilAnotherNodeConnects(within: 10)
         let isReachable = isLinked ? try node.waitForInviterToConnectBack(within: 4) : nil
         let mayOperate: Bool = isLinked && grant.issuer.names.contains(.everything)
-        // Wait longer if the inviting host has promised to make this host a manager, because it is then sure to sign this host's keys.
+        // Wait longer if the inviting host has promised to make this host a manager, because it is then expected to sign this
+        // host's keys.
         let seconds: Int = isInvited ? Join.managerSeconds : 4
         let operates: Bool = mayOperate && Join.waitForOperatorAndPolicyKeys(paths, within: seconds)
         let manages =

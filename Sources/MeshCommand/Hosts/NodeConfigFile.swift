@@ -1,5 +1,5 @@
-// Edits the node's config file, for example for `mesh invite` and `mesh join`. Only the affected keys are rewritten; all other
-// lines are preserved.
+// Edits the node's config file, for example for `mesh invite` and `mesh join`. Only the affected keys are rewritten; the other
+// keys keep their formatting.
 
 import ConfigFiles
 import Glibc

@@ -147,8 +147,8 @@ private struct WorkloadImageUpdater {
                 }
             newest[image] = result
             _ = try result.get()
-            // Scheduled updates pass `--once`. Without that option a user ran this command, and that user's registry login has
-            // just worked. Store the login for later scheduled updates.
+            // Scheduled updates pass `--once`. Without that option a user ran this command, and the registry has just granted
+            // access. Store that user's registry login, if any, for later scheduled updates.
             let access = RegistryCredentialStore(paths)
             if !isOnce, access.isRepositoryTrackedForUpdates(image) {
                 try access.storeLoginAndProxy(for: image)

@@ -52,7 +52,7 @@ struct Ping: Command {
                     + "\n")
         }
         for round in 0..<count {
-            // Stop if the first round reached nothing, because an immediate retry would fail too.
+            // Stop if the previous round reached nothing, because an immediate retry would probably fail too.
             if round > 0, !reports.contains(where: \.isReached) { break }
             let answers = AdminClient.send(
                 askers.map { ($0.0.socket, .post("/ping", Array($0.1.utf8))) }, timeout: Ping.timeout)

@@ -20,7 +20,8 @@ struct LocalPolicyDistribution {
 
     let policy: SignedPolicy
     private(set) var places: [SidecarProgress] = []
-    /// The number of flows that the policy closed. Each is counted once, even if both of its ends are on this host.
+    /// The number of flows that the policy closed. A flow with both ends on this host counts once, provided that the sidecars
+    /// list its id.
     private(set) var flowsCut = 0
     /// The time from sending the policy to the node until the last sidecar reported the new version, or until the timeout.
     private(set) var milliseconds = 0

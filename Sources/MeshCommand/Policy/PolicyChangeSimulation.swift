@@ -158,7 +158,8 @@ struct PolicyChangeSimulation {
     ) {
         var seen: Set<String> = []
         for (instance, flow) in FlowRecordJSON.openFlows(of: instances) {
-            // Count each flow once by its id. A flow from outside has no id, but only one end reports it.
+            // Count each flow once by its id. A flow without an id, such as one directly from an outside client, is reported by
+            // only one end.
             guard flow.id.isEmpty || seen.insert(flow.id).inserted,
                 let question = policyQuery(for: flow, at: instance)
             else { continue }

@@ -13,7 +13,7 @@ struct PolicyDraft {
     var document: PolicyDocument
     /// The policy document as it was before this command edited it, or nil if the draft comes from a file.
     private var former: PolicyDocument?
-    /// The entries that were dropped because they have expired.
+    /// The names of the rules that were dropped because they have expired.
     private(set) var dropped: [String] = []
 
     /// Starts the draft by merging the valid policies that this host has stored. If there are none, starts with an empty policy,
@@ -66,7 +66,7 @@ struct PolicyDraft {
         }
     }
 
-    /// Notes for the operator about expired entries and merged policies.
+    /// Notes for the operator about expired rules and merged policies.
     var notes: [String] {
         let over =
             dropped.isEmpty ? [] : ["expired and removed: \(dropped.joined(separator: ", "))"]

@@ -58,8 +58,8 @@ struct PolicyTest: Command {
         let policy = changes.compiled
         var denied: PolicyVerdict?
         var allowed: PolicyVerdict?
-        // Test every pair of caller and callee instances, because the policy may allow some pairs and deny others, and a flow may
-        // be routed to a denied instance.
+        // Test every pair of the caller's and the callee's known certificates, because the policy may allow some pairs and deny
+        // others, and a flow may be routed to a denied instance.
         for own in changes.subjects.subjects(of: caller) {
             for other in changes.subjects.subjects(of: callee) {
                 let question = PolicyQuery.forInMeshFlow(

@@ -131,7 +131,7 @@ struct RecordSeriesVerification {
     private let signatures: RecordSignatureVerifier
     private let missingAtEnd: Int
     /// A sidecar may delete the flow logs of other instances. This lists a note for each such deletion by the sidecar that wrote
-    /// these files.
+    /// these files, up to `removalsMaximum`.
     private let removals: [String]
     /// Whether the log files lack the sidecar's closing signature, although one is required.
     private let lacksEnd: Bool

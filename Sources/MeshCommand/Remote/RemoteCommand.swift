@@ -146,7 +146,8 @@ struct RemoteCommand {
             + (ExitCodes.followCompose ? ["\(ExitCodes.composeVariable)=1"] : [])
     }
 
-    /// Returns the names of the workloads that `word` defines if it is a local file, and otherwise `word` itself.
+    /// Returns the names of the workloads that `word` defines if it is a local file, and otherwise `word` itself. A word counts
+    /// as a file only if it contains `.` or `/`, or is `Procfile`.
     private static func expandedWorkloadNames(_ word: String) throws -> [String] {
         guard FileStatus(word)?.isDirectory == false,
             word.contains(where: "./".contains) || word == "Procfile"

@@ -19,8 +19,8 @@ import Workloads
 struct PreparedOneOffRun {
     /// The hidden subcommand that executes a saved `PreparedOneOffRun`.
     static let subcommand: String = "receive-run"
-    /// The age in seconds after which a saved run that was never executed is deleted. The ssh connection of such a run must have
-    /// been interrupted.
+    /// The age in seconds after which a saved run that was never executed is deleted, when the next run is saved. The ssh
+    /// connection of such a run was probably interrupted.
     private static let savedSeconds: Int = 3_600
 
     private let run: PlannedRun

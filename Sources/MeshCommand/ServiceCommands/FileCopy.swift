@@ -1,7 +1,7 @@
 // Implements `mesh cp` by piping between the local tar and a `FileTransfer`, which `mesh exec` runs in the workload on any host.
 //
-// The stream passes through a `TarFilter`, because a workload isn't trusted. A workload controls its own files. Under an earlier
-// release, the workload also controls the tar program that packs them.
+// Unless it comes from standard input, the stream passes through a `TarFilter`, because a workload isn't trusted. A workload
+// controls its own files. Under an earlier release, the workload also controls the tar program that packs them.
 
 import Glibc
 import HostSupport

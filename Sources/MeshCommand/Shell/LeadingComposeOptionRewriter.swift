@@ -11,7 +11,7 @@ enum LeadingComposeOptionRewriter {
     ]
 
     /// If the subcommand reads compose files, moves the leading options to after its name. For other subcommands, removes the
-    /// options, and exports them as compose's environment variables.
+    /// options, and exports the project's name, files and profiles as compose's environment variables.
     static func normalizedArguments(_ given: [String]) throws(CommandError) -> [String] {
         guard let first = given.first, first.hasPrefix("-"), !["-h", "--help", "--version"].contains(first),
             ComposeSubcommand.leadingOptions.contains(where: { option in

@@ -34,7 +34,7 @@ struct StateCommandTarget {
     }
 
     /// Returns the directory of the target's replica, and throws if there are several. Directories without data are ignored if
-    /// another has data, because a rejected launch leaves a directory with just a replica name and a lock file.
+    /// another has data, because a rejected launch may leave a directory with just a replica name and a lock file.
     func singleReplicaDirectory() throws(CommandError) -> String {
         var slots = try replicaDirectories()
         let written = slots.filter { slot in

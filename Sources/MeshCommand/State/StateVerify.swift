@@ -49,7 +49,7 @@ struct ReplicaVerificationResult {
         report = try StateVerificationReport(reading: directory)
     }
 
-    /// Whether the directory contains a state store. A rejected launch leaves a directory without one.
+    /// Whether the directory contains a state store. A rejected launch may leave a directory without one.
     var holdsState: Bool { !report.files.isEmpty || report.opening != nil || report.refusal != nil }
 
     /// Whether the log is undamaged. A torn final record isn't damage, because it is expected after a crash.

@@ -1,8 +1,8 @@
-// A trust domain's root is rotated in three stages, so that every certificate in use is trusted by all sidecars at all times:
+// A trust domain's root is rotated in three stages, so that the sidecars keep trusting the certificates in use:
 //
 //     add      the bundle holds the old and the new root           every sidecar gets the bundle
 //     sign     the new root signs the issuers' certificates        every sidecar gets a leaf under it
-//     remove   the bundle holds only the new root
+//     remove   the bundle no longer holds the old root
 //
 // A stage may start once the previous one has reached every sidecar. A dry run checks that for this host's sidecars and their peers.
 

@@ -46,7 +46,7 @@ struct RotationOptions: ParsableArguments {
     }
 
     /// Checks a stage of a root key rotation against this host's workloads. With `--root DIRECTORY`, no workload is checked,
-    /// because the stage then changes only the files in that directory.
+    /// because the stage then takes effect on a host only with `mesh trust install`.
     func preflightRotationStage(_ stage: String, _ change: RootRotationDryRun.RootRotation)
         throws(CommandError) -> CommandOutput?
     {
@@ -126,8 +126,8 @@ struct DryRunOptions: ParsableArguments {
     func renewCertificatesAndReport(
         _ instances: [Instance], stage: String, summary what: String, _ bundle: TrustBundle
     ) throws(CommandError) -> CommandOutput {
-        // Contact the node process so that it notices the new trust bundle. On a host without workloads, the node would otherwise
-        // notice the bundle only when the next workload starts.
+        // Contact the node process so that it notices the new trust bundle. On a host without workloads, the node might otherwise
+        // not notice the bundle until the next workload starts.
         if let node = try NodeQueryConnection(paths) {
             node.send(.status)
             _ = node.receive(within: 5)

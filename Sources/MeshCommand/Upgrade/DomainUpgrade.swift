@@ -1,5 +1,5 @@
-// Upgrades the domain's hosts one at a time. If this host is among them, it goes first, so that a release that fails here reaches
-// no other host.
+// Upgrades the domain's hosts one at a time. If this host is among them, it goes first, so that a release that fails here
+// normally reaches no other host.
 
 import Agent
 import AgentLogic
@@ -88,7 +88,7 @@ final class DomainUpgrade {
         socket = try HostAgentSocketProvider(calling: others, paths)
     }
 
-    /// Prints each host's plan. An obstacle on any host stops the upgrade before anything has changed.
+    /// Prints each host's plan. An error from any host stops the upgrade before anything has changed.
     func planAndPrintUpgrades() throws {
         for host in hosts {
             var plan = JSON.null

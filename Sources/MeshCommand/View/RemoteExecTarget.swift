@@ -20,8 +20,8 @@ struct RemoteExecTarget {
 }
 
 extension RemoteExecTarget {
-    /// Finds the remote instance that `name` refers to. Returns nil if this host should handle the name, because an up-to-date
-    /// instance runs here, or because no other host runs one.
+    /// Finds the remote instance that `name` refers to. Returns nil if this host should handle the name, for example because an
+    /// up-to-date instance runs here, or because no other host runs one.
     init?(toEnter name: String, _ options: ViewOptions, _ paths: MeshPaths) throws {
         if options.host == nil, let local = try? Instance.instances(matching: name, in: paths),
             options.local || !RemoteExecTarget.isReplacedByInstanceElsewhere(local, name: name, paths)

@@ -29,7 +29,8 @@ struct VolumeList: Command {
         var bytes: Int?
         /// The volume's directory, or nil if the volume is on another host.
         var directory: String?
-        /// If the volume backs a bind mount, the path of the user's directory on the volume's host.
+        /// The directory that the volume links to on the volume's host, such as the user's directory of a bind mount, or nil if
+        /// none is known.
         var location: String?
     }
 

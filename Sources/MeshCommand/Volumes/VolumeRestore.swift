@@ -68,7 +68,7 @@ struct VolumeRestore: Command {
         if at.count >= 6, at.allSatisfy(\.isHexDigit), !isUnixTime { return .id(at.lowercased()) }
         let text: String = LogTime.convertingLocalTimeToUTC(at.split(separator: " ").joined(separator: "T"))
         let now: WallTime = WallTime.current()
-        // Reject a number without a unit, because it could mean a row of the list or a time of day.
+        // Reject a number without a unit, unless it is a Unix time, because it could mean a row of the list or a time of day.
         guard isUnixTime || Double(at) == nil, let time = LogTime.parse(text, now: now) else {
             throw ValidationError(
                 "--at \(at) is neither an ID nor a time; use an ID from mesh volume backups, "
