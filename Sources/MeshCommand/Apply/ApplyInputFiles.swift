@@ -327,7 +327,8 @@ struct ApplyInputFiles {
         VolumesFromImageSharing.addInheritedImageVolumes(to: &workloads, in: paths)
     }
 
-    /// Throws if a symbolic link points out of a writable bind mount. Call this before building or running anything from the files.
+    /// Throws if a path that the files use leads out of a writable bind mount through a symbolic link. Call this before building
+    /// or running anything from the files.
     func rejectSymlinkEscapes(_ paths: MeshPaths) throws(CommandError) {
         try MountRoleAssignment.rejectSymlinkEscapes(of: workloads, compose, paths)
     }

@@ -83,8 +83,8 @@ final class ProjectApplier: ProjectFileProvider {
             throw CommandError(
                 "none of the files is a compose file", fix: "specify a compose file", exitCode: 2)
         }
-        // Survive SIGHUP and SIGPIPE, so that a closed terminal can't leave the project stopped in both docker and mesh. An empty
-        // handler is used so that child processes keep the default action.
+        // Survive SIGHUP and SIGPIPE, so that a closed terminal doesn't end this process while the project is stopped in both
+        // docker and mesh. An empty handler is used so that child processes keep the default action.
         for number in [SIGHUP, SIGPIPE] { signal(number) { _ in } }
         move = try DockerImport(compose, request)
         try move?.importContainerImages(of: project.files.workloads)

@@ -21,8 +21,8 @@ enum ClockSkewChecks {
             for: hosts, certificateValidFrom: issuer?.notBefore, at: KeyFiles.nowInWholeSeconds())
     }
 
-    /// - Parameter certifiedAt: the start of the validity of this host's certificate. Before that time, the node can't talk to
-    ///   other nodes.
+    /// - Parameter certifiedAt: the start of the validity of this host's certificate. Before that time, the node may be unable to
+    ///   talk to other nodes.
     static func skewFindings(
         for hosts: [KnownHost], certificateValidFrom certifiedAt: WallTime?, at now: WallTime
     ) -> [CheckFinding] {

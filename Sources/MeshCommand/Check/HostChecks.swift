@@ -33,7 +33,8 @@ enum HostChecks {
         }
     }
 
-    /// Checks for seccomp support. Without it, every process except the user-space stack still runs, with weaker confinement.
+    /// Checks for seccomp support. Without it, most processes still run, with weaker confinement. Some refuse to run, such as the
+    /// user-space stack and the processes for HTTP and scripts.
     private static func checkSeccomp() -> CheckFinding {
         guard mesh_seccomp_is_supported() == 1 else {
             return .note(

@@ -124,8 +124,7 @@ struct ComposeCommandTranslator {
         }
     }
 
-    /// Maps a compose subcommand to a request type. Subcommands without a type of their own map to `ps`, because they need only
-    /// the names of the project's services.
+    /// Maps a compose subcommand to a request type. Subcommands without a type of their own, such as `logs` and `config`, map to `ps`.
     private static func requestVerb(of verb: ComposeSubcommand) -> ParsedProjectCommand.Verb {
         [.up, .create, .scale].contains(verb)
             ? .apply : ParsedProjectCommand.Verb(rawValue: verb.rawValue) ?? .ps

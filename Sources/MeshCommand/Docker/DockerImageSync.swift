@@ -1,7 +1,7 @@
 // Detects images that were built, pulled or tagged in the local docker engine after mesh stored its own image of that name.
 //
-// `mesh compose` imports docker's newer image, because docker compose would run that one. mesh's top-level commands keep using
-// mesh's image, and print a warning.
+// `mesh compose` normally imports docker's newer image, because docker compose would run that one. mesh's top-level commands keep
+// using mesh's image, and print a warning.
 
 import Applications
 import Deployments

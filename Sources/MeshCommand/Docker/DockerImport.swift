@@ -2,12 +2,12 @@
 //
 // Theory of operation
 //
-//   Images are imported and all checks are made while docker's services still run. Then those services stop, their volumes
+//   Images are imported and the checks are made while docker's services still run. Then those services stop, their volumes
 //   are copied, and the project is applied. If that fails, mesh's services stop and docker's are restarted. docker's data is
 //   kept in any case.
 //
 //   An on-disk record lets the same command finish an interrupted import. Once the copies are complete, mesh may have written
-//   to them, so they aren't made again unless docker's containers have run since.
+//   to them, so they aren't made again unless docker's containers have run since, or `--replace` is given.
 
 import AgentLogic
 import Applications
@@ -85,7 +85,7 @@ struct DockerImport {
 
     // MARK: Detecting an existing docker project
 
-    /// Throws if starting the project in mesh would run it alongside docker's instance, or without docker's data.
+    /// Throws if starting the project in mesh would run it alongside a docker container that has data, or without docker's data.
     static func requireNoConflictWithDocker(
         _ compose: LoadedComposeProject, _ request: ParsedProjectCommand
     ) throws {

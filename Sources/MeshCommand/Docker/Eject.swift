@@ -2,9 +2,10 @@
 //
 // Theory of operation
 //
-//   Every detectable obstacle is checked before anything changes. Images are loaded first, while the services still run. Then
-//   the services stop, and their volumes are moved to this host and copied. If that fails, this run's copies are removed, and
-//   the services resume in mesh. mesh's own volumes, images and deployment orders are kept in any case.
+//   Most obstacles are checked before anything changes. Images are loaded first, while the services still run. Then the
+//   services stop, and their volumes are moved to this host and copied. If that fails, this run's copies are removed, and the
+//   services resume in mesh. mesh's own volumes, images and deployment orders are kept in any case, but a bind mount's data
+//   may move to the user's directory.
 
 import AgentLogic
 import Applications
@@ -183,8 +184,8 @@ private struct ProjectEjector {
             open.append((volume, state == .other))
         }
         if !isDry { try engine.removeTemporaries() }
-        // If the project was already moved to docker, load only the images that docker lacks. The images that docker has may now
-        // be newer than mesh's.
+        // If the project was already moved to docker, load only the images that docker lacks, unless `--replace` is given. The
+        // images that docker has may now be newer than mesh's.
         try loadImagesIntoDocker(scratch, all: replaces || !open.isEmpty || project.isRunning)
         do {
             try pauseServices()

@@ -1,7 +1,7 @@
 // Handles `mesh` invoked as `docker`: implements `compose`, and `exec`, `cp` and `logs` for mesh's containers.
 //
-// Any other command that names one of mesh's containers or volumes is rejected, because docker may have an outdated one with that
-// name. All remaining commands are passed to the real docker client.
+// Any other known command that names one of mesh's containers or volumes is rejected, because docker may have an outdated one
+// with that name. All remaining commands are passed to the real docker client.
 
 import ArgumentParser
 import Deployments

@@ -62,8 +62,8 @@ struct DrillCut: Command {
             exitCode: drill.isClean ? 0 : 1)
     }
 
-    /// The timeout for a drill, in milliseconds. Each step may take five seconds, a round has five steps, and there are only a
-    /// few rounds.
+    /// The timeout for a drill, in milliseconds. A drill has a round for every `Limits.drillFlowsMaximum` samples. A step of a
+    /// round may take five seconds, but is normally far shorter.
     private static let timeout = 120_000
 
     private func drillFailedError(on instance: Instance, reason what: String) -> CommandError {

@@ -44,7 +44,7 @@ struct AccessExplanation {
         self.caller = caller.description
         destination = .workload(callee, port)
         // Evaluate every instance, because any instance may make or receive the call. Each is evaluated against only the first
-        // instance of the other workload, because all instances of a workload share one identity.
+        // instance of the other workload, although that workload's instances may differ, for example in their version.
         for own in callers {
             let decision = AuthorizationPreview.callerSidecarDecision(
                 callerInputs: own.end, callee: callee, calleeInputs: callees.first?.end, port: port, at: now)

@@ -5,8 +5,8 @@ import Primitives
 import SidecarProtocol
 import SystemIO
 
-/// Requests a certificate for a guest: a container that joins the domain without being a host. Asks one host after another, until
-/// one returns a valid answer.
+/// Requests a certificate for a guest: a container that joins the domain without being a host. Starts asking one host after
+/// another, until one returns a valid certificate or a final refusal.
 struct GuestCertificateClient {
     let token: GuestToken
     let key: SigningKeyPair

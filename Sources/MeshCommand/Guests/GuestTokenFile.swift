@@ -2,7 +2,8 @@ import ConfigFiles
 import HostSupport
 import SidecarProtocol
 
-/// Parses a file of guest tokens, one per line. Errors never quote the file's content, because they end up in a container's log.
+/// Parses a file of guest tokens, one per line. Errors quote at most one invalid character of the file, because they end up in a
+/// container's log.
 enum GuestTokenFile {
     static let bytesMaximum: Int = 16_384
 

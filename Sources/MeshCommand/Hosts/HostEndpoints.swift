@@ -26,7 +26,8 @@ enum HostEndpoints {
     }
 
     /// Returns this host's addresses: first those of the interfaces with a default route, then those of its other networks.
-    /// Bridges without a default route, such as those of container engines, are skipped because they reach no other host.
+    /// Bridges without a default route, such as those of container engines, are skipped because they normally reach no other
+    /// host.
     static func localAddresses(port: UInt16) -> [JoinToken.Address] {
         var first: UnsafeMutablePointer<ifaddrs>?
         guard getifaddrs(&first) == 0 else { return [] }

@@ -4,7 +4,7 @@
 //
 // The domain's policy revokes the host's issuer (certificate authority), operator key and policy key. Hosts of earlier releases
 // honour these revocations too. If the host is a manager, a signed statement retires its root key. That root key stays valid for
-// the keys of the remaining hosts, so that no remaining host needs a new certificate and no running flow is cut.
+// the keys of the remaining hosts, so that they need no new certificates and the flows between them aren't cut.
 //
 // Every step is idempotent, and the root key is retired last, so repeating the command completes an interrupted removal.
 

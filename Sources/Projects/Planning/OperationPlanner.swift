@@ -6,8 +6,8 @@
 //   and continues with a neutral value. If any query is unanswered at the end, the plan is discarded and the queries are
 //   returned. The command then answers them and plans again.
 //
-//   No plan is stored. Operations are ordered as additions, deployment orders, waits and deletions, and stopping after any
-//   of them leaves a safe state. Running the same command again therefore completes an interrupted one.
+//   No plan is stored. Operations are normally ordered as additions, deployment orders, waits and deletions, so that stopping
+//   after any of them leaves a safe state. Running the same command again therefore normally completes an interrupted one.
 
 package enum PlannerResult {
     case operations(ChangePlan)

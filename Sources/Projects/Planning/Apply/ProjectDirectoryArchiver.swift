@@ -12,8 +12,8 @@ struct ProjectDirectoryArchiver {
 
     init(_ draft: ChangePlanBuilder) { self.draft = draft }
 
-    /// Attaches an archive to each mount of a read-only project directory. On a standalone host, or for an empty directory, the
-    /// mount stays an ordinary bind mount.
+    /// Attaches an archive to each mount of a read-only project directory. If the workload is deployed to this host alone, the
+    /// mount stays an ordinary bind mount. The same applies to a missing or empty directory that wasn't archived before.
     mutating func attachArchivesToMounts(
         of spec: inout WorkloadSpec, previousSpec current: WorkloadSpec?, in scope: DeploymentOrderScope
     ) {

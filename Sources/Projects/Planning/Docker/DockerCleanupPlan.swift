@@ -36,7 +36,7 @@ package struct DockerCleanupPlan {
         case lostInMesh(title: String)
         case changed
         case used
-        /// The given volume is being kept, and this container is the only reference to that volume.
+        /// This container mounts the given volume, which is being kept.
         case holdsVolume(String)
         /// The container has data in this directory, outside its volumes.
         case holdsFiles(String)

@@ -1,5 +1,6 @@
-// Plans an import from docker by comparing docker's project with the compose files in both directions. Everything that docker
-// runs or stores needs a counterpart in mesh; otherwise the import is rejected before anything is stopped.
+// Plans an import from docker by comparing docker's project with the compose files in both directions. Running services and the
+// data that they mount need a counterpart in mesh; otherwise the import is rejected before anything is stopped. Some data, such
+// as an unused volume, stays in docker with a warning or a note.
 
 import Applications
 import Identity

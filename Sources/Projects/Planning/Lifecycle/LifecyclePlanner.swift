@@ -234,8 +234,8 @@ struct LifecyclePlanner {
         return spec
     }
 
-    /// Returns `names`, each with its port relay: the helper workload that opens its published ports on hosts of earlier
-    /// releases. A port relay stops and starts with its workload.
+    /// Returns `names`, each with its port relay: the helper workload that opens its published ports, for example on hosts of
+    /// earlier releases. A port relay stops and starts with its workload.
     private func withPortRelays(_ names: [WorkloadName]) -> [WorkloadName] {
         names.flatMap { [$0.portRelay, $0] }
     }
@@ -388,9 +388,9 @@ extension ChangePlanBuilder {
         awaited.acceptsOnlyInstance = order?.subject.isStopped ?? true
         awaited.isFirstStart = order?.isUnstarted ?? true
         guard awaited.isFirstStart else { return }
-        // Treat a mounted directory inside the project as new if it is missing. No disk is mounted at such a path, so its absence
-        // can't mean a missing disk. If the workload was created but not started, the directory already exists, so an empty one
-        // is new too.
+        // Treat a mounted directory inside the project as new if it is missing. A disk is rarely mounted at such a path, so its
+        // absence is unlikely to mean a missing disk. If the workload was created but not started, the directory already exists,
+        // so an empty one is new too.
         awaited.newDirectories = spec.mounts.compactMap(\.origin?.path).filter {
             $0.isWithin(path: spec.sourceDirectory)
                 && (willCreateDirectory($0) || order != nil && plannedPathState(of: $0) == .emptyDirectory)

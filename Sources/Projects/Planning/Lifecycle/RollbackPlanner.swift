@@ -78,8 +78,8 @@ struct RollbackPlanner {
             return []
         }
         let own = PlannedDeploymentOrder(name, .run(spec, isStopped: false, turn: turn), because: "rollback")
-        // A separate workload, the port relay, opens this workload's published ports on hosts of earlier releases. Roll the relay
-        // back too, if it was changed together with this workload.
+        // A separate workload, the port relay, may open this workload's published ports, for example on hosts of earlier
+        // releases. Roll the relay back too, if it was changed together with this workload.
         guard let relay = draft.facts[scope]?.orders[name.portRelay],
             relay.issuedAt + RollbackPlanner.togetherDuration > last.issuedAt
         else { return [own] }

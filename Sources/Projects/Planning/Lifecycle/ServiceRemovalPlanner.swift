@@ -1,5 +1,5 @@
 // Plans `mesh compose down` and `mesh compose rm`, following docker compose's rules for which data is deleted. The rules apply on
-// every host, to all data except bind mounts.
+// every host, to all data except bind mounts. A host that can't be asked to delete data causes a refusal or a warning.
 
 import AgentLogic
 import Identity

@@ -159,8 +159,8 @@ package struct WorkloadStartWait {
     package internal(set) var acceptsOnlyInstance: Bool = false
     /// Whether the workload starts for the first time since it was created.
     package internal(set) var isFirstStart: Bool = false
-    /// The bind-mounted directories of a new workload that are missing, because they never existed or the user has removed them.
-    /// If the workload was created but not started, empty directories count too.
+    /// The bind-mounted directories inside a new workload's project that are missing, because they never existed or the user has
+    /// removed them. If the workload was created but not started, empty directories count too.
     package internal(set) var newDirectories: [String] = []
     /// Whether a bind mount's data is about to receive the user's edits, or differs from the user's directory. Reporting "nothing
     /// changed" would then be misleading.

@@ -58,7 +58,7 @@ final class ChangePlanBuilder {
         plannedOrderSubject(of: name, in: scope)?.spec
     }
 
-    /// Returns the name of every workload that has a stored or planned deployment action, including a removal.
+    /// Returns the name of every workload that has a stored spec or a planned deployment action, including a planned removal.
     func namesOfWorkloadsWithOrders(in scope: DeploymentOrderScope) -> [WorkloadName] {
         Set((facts[scope]?.orders ?? [:]).keys).union((planned[scope] ?? [:]).keys).sorted()
     }

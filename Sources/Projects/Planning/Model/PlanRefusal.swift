@@ -2,7 +2,7 @@ import AgentLogic
 import Identity
 import Workloads
 
-/// The reason why the planner rejects a command without changing anything.
+/// The reason why the planner rejects a command. The command may already have run the operations of an earlier plan.
 package indirect enum PlanRefusal: Error {
     case invalid(String, fix: String, exitCode: Int32 = 1)
     case noHome(HomeHostSelector.SelectionError, WorkloadSpec)

@@ -76,7 +76,7 @@ package struct DeploymentScopeFacts {
         orphans = Set(living.flatMap(\.setbacks).filter { $0.cause == .orphaned }.map(\.workload))
     }
 
-    /// Returns the facts of a host on which the runner has never run.
+    /// Returns the facts of a host that has no running runner and no workloads.
     package static func empty(forHost host: String) -> DeploymentScopeFacts {
         var list = DeployedWorkloadList()
         list.host = host

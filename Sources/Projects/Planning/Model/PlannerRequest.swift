@@ -19,7 +19,8 @@ package indirect enum PlannerRequest {
     /// Retries a failed start. Applies if mesh blocked the workload's volumes because the user had emptied or replaced their
     /// directories.
     case reset(WorkloadStartWait)
-    /// Starts the services that were stopped or have crashed. A job that has exited runs again only if it is in `named`.
+    /// Starts the services that were stopped or have crashed. A job that has exited, but wasn't stopped, runs again only if it is
+    /// in `named`.
     case start([WorkloadName], named: Set<WorkloadName>, LifecycleOptions = LifecycleOptions())
     case change(LifecycleAction, WorkloadSelection, LifecycleOptions = LifecycleOptions())
     /// Removes the listed services that exist, and then the volumes, which are given as `NAMESPACE/NAME`.
@@ -36,10 +37,10 @@ package enum LifecycleAction: String, Sendable, CaseIterable {
 package struct LifecycleOptions {
     /// Overrides the services' stop timeouts for this command. Zero kills all of them at the same time.
     package var stopTimeout: MonotonicTime.Duration?
-    /// Whether to wait until each program is healthy. For workloads in a domain, mesh's own commands always wait.
+    /// Whether to wait until each program is healthy. For workloads in a domain, a command without `followsCompose` waits anyway.
     package var awaitsHealth: Bool = false
-    /// Whether to follow docker compose's rules: finished jobs run again, and a start succeeds as soon as the program has been
-    /// executed.
+    /// Whether to follow docker compose's rules: finished jobs run again, and a start normally succeeds as soon as the program
+    /// has been executed.
     package var followsCompose: Bool = false
     /// If set, `down` also stops the one-off runs (`mesh run`) in this namespace.
     package var endsRunsIn: String?
