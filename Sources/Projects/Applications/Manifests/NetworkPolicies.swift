@@ -2,8 +2,9 @@
 //
 // Theory of operation
 //
-//   As in Kubernetes, a workload that no policy selects for a direction is unrestricted in that direction. A selected workload
-//   may do only what one of its policies allows, and both the caller's and the callee's policies must allow a flow.
+//   A workload that no policy selects for a direction accepts every caller, or may call outside addresses and the workloads
+//   in the files that declare ports. As in Kubernetes, a selected workload may do only what one of its policies allows, and
+//   both the caller's and the callee's policies must allow a flow.
 //   Labels are evaluated once, here, over all objects in the files. The resulting configurations refer to workloads by
 //   name, and certificates prove these names.
 //

@@ -266,7 +266,7 @@ extension PodReader {
             let isReadOnly = try item["readOnly"]?.requireBoolean("readOnly") ?? false
             guard let source = try mountSource(volume, part, item) else { continue }
             configuration.image.volumes.removeAll { $0.target == target }
-            // Never mount a tmpfs read-only, because it would stay empty.
+            // Don't mount an unshared tmpfs read-only, because it would stay empty.
             let isMemory = if case .memory = source.0 { true } else { false }
             let word: String = try item["mountPropagation"]?.requireString("mountPropagation") ?? ""
             let propagation: MountPropagation = MountPropagation(word) ?? .none

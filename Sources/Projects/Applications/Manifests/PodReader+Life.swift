@@ -148,7 +148,7 @@ extension PodReader {
     mutating func readRestartPolicy(_ value: ComposeValue) throws(FileLineDiagnostic) {
         let text = try value.requireString("restartPolicy")
         switch (text, object.kind) {
-        // Leave a Job's restart policy unchanged, because a Job retries with new Pods in either case.
+        // Leave a Job's restart policy unchanged, because a failed Job is retried in either case, subject to `backoffLimit`.
         case ("Never", _) where isJob, ("OnFailure", _) where isJob: break
         case ("Always", _) where isJob:
             throw value.errorAtLocation(

@@ -1,8 +1,8 @@
 // Names the volumes that hold the data of bind mounts.
 //
-// The name is derived from the mount's path relative to the project, so every checkout yields the same name. Services of one
-// project may be defined in different directories, each with its own `./data`, which would yield the same name too. The volume of
-// the later mount then gets its service's name as a suffix.
+// For a mount inside the project, the name is derived from the path relative to the project, so every checkout yields the same
+// name. Services of one project may be defined in different directories, each with its own `./data`, which would yield the same
+// name too. The volume of the later mount then gets its service's name as a suffix.
 
 import Identity
 import Primitives
@@ -16,7 +16,7 @@ struct BindVolumeNaming {
         let spec: WorkloadSpec
         let origin: Mount.OriginalDataLocation?
         let root: Root
-        /// The path relative to the project, or nil if the file specifies an absolute path outside the project.
+        /// The path relative to the project, or nil if the mount is outside the project.
         let key: String?
     }
 
@@ -165,7 +165,7 @@ struct BindVolumeNaming {
 
     // MARK: Names
 
-    /// Returns `path` in a form that is the same in every checkout: `./…` inside the project, and otherwise absolute.
+    /// Returns a path inside the project as `./…`, which is the same in every checkout. Any other path stays absolute.
     private static func checkoutIndependentPath(of path: String, in directory: String) -> String {
         directory != "/" && path.isWithin(path: directory) ? "." + path.dropFirst(directory.count) : path
     }

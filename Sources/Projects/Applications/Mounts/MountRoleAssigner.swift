@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   A mount gets the role of the first category that it matches: mounts that the project file lists under `scratch:`, `shared:`
-//   or `local:`; system paths of the host; bind mounts that can't leave their host; per-instance mounts; data; read-only files
+//   or `local:`; system paths of the host; per-instance mounts; bind mounts that can't leave their host; data; read-only files
 //   and the project's read-only directories; other read-only bind mounts.
 //
 //   If bind mounts with data are nested, they form one volume, rooted at the outermost mount. `BindVolumeNaming` names that volume.

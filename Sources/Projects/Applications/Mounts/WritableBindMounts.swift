@@ -18,7 +18,7 @@ package final class WritableBindMounts {
     private static let linksMaximum: Int = 40
 
     private let readLink: (String) -> String?
-    /// The cached link targets. Each link is read only once, so that a workload can't change it between two checks.
+    /// The cached link targets. This object reads each link only once, so that its checks agree even if a workload changes the link.
     private var targets: [String: String?] = [:]
     private var roots: Set<String> = []
     private var resolutions: [String: String] = [:]

@@ -304,7 +304,7 @@ package struct SystemdServiceReader {
         let written = try lastValue("Restart")
         let value = (written?.value ?? (isTask ? "no" : "on-failure")).lowercased()
         if let written, !SystemdServiceReader.restarts.contains(written.value) {
-            // Warn about an invalid `Restart=` value. systemd ignores an invalid value, and so never restarts the service.
+            // Warn about an invalid `Restart=` value. systemd ignores an invalid value, and by default doesn't restart the service.
             let isNear = SystemdServiceReader.restarts.contains(value)
             program.notes.append(
                 FileLineDiagnostic(

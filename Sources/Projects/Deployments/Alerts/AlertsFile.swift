@@ -1,4 +1,5 @@
-// Compiles a file with `alerts:` into its receivers, or reports its errors. Error messages omit receivers' URLs and passwords.
+// Compiles a file with `alerts:` into its receivers, or reports its errors. An error about a receiver's URL or password doesn't
+// quote the value.
 
 import Applications
 import ConfigFiles

@@ -1,4 +1,5 @@
-// Checks that the ports and site addresses being applied aren't already used by a deployed workload. Runs before anything is changed.
+// Checks that the ports and site addresses being applied aren't already used by a deployed workload. Runs before the applied
+// workloads are deployed.
 
 import Applications
 import HostClient

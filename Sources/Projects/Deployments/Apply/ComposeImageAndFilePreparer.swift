@@ -30,7 +30,7 @@ package struct ComposeImageAndFilePreparer {
         self.received = received
     }
 
-    /// Pulls and builds the workloads' images. Changes nothing except the stored images.
+    /// Pulls and builds the workloads' images. Doesn't change any deployment.
     ///
     /// - Parameter project: all the project's services, whose built images may be the base images of `workloads`.
     package func pullAndBuildImages(
@@ -83,8 +83,8 @@ package struct ComposeImageAndFilePreparer {
 
     // MARK: Images
 
-    /// Fetches the exact images that are already deployed. Reapplying an unchanged file then changes nothing, even if this
-    /// manager has other versions of those images.
+    /// Fetches the exact images that are already deployed. Reapplying an unchanged file then normally changes nothing, even if
+    /// this manager has other versions of those images.
     private func fetchCurrentlyDeployedImages(of workloads: [WorkloadToApply]) {
         let store = ImageStore(paths: paths)
         var seen: Set<ContainerImageName> = []

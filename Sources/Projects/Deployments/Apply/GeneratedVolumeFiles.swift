@@ -51,8 +51,8 @@ package struct GeneratedVolumeFiles {
         ]
     }
 
-    /// Returns the user and group ids that the file's owner maps to on the host. Only the launcher knows the subordinate id
-    /// ranges, so this method gives an empty temporary file that owner and reads the ids back.
+    /// Returns the user and group ids that the file's owner maps to on the host. The launcher decides how subordinate ids are
+    /// mapped, so this method gives an empty temporary file that owner and reads the ids back.
     private mutating func hostOwnerIDs(of file: ComposeWorkload.SecretOrConfigFile) throws -> (
         user: UInt32, group: UInt32
     ) {

@@ -2,9 +2,10 @@
 //
 // Theory of operation
 //
-//   buildah retains each image and its intermediate layers under a tag that mesh chooses. An unchanged context therefore yields
-//   the same image, and restarts nothing. Images are built and exported in Docker's format, the only one with health checks.
-//   A base image comes from mesh's store if it is there, and is built first if the project builds it.
+//   buildah retains each image and its intermediate layers under a tag that mesh chooses. An unchanged context therefore
+//   normally yields the same image, and restarts nothing. Images are built and exported in Docker's format, the only one with
+//   health checks. A base image is built first if the project builds it. Any other base image normally comes from mesh's
+//   store if it is there, unless a pull was requested.
 
 import Applications
 import Glibc

@@ -61,7 +61,7 @@ package struct ComposeEnvironment {
     }
 
     /// Returns the variables that select the project and the command's defaults. Errors in env files are ignored here, because
-    /// the compose reader reports them later.
+    /// the compose reader normally reports them later.
     package static func projectSelectionVariables(_ options: ComposeCommandLineOptions) -> [String: String] {
         let environment: ComposeEnvironment? = try? ComposeEnvironment(
             options, in: envFileDirectoryBeforeProjectLookup(options))

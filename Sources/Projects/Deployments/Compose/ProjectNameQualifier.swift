@@ -1,7 +1,8 @@
 // The service and volume names that the compose project in the current directory defines, under any profile.
 //
-// Stopping a service must work even if the compose file is broken, so this type reads as much as it can, and never decrypts or
-// runs anything.
+// Stopping a service must work even if the compose file is broken, so this type reads as much as it can. The compose files aren't
+// decrypted, and their secret commands aren't run. The search for the files may still run `sops` on an encrypted env file, and
+// ignores a failure.
 
 import Applications
 import ConfigFiles

@@ -3,8 +3,9 @@
 // Theory of operation
 //
 //   The files are streamed as a tar archive into a container that never runs, so that the engine sets their owners, wherever
-//   it runs and whichever ids it uses. A copy is labelled with a hash of the original's file listing. While that hash is
-//   unchanged and the project isn't running in mesh, the copy is not replaced, even if docker's containers have written to it.
+//   it runs and whichever ids it uses. A copy is labelled with a hash of the original's file listing. While the original is
+//   on this host, that hash is unchanged and the project isn't running in mesh, the copy is not replaced, even if docker's
+//   containers have written to it.
 //   An empty marker volume `mesh-unfinished.NAME` exists while NAME is being filled, so that a later run never mistakes a
 //   partial copy for a whole one.
 

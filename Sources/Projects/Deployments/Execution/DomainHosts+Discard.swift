@@ -22,8 +22,8 @@ extension DomainHosts {
         }
     }
 
-    /// Waits until no live host reports having these volumes or copies of them. The next `up` uses the hosts' reports to choose
-    /// where to store the volumes.
+    /// Waits for a few seconds at most until no live host reports having these volumes or copies of them. The next `up` uses the
+    /// hosts' reports to choose where to store the volumes.
     func waitUntilNoHostReports(_ volumes: [String]) throws(CommandError) {
         try waitUntilAllLiveHostsSatisfy {
             $0.volumes.isDisjoint(with: volumes) && $0.details.volumeCopies(containingAnyOf: volumes).isEmpty

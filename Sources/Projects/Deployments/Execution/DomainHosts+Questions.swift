@@ -18,7 +18,7 @@ extension DomainHosts {
     /// normally connect sooner than this.
     private static let meetingMilliseconds: Int = 3_000
 
-    /// Waits for the other hosts' data. Returns whether this host has received enough of it to know every workload that the hosts run.
+    /// Waits for the other hosts' data. Returns whether this host can assume that it knows every workload that the hosts run.
     func waitForCompleteDomainView() throws(CommandError) -> Bool {
         let begin: Int = MonotonicTime.millisecondsExcludingSuspend()
         return try runner.wait(recheckMilliseconds: RunnerClient.clockRecheck) {

@@ -28,8 +28,8 @@ package struct GatewayPortWaiter {
         self.hosts = hosts
     }
 
-    /// Waits for the spec's published ports. Returns nil once they listen on every live host, or else the failure. In a domain, a
-    /// port bound to one host's address has to open only on that host.
+    /// Waits for the spec's published ports. Returns nil once they listen on every live host that reports its ports, or else the
+    /// failure. In a domain, a port bound to one host's address has to open only on that host.
     package func waitForPublishedPortsToOpen(of spec: WorkloadSpec) throws(CommandError)
         -> DomainHosts.DeploymentOutcome?
     {

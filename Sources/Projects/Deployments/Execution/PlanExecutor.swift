@@ -1,9 +1,9 @@
-// Gets a command's operations from the planner, and runs them in order. All decisions are made by the planner.
+// Gets a command's operations from the planner, and runs them in order. The planner decides what changes.
 //
 // Theory of operation
 //
 //   Each batch of deployment orders names the orders that the planner saw. If another command has changed one of them, the
-//   runner rejects the whole batch, and the executor plans again with the new facts.
+//   runner rejects the whole batch. The executor then plans again with the new facts, if the plan may be repeated.
 
 import AgentLogic
 import Glibc
@@ -31,8 +31,8 @@ package struct PlanExecutor {
     /// plan: installing files, joining the domain, importing from docker, inviting hosts, and transferring standalone workloads
     /// to the domain.
     private static let preparationsMaximum: Int = 8
-    /// How long to keep retrying a command that the planner may have rejected because of a host's outdated status. A host reports
-    /// a restored or moved volume within a second.
+    /// How long to keep retrying a command that the planner may have rejected because of a host's outdated status. A host
+    /// normally reports a restored or moved volume within a second or two.
     private static let statusMilliseconds: Int = 3_000
 
     package var outcomes = WorkloadOutcomes()

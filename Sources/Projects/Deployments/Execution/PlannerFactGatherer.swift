@@ -63,7 +63,7 @@ struct PlannerFactGatherer {
     }
 
     /// Waits until this host's runner knows which workloads are deployed across the hosts. A runner that has just started doesn't
-    /// know yet. Doesn't wait if the command affects only workloads that are deployed locally on this host.
+    /// know yet. Some commands skip the wait, such as a restart of workloads that are deployed locally on this host.
     private func waitForDomainDeploymentOrders(for intent: PlannerRequest, isInvited: Bool) throws {
         guard let domain else { return }
         switch intent {

@@ -2,10 +2,10 @@
 //
 // Theory of operation
 //
-//   All files are first written to a staging directory, and the command is planned from there, so neither a broken
-//   connection nor a rejected plan changes anything. A writable bind mount receives its files only once, when it is new. Any
-//   other file is replaced or deleted only if it still has content that was sent earlier, as recorded in the file `sent`.
-//   A mount that isn't sent this time keeps its files.
+//   All files are first written to a staging directory, and `mesh apply` makes its first plan from there. So neither an
+//   incomplete upload nor a rejection of that plan changes the installed files. A writable bind mount receives its files only
+//   once, when it is new. Any other file is replaced or deleted only if it still has content that was sent earlier, as
+//   recorded in the file `sent`. A mount that isn't sent this time keeps its files.
 
 import AgentLogic
 import Applications
@@ -30,7 +30,7 @@ package final class ProjectReceiver {
     private var owners: [(path: String, owner: String)] = []
     /// The writable bind mounts that get their initial files from the sender.
     private var newBinds: [String] = []
-    /// The read-only bind mounts that weren't sent, and whose existing files are preserved.
+    /// The read-only bind mounts and secrets that weren't sent, and whose existing files are preserved.
     private var spared: [String] = []
     private var isInstalled: Bool = false
     private var stagingDirectory: String { coming + "/kept" }

@@ -1,5 +1,5 @@
-// Determines each bind mount's origin: the host that has its initial data. The same path on any other host is never mistaken for
-// that data.
+// Determines each bind mount's origin: the host that has its initial data. The aim is that the same path on another host isn't
+// mistaken for that data.
 
 import AgentLogic
 import Applications

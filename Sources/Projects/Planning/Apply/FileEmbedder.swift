@@ -69,7 +69,8 @@ struct FileEmbedder {
     }
 
     /// Embeds the workload's files in its spec, so that the workload can run on any host of the domain. Paths that aren't
-    /// embedded must exist on the host that runs it. A named volume with data is never embedded, even if it is mounted read-only.
+    /// embedded must exist on the host that runs it, unless mesh provides them, as for data mounts and project directories. A
+    /// named volume is embedded only if it is read-only and mesh recognizes it as generated.
     private func embeddingFilesForAnyDomainHost(_ applied: WorkloadToApply) -> WorkloadToApply {
         var workload: WorkloadToApply = applied
         workload.spec.paths += workload.configuration.devices.map(\.hostDeviceName)
@@ -127,7 +128,7 @@ struct FileEmbedder {
                     $0.target == volume.target
                         && $0.path == MountRoleAssigner.absolutePath(path, in: spec.directory)
                 }
-                // A writable path is never embedded; it is mounted from the host.
+                // A writable path is never embedded. Record a path that isn't embedded, because the host may need to have it.
                 guard volume.isReadOnly, stated == nil || stated?.role == .carried,
                     var file = draft.queryFiles(.file(whole, confinement: stated?.confiningDirectory)).first,
                     deductSizeIfFilesFit([file], fromBudget: &room)

@@ -59,8 +59,8 @@ struct InstanceAddressingPlanner {
             salt: book?.chooseInstanceAddressSalt(for: workload.spec, preferring: salt) ?? salt ?? 0,
             listNames: workload.compose?.listNames ?? [])
         book?.add(workload.spec)
-        // Add rules for calling the workload's own name only if the workload is a server. In any other workload, such a rule
-        // would make the name resolve to the other instances, as it does for `mesh run` (see `callsOwnInstances`).
+        // Add rules for calling the workload's own name only if the workload is a server. In another workload, such a rule could
+        // make the name resolve to the other instances, as it does for `mesh run` (see `callsOwnInstances`).
         guard workload.configuration.isServer else { return }
         let calls: [WorkloadConfiguration.OutboundAccessRule] = workload.configuration.calls
         let own: [WorkloadConfiguration.OutboundAccessRule] = (workload.compose?.ownCalls ?? []).filter {

@@ -1,8 +1,9 @@
 // Ensures that a workload name has one owner: a host without operator rights can't start a workload that the host's domain
 // already runs.
 //
-// If the domain owns any workload name in a command's files, nothing is started or changed. While the domain is unreachable, the
-// check uses the domain's last known state, and workloads that must never run twice aren't started at all.
+// If the domain owns a workload name in a command's files, and this host has no operator key for that name, nothing is started or
+// changed. While the domain is unreachable, the check uses the domain's last known state, and rejects new workloads that must
+// never run twice.
 
 import AgentLogic
 import Identity
@@ -45,7 +46,7 @@ struct NameOwnershipCheck {
         }
         guard taken.isEmpty else { throw nameInUseRefusal(for: taken, domain.view.hosts) }
         // Look for a workload that must never run twice. Ignore workloads that are already deployed on this host, because this
-        // command doesn't start them.
+        // command doesn't add a second deployment of them.
         guard let first = specs.first(where: { $0.needsHome && facts.own.orders[$0.workload] == nil }),
             !draft.queryBool(.knowsDomain)
         else { return }
