@@ -150,9 +150,14 @@ private struct ProjectEjector {
         engine = DockerVolumeCopier(docker: docker, project: project.name)
     }
 
-    private mutating func addReportLine(kind: String, name: String, outcome: String) {
+    private mutating func addReportLine(kind: String, name: String, outcome: String, text: String? = nil) {
         steps.append(
-            (kind, name, isDry ? "would be \(outcome)" : OutcomeText(outcome, json: "is " + outcome)))
+            (
+                kind, name,
+                OutcomeText(
+                    (isDry ? "would be " : "") + (text ?? outcome),
+                    json: (isDry ? "would be " : "is ") + outcome)
+            ))
     }
 
     mutating func ejectProject() throws {
@@ -170,7 +175,7 @@ private struct ProjectEjector {
                     (
                         "volume", volume.title,
                         OutcomeText(
-                            "already in docker's volume \(volume.name)",
+                            "skipped, because docker's volume \(volume.name) is already up to date",
                             json: "is in docker's volume \(volume.name) already")
                     ))
                 continue
@@ -196,7 +201,9 @@ private struct ProjectEjector {
                 {
                     notes.append(line)
                 }
-                addReportLine(kind: "bind", name: volume.qualifiedName, outcome: "put at \(path)")
+                addReportLine(
+                    kind: "bind", name: volume.qualifiedName, outcome: "put at \(path)",
+                    text: "placed in the directory \(path), where docker will mount it")
             }
             for (volume, isReplaced) in open { try copyVolumeToDocker(volume, isReplaced: isReplaced) }
             if !isDry { try engine.createAnonymousVolumePlaceholders(for: project.volumes) }
@@ -269,7 +276,9 @@ private struct ProjectEjector {
             if !isDry, group.home != own {
                 _ = try VolumeGroupMover(group, to: own, domain).moveAndWaitForServices()
             }
-            addReportLine(kind: "move", name: title, outcome: "moved here from \(former.home)")
+            addReportLine(
+                kind: "move", name: title, outcome: "moved here from \(former.home)",
+                text: "moved from \(former.home) to this host, so that docker can use the data")
         }
     }
 
@@ -280,7 +289,9 @@ private struct ProjectEjector {
             let other =
                 "\(volume.name).before-\(WallTime.rfc3339(seconds: WallTime.currentSeconds()).filter(\.isNumber))"
             if !isDry { try engine.renameVolume(volume.name, to: other) }
-            addReportLine(kind: "aside", name: volume.name, outcome: "kept as docker's volume \(other)")
+            addReportLine(
+                kind: "aside", name: volume.name, outcome: "kept as docker's volume \(other)",
+                text: "renamed to \(other), to keep docker's previous data")
         }
         if !isDry {
             try engine.copyToDocker(volume)

@@ -113,7 +113,7 @@ private struct WorkloadImageUpdater {
                 outcomes.add(
                     name,
                     OutcomeText(
-                        "not updated, because the newest image was already tried",
+                        "not updated, because an earlier update already tried the newest image",
                         json: "is unchanged, because the newest image was tried before"))
             } else {
                 specs.append(spec)

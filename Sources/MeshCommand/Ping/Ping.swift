@@ -48,7 +48,7 @@ struct Ping: Command {
         var reports: [PingReport] = []
         for (instance, name) in askers where !Ping.isConnectedOrNotCallee(instance, to: name) {
             StandardError.write(
-                Table.sanitized("mesh: \(instance.workload) has no session with \(name) yet; trying for 4 s")
+                Table.sanitized("mesh: waiting up to 4 s for \(instance.workload) to connect to \(name)")
                     + "\n")
         }
         for round in 0..<count {

@@ -100,7 +100,7 @@ struct LocalPolicyDistribution {
         if isJSON { return CommandOutput(text: "\(json)\n", exitCode: exitCode, warning: lost ?? "") }
         var lines = ["\(what) (policy epoch \(policy.head.epoch), hash \(policy.head.hash.prefix(8).hex))"]
         if waitsOnDisk {
-            lines.append("no node is running here; the policy will be loaded from disk when the node starts")
+            lines.append("mesh-node isn't running on this host; the policy takes effect when it starts")
         } else {
             let done = places.count(where: \.isDone)
             lines.append(

@@ -83,11 +83,12 @@ struct PolicyBeacon: ParsableCommand {
             ])
             try StandardOutput.write(Array("\(facts)\n".utf8))
         } else if !isTaken {
-            StandardError.write("mesh: no node is running here; retrying the beacon\n")
+            StandardError.write(
+                "mesh: mesh-node isn't running on this host; will try again to send the policy heartbeat\n")
         } else if sent == 1 {
             try StandardOutput.write(
                 Array(
-                    "the node accepted the signed policy heartbeat (beacon); sending a beacon every \(every) s\n"
+                    "mesh-node accepted the signed policy heartbeat; this command sends another every \(every) s\n"
                         .utf8))
         }
     }

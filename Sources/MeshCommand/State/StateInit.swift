@@ -45,6 +45,7 @@ struct StateInit: Command {
         return CommandOutput(
             text: options.json
                 ? "\(json)\n"
-                : "\(workload) will create a new replicated state when it next starts on this host\n")
+                : "\(workload) will start with a new, empty replicated state when it next starts on this host\n"
+        )
     }
 }

@@ -51,7 +51,7 @@ struct StateRecover: Command {
                 contents, to: &log, beneath: directory)
             report =
                 "\(workload) was recovered from \(slot), up to \(location); you can start the workload now\n"
-                + moved.map { "kept: \($0)\n" }.joined()
+                + moved.map { "kept the previous files in \($0)\n" }.joined()
         }
         let json = JSON.object([
             "replica": .text(slot), "entry": .number(String(end.index)), "term": .number(String(end.term)),

@@ -96,7 +96,7 @@ struct TrustPolicyKey: Command {
                 ? "\(JSON.object(["request": .text(out), "key_id": .text(keyID)]))\n"
                 : """
                 Wrote \(out), a signing request for the policy key \(keyID) of \(bundle.trustDomain)
-                The root's holder verifies that key and runs: mesh trust sign \(out) --root DIR
+                Next, the owner of the root key checks this key ID, and runs: mesh trust sign \(out) --root DIR
                 Then, here: mesh trust policy-key --install mesh-trust.grant
 
                 """)

@@ -44,7 +44,7 @@ struct TrustRequestCommand: Command {
         return CommandOutput(
             text: """
                 Wrote \(out), a signing request for host \(name) with the key \(keyID)
-                The root's holder verifies that key and runs: mesh trust sign \(out) --root DIR
+                Next, the owner of the root key checks this key ID, and runs: mesh trust sign \(out) --root DIR
 
                 """)
     }

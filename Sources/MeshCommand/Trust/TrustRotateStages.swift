@@ -105,8 +105,8 @@ struct TrustRotateSign: Command {
             "sign",
             options.isLocal
                 ? "signed this host's issuer certificate with the new root key; next: mesh trust rotate remove"
-                : "mesh trust sign uses the new root from now on. On each host: mesh trust request, sign, install;"
-                    + " then here: mesh trust rotate remove", bundle)
+                : "switched to the new root key. Next, renew each host's certificate (mesh trust request there, sign here, install there);"
+                    + " then run here: mesh trust rotate remove", bundle)
     }
 
     private func reissueHostIssuerCertificate(signedBy key: SigningKeyPair) throws(CommandError) {

@@ -52,7 +52,9 @@ struct VolumeAccept: Command {
         try VolumeRecovery.unblockVolumesWithCurrentData(of: group, hosts)
         return VolumeCommandResult(
             ManagedVolume(held.volume, in: options.directories.paths),
-            OutcomeText("accepted with its current contents", json: "is accepted as it is")
+            OutcomeText(
+                "unblocked; the service will use the data that is in the volume now",
+                json: "is accepted as it is")
         ).makeOutput(json: options.json)
     }
 

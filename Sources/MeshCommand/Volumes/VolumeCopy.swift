@@ -42,8 +42,8 @@ struct VolumeCopy: Command {
             "pause_ms": .number(Int(clamping: pause)), "done": .bool(problems.isEmpty),
         ])
         let text =
-            "\(group.volumes.joined(separator: ", ")): copied to \(holders.joined(separator: ", ")); the service was "
-            + (pause == 0 ? "not paused" : "paused for \(pause) ms")
+            "\(group.volumes.joined(separator: ", ")): copied to \(holders.joined(separator: ", ")); the service "
+            + (pause == 0 ? "didn't need to pause" : "was paused for \(pause) ms")
         return CommandOutput(
             text: (options.json ? "\(facts)" : Table.sanitized(text)) + "\n",
             exitCode: problems.isEmpty ? 0 : 1, warning: problems)

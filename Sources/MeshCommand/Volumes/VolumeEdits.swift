@@ -146,7 +146,8 @@ struct VolumeEdits: Command {
             return CommandOutput(text: "\(facts)\n")
         }
         guard !files.isEmpty else {
-            let text: String = "\(bind.directory) has no \(discard ? "refused" : "pending") edits"
+            let text: String =
+                "\(bind.directory) has no \(discard ? "conflicting edits to discard" : "pending edits")"
             return CommandOutput(text: Table.sanitized(text) + "\n")
         }
         var table = Table(["FILE", "STATE"])

@@ -117,7 +117,7 @@ package struct ImageSource {
     package func copyImage(intoOCILayout layout: String, options: [String] = []) throws(CommandError) {
         if let domain { return try domain.copyImage(titled: title, into: layout) }
         let isShown = isatty(STDERR_FILENO) == 1
-        if isShown { UserNotices.send("\(title)\n") }
+        if isShown { UserNotices.send("fetching \(title)\n") }
         var last = ""
         var since = MonotonicTime.millisecondsExcludingSuspend()
         let words: [String] =

@@ -56,7 +56,7 @@ struct FirstHostTests: DataSuite {
             // Each guest may have got a first copy as it joined, and only one of them is renewed.
             let copied = try await succeed(c, "volume", "copy", "shop/data")
             let holder = try #require(
-                ["b", "c"].first { copied.contains("copied to \($0); the service was") }, "\(copied)")
+                ["b", "c"].first { copied.contains("copied to \($0); the service") }, "\(copied)")
             try await eventually("the image beside the copy", within: Self.slow) {
                 try await succeed(holder == "b" ? b : c, "image", "list").contains("shop")
             }

@@ -89,7 +89,7 @@ extension DomainHosts {
             if duration > DomainHosts.silentMilliseconds, !isTold, waitReason != nil || scope == .domain {
                 isTold = true
                 let says = try waitReason.map { (waitReason) throws(CommandError) in
-                    "is waiting " + (try waitDescription(for: waitReason))
+                    "is waiting " + (try waitDescription(for: waitReason, isProgress: true))
                 }
                 UserNotices.send("mesh: \(name) \(Table.sanitized(says ?? "is starting"))\n")
             }

@@ -110,16 +110,23 @@ extension DomainHosts {
     }
 
     /// Returns the text that follows `waits`, such as `for shop/db to be healthy, which is starting`.
-    package func waitDescription(for waitReason: WaitReason) throws(CommandError) -> String {
+    package func waitDescription(for waitReason: WaitReason, isProgress: Bool = false) throws(CommandError)
+        -> String
+    {
         switch waitReason {
         case .need(let need, let state):
             let how = try dependencyDescription(for: state, need)
-            return need.waitingPhrase + (how.isEmpty ? "" : ", which \(how)")
+            guard !how.isEmpty else { return need.waitingPhrase }
+            return need.waitingPhrase + (isProgress ? " (\(need.workload) \(how))" : ", which \(how)")
         case .trial(let tried, true):
             return
                 "to be updated, and still runs the previous version, "
                 + "because \(tried.slot) \(try instanceFailureText(of: tried))"
-        case .trial(let tried, false): return "to be updated until \(tried.slot) has run successfully"
+        case .trial(let tried, false):
+            if isProgress {
+                return "for the new version to succeed in \(tried.slot) before updating its other instances"
+            }
+            return "to be updated until \(tried.slot) has run successfully"
         case .budget(let wait): return "to be updated: \(wait.reason)"
         }
     }

@@ -60,7 +60,10 @@ package struct AlertSettingsToApply {
         }
         let summary: String = stored.summary
         outcomes.addAlertsOutcome(
-            OutcomeText(receivers.isEmpty ? "disabled" : "will be sent to \(summary)", json: summary))
+            OutcomeText(
+                receivers.isEmpty
+                    ? "turned off" : "future alerts go to \(receivers.map(\.label).joined(separator: ", "))",
+                json: summary))
         let behind = stored.status.behind.map { "note: \($0) has not received the alert settings yet" }
         return behind
             + stored.alertDeliveryProblems(hosts, isRunning: true).map {

@@ -49,6 +49,7 @@ package enum ScheduleValidation {
         return HumanReadable.duration(until: kept?.nextRun).map {
             OutcomeText("scheduled, next run in \($0)", json: "runs next in \($0)")
         }
-            ?? OutcomeText("applied, but no run is scheduled", json: "is applied, but has no scheduled run")
+            ?? OutcomeText(
+                "applied; the schedule has no upcoming run", json: "is applied, but has no scheduled run")
     }
 }

@@ -107,7 +107,9 @@ package struct PlanExecutor {
                         "another command just changed one of \(subject), so this change was not applied",
                         fix: "check mesh history, and rerun the command if it is still needed")
                 }
-                UserNotices.send("mesh: another command has just changed one of \(subject); planning again\n")
+                UserNotices.send(
+                    "mesh: another command has just changed a service (\(subject)); recalculating the changes\n"
+                )
             }
             intent = try source?.commandIntent() ?? intent
         }

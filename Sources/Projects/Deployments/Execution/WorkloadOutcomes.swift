@@ -49,7 +49,7 @@ package struct WorkloadOutcomes {
             let names: String = instances.hosts.joined(separator: ", ")
             let state: OutcomeText =
                 if instances.isEmpty {
-                    OutcomeText("no instances to run", json: "has no instances to run")
+                    OutcomeText("applied with 0 instances", json: "has no instances to run")
                 } else if instances.contains(where: {
                     $0.claim.flags.contains(.ended) && $0.claim.standing != .ready
                 }) {

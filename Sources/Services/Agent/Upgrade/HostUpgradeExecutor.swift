@@ -135,7 +135,7 @@ package final class HostUpgradeExecutor {
             reportProgress(
                 runs
                     ? "replaced the sidecar of \(sidecars[index].name)"
-                    : "\(sidecars[index].name) has already stopped")
+                    : "skipped \(sidecars[index].name), which is no longer running")
         case .restoreExecutables: try rollBackExecutables()
         case .start(let daemon):
             if installation.daemonProcessID(of: HostUpgradeExecutor.executableReleaseFile(of: daemon)) == nil

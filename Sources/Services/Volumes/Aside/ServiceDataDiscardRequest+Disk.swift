@@ -68,7 +68,7 @@ extension ServiceDataDiscardRequest {
             try volume.requireNoMounts()
             if rmdir(volume.directory) < 0 {
                 lines.append(
-                    "\(volume.qualifiedName): data set aside under another name; see mesh volume list")
+                    "\(volume.qualifiedName): not deleted, but kept under another name; see mesh volume list")
             }
             try volume.setAsideAndRemoveRecords(paths)
         }
@@ -87,7 +87,7 @@ extension ServiceDataDiscardRequest {
         for name in removedStates where FileStatus(paths.stateDataDirectory(name)) != nil {
             try VolumeRemover.removeDirectoryTrees(
                 [paths.stateDataDirectory(name)], describedAs: "the state of \(name)")
-            lines.append("\(name): removed its replicated state")
+            lines.append("\(name): removed its data in state.mesh")
         }
         return lines
     }

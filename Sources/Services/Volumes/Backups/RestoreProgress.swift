@@ -7,7 +7,8 @@ import SystemIO
 package final class RestoreProgress {
     private let directory: String
     private var free: Int
-    private var progress = TransferProgress("restored", at: MonotonicTime.millisecondsExcludingSuspend())
+    private var progress = TransferProgress(
+        "restored so far", at: MonotonicTime.millisecondsExcludingSuspend())
 
     package init(into directory: String, expecting bytes: Int? = nil) {
         self.directory = directory

@@ -93,7 +93,9 @@ package struct VolumeGroupMover {
         let begin: Int = try runStepsAndReturnStopTime(
             VolumeMoveController(group, to: host, returns: returns))
         try waitUntilServicesStart()
-        guard host != group.home else { return OutcomeText("stored on \(host)", json: "is on \(host)") }
+        guard host != group.home else {
+            return OutcomeText("the data is now on \(host)", json: "is on \(host)")
+        }
         let away = HumanReadable.duration(milliseconds: MonotonicTime.millisecondsExcludingSuspend() - begin)
         let moved: OutcomeText = OutcomeText(
             "moved to \(host) with its data", json: "has moved to \(host) with its data")

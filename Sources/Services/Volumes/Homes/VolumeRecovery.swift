@@ -211,7 +211,7 @@ package enum VolumeRecovery {
             try group.setHomeHost(own, hosts)
             lines.append(
                 "\(group.title) now uses the restored data on \(own), "
-                    + "and \(group.home) will keep its previous data under another name"
+                    + "and the outdated data on \(group.home) will be kept under another name"
             )
             return (lines, true)
         }

@@ -71,7 +71,7 @@ package struct VolumeRestoration {
             pauses.append(pause)
             for name in pause.names {
                 UserNotices.send(
-                    "mesh: stopping \(name) during the restore, because its data is restored too\n")
+                    "mesh: stopping \(name) during the restore, because the restore also includes its data\n")
             }
             if !pause.names.isEmpty, pauses.count(where: { !$0.names.isEmpty }) == 1 {
                 UserNotices.send("mesh: if this command is interrupted, run it again\n")
@@ -204,7 +204,7 @@ package struct VolumeRestoration {
             return recordRestoredVolumes(
                 group.volumes.filter(record.volumes.contains).map { ManagedVolume($0, in: paths) },
                 outcome: OutcomeText(
-                    "restored on \(host) from the copy of \(record.source) (\(record.ageText) old)",
+                    "restored on \(host) from a copy of \(record.source)'s data (\(record.ageText) old)",
                     json: "is as it was on \(record.source) \(record.ageText) ago, and \(host) is its home"))
         }
         try volume.requireNotRunning(directories)
@@ -292,7 +292,7 @@ package struct VolumeRestoration {
         recordRestoredVolumes(
             record.volumes.map { ManagedVolume($0, in: paths) },
             outcome: OutcomeText(
-                "restored from the copy of \(record.source) (\(record.ageText) old)",
+                "restored from a copy of \(record.source)'s data (\(record.ageText) old)",
                 json: "is as it was on \(record.source) \(record.ageText) ago"))
     }
 }

@@ -194,7 +194,8 @@ struct EjectTests {
                 #expect(try await !docker.run(["mesh", "eject", "--docker", killer]).isSuccess)
                 let said = try await docker.type("mesh", "eject")
                 #expect(
-                    said.contains("shop_first already") && said.contains("copied to docker's volume shop_big")
+                    said.contains("shop_first is already up to date")
+                        && said.contains("copied to docker's volume shop_big")
                 )
                 #expect(try await docker.type("docker", "volume", "ls", "-q") == "shop_big\nshop_first")
 
@@ -244,7 +245,7 @@ struct EjectTests {
                 #expect(refused.ending == .exited(1) && refused.error.contains("cordoned"), "\(refused)")
                 try await a.type("hosts", "uncordon", first)
                 let done = try await docker.run(eject)
-                try #require(done.isSuccess && done.output.contains("is moved here from b"), "\(done)")
+                try #require(done.isSuccess && done.output.contains("moved from b to this host"), "\(done)")
                 #expect(try await b.launchers()["shop/app.1"] == nil)
                 try await docker.type("docker-compose", "up", "-d")
                 try await eventually("both runs in the file") {
