@@ -26,7 +26,7 @@ final class SidecarRecoveryFiles {
     }
 
     /// Saves the policy after the current event loop iteration, so that disk I/O can't delay closing revoked flows. If the file
-    /// is missing, a replacement sidecar asks the node for the policy, and blocks all traffic until it has the version named in
+    /// is missing, a replacement sidecar asks the node for the policy, and blocks mesh traffic until it has the version named in
     /// its certificate.
     func scheduleSave(policy bytes: [UInt8]) {
         guard bytes == driver.core.signedPolicy?.encoded else { return }
