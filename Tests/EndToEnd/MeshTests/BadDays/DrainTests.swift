@@ -171,7 +171,7 @@ struct DrainTests {
                 "  db: {\(Self.idle), volumes: [data:/data]}\n  web: {\(Self.idle), volumes: ['data:/data:ro']}"
             try await start(services, on: hosts)
             _ = try await shell("echo old >/data/rows", in: "db", a)
-            try #require(try await apply(services, on: a).contains("p/web: updated, running on b"))
+            try #require(try await apply(services, on: a).contains("p/web: was changed, and runs on b"))
             _ = try await shell("echo new >>/data/rows", in: "db", a)
             for host in hosts { try await host.upgrade() }
             try await eventually("a bad check") {
