@@ -20,8 +20,8 @@ struct ImagePreparation {
     /// Identifies the workload's version, to decide whether scratch directories are reused. A launch reuses the previous launch's
     /// scratch directories if this value is unchanged. Nil if the workload has no scratch directories.
     var scratchBase: String?
-    /// In a workload that has several programs: the name of the program being prepared, and the writable image layer of the
-    /// workload's first program.
+    /// While an additional program with its own image is prepared: that program's name, and the writable layer of the workload's
+    /// main image. Otherwise nil.
     var part: (name: String, first: ImageWritableLayer)?
 
     private var transfer: FileTransfer? { keepsChanges ? FileTransfer.fromEnvironment : nil }
@@ -243,7 +243,7 @@ struct ImagePreparation {
 
     /// Returns the mounts for the volumes in the configuration.
     ///
-    /// - Parameter changes: the writable image layer of the workload's first program. The directories that all programs share are
+    /// - Parameter changes: the writable layer of the workload's main image. The directories that all programs share are
     ///   stored with that layer.
     private func configuredVolumeMounts(sharing changes: ImageWritableLayer) throws(LaunchFailure)
         -> [MountedVolume]

@@ -14,11 +14,11 @@ package struct NodeConfiguration: Hashable, Sendable {
     package var seeds: [String]
     /// Additional ways to find the domain's hosts, as raw values of `DiscoveryMethod`.
     package var discover: [String]
-    /// Whether this host relays calls between other hosts, and at what rate (see `RelayMode`). Has at most one entry.
+    /// Whether this host relays calls between other hosts, and at what rate (see `RelayMode`). Only the last entry is used.
     package var relay: [String]
     /// The `host:port` endpoints of the DHT nodes at which discovery on the internet begins. If empty, the well-known nodes are used.
     package var bootstrap: [String]
-    /// This host's zone. Has at most one entry.
+    /// This host's zone. Only the last entry is used.
     package var zone: [String]
 
     package init(

@@ -140,8 +140,8 @@ extension ReplicatedStore {
         }
         switch standings[index] {
         case .left, .sealed: return true
-        // `horizon` is the cutoff time for replicas that the store has forgotten. If the store stopped tracking a replica before
-        // that time, it would reject the replica's return anyway.
+        // `horizon` is the latest time at which a replica that the store has forgotten was closed. A replica that was closed no
+        // later than that may already be rejected when it returns, so the store no longer expects it.
         case .retired(let time): return time > horizon
         case .live, .free: return false
         }

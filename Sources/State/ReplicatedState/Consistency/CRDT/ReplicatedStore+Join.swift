@@ -9,7 +9,8 @@ package enum DeltaApplicationError: Error, Equatable, Sendable {
     /// replica, or other changes that it depends on, are missing. Anti-entropy delivers the delta again later.
     case early(origin: ReplicaID, from: UInt64)
     case tooManyReplicas(ReplicaID)
-    /// Another replica is using this replica's id: there are changes under this id that this replica didn't make.
+    /// A peer has this replica's name, or has changes under that name that this store doesn't know. Either another replica uses
+    /// the name, or this replica has lost changes from its disk.
     case impostor(ReplicaID)
     /// This store rejects changes under that `ReplicaID`, for example because the replica has left. Such a replica must rejoin
     /// with a higher restart counter (`epoch`) in its ID. This error can also mean that the ID hasn't appeared in any peer's
