@@ -3,8 +3,8 @@
 // Theory of operation
 //
 //   A frame consists of a 4-byte little-endian length, a kind byte, and fields that each have a 4-byte length prefix. Empty
-//   frames are ignored. The frames of one event loop iteration are sent in one write. A descriptor never arrives later than its
-//   frame, so the receiver can consume descriptors in order.
+//   frames are ignored. The frames of one event loop iteration are normally sent in one write. A descriptor never arrives later
+//   than its frame, so the receiver can consume descriptors in order.
 
 import CLinuxShims
 import Glibc

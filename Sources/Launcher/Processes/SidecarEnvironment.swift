@@ -52,7 +52,8 @@ enum MeshProcessEnvironment {
                 found.append(variable)
             }
         }
-        // Disable Swift's crash backtracer, because these processes' seccomp filters don't allow starting it.
+        // Disable Swift's crash backtracer, because the seccomp filters of processes such as the sidecar and the node don't allow
+        // starting it.
         found.append(strdup("SWIFT_BACKTRACE=enable=no"))
         let list = UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>.allocate(capacity: found.count + 1)
         for (index, variable) in found.enumerated() { list[index] = variable }

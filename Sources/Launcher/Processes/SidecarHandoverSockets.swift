@@ -27,7 +27,8 @@ struct SidecarHandoverSockets {
     /// close when their sidecar exits.
     static let socketsMaximum = 256
 
-    /// Whether no socket or packet queue is retained. If any is, the next sidecar must learn of it before opening sockets of its own.
+    /// Whether no socket or packet queue is retained. If any is, the launcher waits for the next sidecar's protocol version
+    /// before it sends the network setup.
     var isEmpty: Bool { sockets.isEmpty && !dials.isHolding && !packets.isHolding }
 
     var hasWaitingConnection: Bool {
@@ -62,8 +63,8 @@ struct SidecarHandoverSockets {
 
     // MARK: Sidecar exit
 
-    /// Discards the queued connection attempts that the exited sidecar was handling. The side that made each attempt will
-    /// retransmit its packet.
+    /// Discards all queued packets, including the connection attempts that the exited sidecar was handling. The side that made a
+    /// TCP connection attempt will retransmit its packet.
     func discardQueuedConnectionAttempts() {
         for queue in [dials, packets] where queue.isHolding { _ = mesh_forget_dials(queue.socket) }
     }

@@ -1,5 +1,5 @@
-// Starts mesh-sidecar. A launch's first sidecar creates the outer user namespace (see `EarlySidecarAndDirectory`). A sidecar that
-// is started later enters that existing namespace.
+// Starts mesh-sidecar. A launch's first sidecar normally creates the outer user namespace (see `EarlySidecarAndDirectory`). A
+// sidecar that is started later enters that existing namespace.
 
 import CLinuxShims
 import Glibc

@@ -4,16 +4,16 @@
 //
 //   first: EarlySpawnedSidecar ──► ready ──► exited ──► backoff ──► started by the launcher ──► ready …
 //
-//   A sidecar that exits while the workload is running is restarted with the next incarnation number, and receives the same
-//   messages and descriptors as the first sidecar. The backoff doubles from 10 ms to 1 s, and resets once a sidecar has been
+//   A sidecar that exits while the workload is running is restarted with the next incarnation number, and receives the current
+//   config and the same network as the first sidecar. The backoff doubles from 10 ms to 1 s, and resets once a sidecar has been
 //   stable. Restarts are unlimited.
 //
 //   The new sidecar may be from another release, so it first reports its protocol level (version). A sidecar that reports no
 //   level is from an early release, and the launcher uses that release's protocol with it.
 //
-//   When a gateway (the sidecar for published ports) hands over to a new one, the old gateway keeps running until its last client
-//   disconnects. Callees keep one session per instance ID, so the new gateway gets a new ID. The first half of the ID, which
-//   names the instance's directory, is unchanged.
+//   When a gateway (the sidecar for published ports) hands over to a new one, the old gateway normally keeps running until its
+//   last client disconnects. Callees keep one session per instance ID, so the new gateway gets a new ID. The first half of the
+//   ID, which names the instance's directory, is unchanged.
 
 import CLinuxShims
 import Glibc
@@ -50,7 +50,7 @@ struct SidecarSupervisor {
     private var incarnation: UInt64 = 1
     private var backoff = SidecarSupervisor.backoffMinimum
     private var readySince: UInt64 = 0
-    /// A descriptor for the outer user namespace, in which sidecars run.
+    /// A descriptor for the outer user namespace, in which sidecars run; -1 if the launch has no user namespace.
     let userNamespace: Int32
     private var network: (message: SidecarNetworkSetup, descriptors: [Int32])?
     private var workload: pid_t?
@@ -331,7 +331,8 @@ struct SidecarSupervisor {
         for socket in plan.published { sendToSidecar(.published, descriptors: [socket]) }
     }
 
-    /// The config that the previous sidecar saved, including changes from `mesh reload`. Nil for the first sidecar.
+    /// The config in the instance's directory, including changes from `mesh reload`. Nil for the first sidecar, or if the file is
+    /// unreadable or invalid.
     private var reloadedConfiguration: [UInt8]? {
         guard incarnation > 1 else { return nil }
         let file = plan.paths.instanceDirectory(plan.instance) + "/" + MeshPaths.configurationName

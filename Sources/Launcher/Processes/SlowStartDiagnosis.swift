@@ -23,8 +23,8 @@ struct SlowStartDiagnosis {
 
     private static let waitsMaximum: UInt64 = 10
 
-    /// Decides whether to keep waiting after a timeout. Waiting continues, up to a limit, while a process is runnable or the host
-    /// is too busy to tell. The first extension is reported.
+    /// Decides whether to keep waiting after a timeout. Waiting continues, normally up to a limit, while a process is runnable or
+    /// the host is too busy to tell. A stopped process ends such a wait. The first extension is reported.
     mutating func diagnoseTimeout(_ step: StartupPhase, of processes: [pid_t], _ plan: LaunchPlan)
         -> TimeoutDecision
     {

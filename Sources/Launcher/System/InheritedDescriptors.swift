@@ -1,8 +1,8 @@
 // The descriptors above the standard streams that the parent process left open, as with `cat <(…)`, `3<file` or make's jobserver.
 //
 // The program inherits pipes, regular files, terminals and harmless devices such as /dev/null. All others are closed, because
-// they could bypass the sidecar: sockets, network devices, process descriptors, and directories (through which masked files could
-// be opened).
+// they could bypass the sidecar: for example sockets, network devices, process descriptors, kernel pseudo-files, and directories
+// (through which masked files could be opened).
 
 import CLinuxShims
 import Glibc

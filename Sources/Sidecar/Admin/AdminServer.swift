@@ -33,7 +33,7 @@ final class AdminServer {
 
     func close() { socket?.close() }
 
-    /// Closes and forgets the admin socket, because the sidecar that replaces this one now owns the socket's path.
+    /// Closes and forgets the admin socket, because the sidecar that replaces this one will take over the socket's path.
     func closeAndForgetSocket() {
         socket?.close()
         socket = nil
@@ -79,7 +79,7 @@ final class AdminServer {
         }
     }
 
-    /// Calls `body` once the HTTP proxy process, if any, has applied the current rules and reported its counters.
+    /// Calls `body` once the HTTP proxy process, if any, has applied the current rules and reported its counters, or after a timeout.
     private func whenHTTPProxyIsUpToDate(_ body: @escaping () -> Void) {
         if let http = driver.http { http.waitForProcessToCatchUp { _ in body() } } else { body() }
     }
@@ -212,7 +212,7 @@ final class AdminServer {
 }
 
 extension WorkloadConfiguration {
-    /// Writes the configuration as JSON, with keys spelled as in the config file.
+    /// Writes the configuration as JSON, with most keys spelled as in the config file.
     fileprivate func write(to json: inout JSONWriter) {
         json.member("workload", workload.name)
         json.member("namespace", workload.namespace)

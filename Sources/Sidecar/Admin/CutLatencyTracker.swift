@@ -12,7 +12,7 @@ final class CutLatencyTracker {
     private(set) var policyChange: PolicyClosedFlowsReport?
     /// The connections that a peer has closed because they lost their authorization, oldest first. Cleared at each policy change.
     private var recentCuts: [(flow: FlowID?, time: MonotonicTime)] = []
-    /// When the event being handled arrived or was due. Cut latency is measured from this time.
+    /// When the handling of the current event began or, for a timer, when the timer was due. Cut latency is measured from this time.
     private var inputTime = MonotonicTime(nanoseconds: 0)
     /// Whether the event being handled is a peer's reset of a connection.
     private var isHandlingReset = false
@@ -47,7 +47,7 @@ final class CutLatencyTracker {
         policyChange = change
     }
 
-    /// Records when an input to the sidecar's state machine arrived or was due, and whether the input is a peer's reset of a
+    /// Records the start time of an input to the sidecar's state machine, and whether the input is a peer's reset of a
     /// connection. Call this before each input is handled.
     func recordEventStart(at time: MonotonicTime, isPeerReset isReset: Bool) {
         inputTime = time

@@ -63,14 +63,14 @@ struct FlowMetrics {
     }
 
     private(set) var totals: [Key: FlowAndByteCounts] = [:]
-    /// Caches the most recently used key and its index in `totals`. Most flow records have the same key, and hashing a key's five
+    /// Caches the most recently used key and its index in `totals`. Most flow records have the same key, and hashing a key's
     /// strings is slow.
     private var last: (key: Key, index: Dictionary<Key, FlowAndByteCounts>.Index)?
-    /// The number of flows that a sidecar closed, rather than a workload, by reason.
+    /// The number of flows that a sidecar closed, rather than a workload, by reason. Idle timeouts aren't counted.
     private(set) var cuts: [CloseReason: UInt64] = [:]
     private(set) var refused: [CloseReason: UInt64] = [:]
     private(set) var denied: UInt64 = 0
-    /// The number of lookups that were denied because the name is in neither `calls` nor `egress`.
+    /// The number of denials that have no port. These are normally lookups of a name that is in neither `calls` nor `egress`.
     private(set) var names: UInt64 = 0
 
     mutating func record(_ record: FlowRecord) {
@@ -122,7 +122,7 @@ struct FlowMetrics {
 }
 
 extension CloseReason {
-    /// Whether this reason means that a sidecar closed the flow, rather than a workload.
+    /// Whether this reason means that a sidecar closed the flow, rather than a workload. An idle timeout doesn't count.
     fileprivate var isCut: Bool {
         switch self {
         case .finished, .workloadReset, .workloadRefused, .idle: false

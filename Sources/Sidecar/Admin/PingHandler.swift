@@ -86,7 +86,7 @@ final class PingHandler {
         sendPing(on: link, isLarge: false) { [unowned self] in answer(pingResponse(name, roundTrip: $0)) }
     }
 
-    /// Pings the peer on `link`. Calls `answered` exactly once, with the round-trip time, or with nil after a timeout.
+    /// Pings the peer on `link`. Calls `answered` exactly once, with the round-trip time, or with nil if the ping fails or times out.
     private func sendPing(
         on link: PeerLink, isLarge: Bool, _ answered: @escaping (MonotonicTime.Duration?) -> Void
     ) {

@@ -57,7 +57,8 @@ struct PolicyClosedFlowsReport {
     private(set) var flowCount = 0
     /// The IDs of the closed flows, up to a limit, so that a flow that both ends report is counted only once.
     private(set) var flows: [FlowID] = []
-    /// The time from the policy change until the last affected flow was closed.
+    /// The longest time that this sidecar took to close an affected flow. Each time is measured from the event that closed the
+    /// flow, such as the policy change or a peer's reset.
     private(set) var duration = MonotonicTime.Duration(nanoseconds: 0)
 
     /// When this sidecar adopted the policy, on CLOCK_BOOTTIME.

@@ -4,8 +4,9 @@
 //
 //   leave load balancing ──► callers' connections close ──► stop accepting ──► last requests finish ──► exit
 //
-//   The launcher holds the listeners open, so new connections wait in their backlogs. A gateway doesn't exit immediately: it
-//   stops accepting, the launcher starts its successor alongside it, and it exits when its last client disconnects.
+//   The launcher holds the listeners open, so new connections wait in their backlogs. A gateway normally hands over instead: it
+//   stops accepting, the launcher starts its successor alongside it, and it exits when its last client disconnects or after
+//   24 hours.
 
 import Glibc
 import Logging

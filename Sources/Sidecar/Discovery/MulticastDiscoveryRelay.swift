@@ -5,8 +5,8 @@
 //   workload ── packet socket in its namespace ──▶ source rewritten to the host ──▶ the group, on each network
 //   workload ◀── raw socket in its namespace ───── original source preserved ◀───── the group, from each network
 //
-//   Replies to a search go to its source port. So each of the workload's searches is sent from a separate socket, whose replies
-//   are forwarded to the querying port. A search from the LAN reaches the workload from a proxy socket, whose replies are
+//   Replies to a search go to its source port. So each port from which the workload searches gets a separate host socket, whose
+//   replies are forwarded to that port. A search from the LAN reaches the workload from a proxy socket, whose replies are
 //   forwarded to the original sender.
 //
 //   Nothing is relayed between networks. A message that was just relayed isn't relayed back, because the host's sockets receive

@@ -1,6 +1,6 @@
 // Runs a drill: a self-test that measures how quickly connections are closed once their permission is revoked. The test
-// connections use the same sessions, permission checks and TCP as real ones. They run on this sidecar's event loop, alongside its
-// real traffic.
+// connections use the same code for sessions, permission checks and TCP as real ones. They run on this sidecar's event loop,
+// alongside its real traffic.
 //
 // Theory of operation
 //
