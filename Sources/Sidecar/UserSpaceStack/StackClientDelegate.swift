@@ -31,8 +31,8 @@ package protocol StackClientDelegate: AnyObject {
     /// Called when an egress flow is opened, refused or closed.
     func stack(_ stack: UserSpaceStackClient, reports egress: EgressFlowReport)
     func stack(_ stack: UserSpaceStackClient, counts counters: UserSpaceStackFrameCounters)
-    /// Called when the user-space stack's process has exited. Egress flows and pending queries are lost with the process. The
-    /// delegate must reset the flows that it was handed. The workload's next Ethernet frame starts a new process.
+    /// Called when the user-space stack's process has exited or failed to start. Egress flows and pending queries are lost with
+    /// the process. The delegate must reset the flows that it was handed. A new process can start after a backoff.
     func stack(_ stack: UserSpaceStackClient, ended reason: String)
     /// Returns the workload's connections that were open before the process of the user-space network stack restarted. In each
     /// tuple, the source is the workload.

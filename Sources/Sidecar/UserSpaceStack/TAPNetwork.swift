@@ -233,7 +233,8 @@ final class TAPNetwork: StackClientDelegate {
         driver.logger.error("the user-space stack exited and will restart on the next packet: \(reason)")
     }
 
-    /// Makes the sidecar answer DNS queries sent to the host's current name servers. Rereads the list of servers at most every 20 ms.
+    /// Makes the sidecar answer DNS queries sent to the host's current name servers, unless `egress` allows the server and the
+    /// name doesn't end in `.mesh`. Rereads the list of servers at most every 20 ms.
     ///
     /// A program without an image can learn these servers when the host replaces /etc/resolv.conf. The program sees the host's
     /// file until init remounts the workload's own, and some resolvers then cache the host's servers for seconds.

@@ -59,8 +59,8 @@ package final class UserSpaceStack {
     var isTAPBlocked: Bool { tap.isBlocked }
 
     private static let framesAtOnce = 64
-    /// The maximum number of the sidecar's commands handled per loop iteration. This is more than the sidecar can queue, so a
-    /// command to reset a connection is handled before the connection's socket is seen to close.
+    /// The maximum number of the sidecar's commands handled per loop iteration. This is more than the sidecar can queue, so that
+    /// a reset command that has arrived is handled before its connection's socket is seen to close.
     private static let commandsAtOnce = 2 * Limits.stackQueueMaximum
 
     /// Creates the stack. `listener` is the Unix socket that receives libslirp's connections to the virtual IPs of other
@@ -84,7 +84,7 @@ package final class UserSpaceStack {
         guard slirp != nil, epoll >= 0 else { return nil }
     }
 
-    /// Runs the stack until the sidecar closes its socket.
+    /// Runs the stack until the sidecar closes its socket, or until a message from the sidecar can't be read.
     package func run() {
         guard let slirp else { return }
         setEpollInterest(for: channel.descriptor, writing: false, isRegistered: false)

@@ -3,9 +3,10 @@
 // Theory of operation
 //
 //   Most workloads never send a frame to their TAP device, so no stack runs: the sidecar only waits for the TAP to become
-//   readable. The first frame starts the stack's process, which then reads the TAP exclusively. If the process exits, all of its
-//   connections are lost, and the next frame starts a new one, after a backoff that grows while processes keep exiting early. The
-//   allow-list is stored here, and is sent to each new process.
+//   readable. The first frame normally starts the stack's process, which then reads the TAP exclusively. If the process exits,
+//   all of its connections are lost. After a backoff that grows while processes keep exiting early, a new process starts when it
+//   is needed, for example for a frame or to reset the lost connections. The allow-list is stored here, and is sent to each new
+//   process.
 //
 //   The process parses untrusted frames, so its reports are treated only as requests from this workload. It is killed if it
 //   violates the protocol or uses addresses that don't belong to the workload.
@@ -55,8 +56,8 @@ package final class UserSpaceStackClient {
     private var pause = UserSpaceStackClient.pauses.lowerBound
     private var allowances: [EgressAllowanceKey: MonotonicTime?] = [:]
     private var ranges: [EgressRange: MonotonicTime?] = [:]
-    /// The endpoints to which the stack accepts connections without asking the sidecar. An endpoint that has lost this permission
-    /// maps to false, because the stack's reports of connections to it may still be in transit.
+    /// The endpoints to which the stack accepts connections without asking the sidecar, and the name servers of `interceptDNS`. A
+    /// removed endpoint maps to false, because the stack's reports of traffic to it may still be in transit.
     private(set) var served: [IPv4Endpoint: Bool] = [:]
     /// The number of datagrams for the workload that were dropped because the queue was full.
     package private(set) var droppedDatagramCount: UInt64 = 0
@@ -196,7 +197,7 @@ package final class UserSpaceStackClient {
         sendCommand(.withdraw(endpoint))
     }
 
-    /// Sets the name servers outside the mesh whose DNS queries the stack redirects to the sidecar. Replaces any earlier list.
+    /// Sets the name servers outside the mesh whose DNS queries the stack may redirect to the sidecar. Replaces any earlier list.
     package func interceptDNS(at servers: [Endpoint]) {
         let current = Set(servers.compactMap { IPv4Endpoint($0) }.filter { !meshRange.contains($0.address) })
         for former in served.keys where !meshRange.contains(former.address) && !current.contains(former) {
@@ -214,7 +215,8 @@ package final class UserSpaceStackClient {
         IPv4Endpoint(server).map { !meshRange.contains($0.address) && served[$0] != nil } ?? false
     }
 
-    /// Sends a datagram to the workload. The datagram is dropped if the queue is full, as UDP allows.
+    /// Sends a datagram to the workload. As UDP allows, the datagram is dropped if it is too large, if the queue is full, or if
+    /// the stack's process isn't running.
     package func send(_ datagram: [UInt8], from source: Endpoint, to destination: Endpoint) {
         guard let tuple = FourTuple(source, destination), datagram.count <= Limits.datagramBytesMaximum,
             var running
@@ -254,7 +256,7 @@ package final class UserSpaceStackClient {
     /// that the configuration lists. With nil, the address may also be private, or belong to this host.
     ///
     /// - Returns: false if the address is IPv6 or is never allowed, or if the allow-list is full. Also false if `until` is set
-    ///   for a private or local address that isn't on the allow-list yet.
+    ///   for a private, shared or link-local address that isn't on the allow-list yet.
     @discardableResult
     package func allowEgress(_ endpoint: Endpoint, until: MonotonicTime?) -> Bool {
         guard let endpoint = IPv4Endpoint(endpoint) else { return false }

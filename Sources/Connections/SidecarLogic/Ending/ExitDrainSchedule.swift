@@ -49,8 +49,8 @@ package struct ExitDrainSchedule: Sendable {
     }
 
     private static let grace = MonotonicTime.Duration.seconds(1)
-    /// The minimum duration of an interrupted drain. The launcher may receive the program's stop signal twice, and the second
-    /// signal must not cut off the program's last short message.
+    /// How long a drain may deliver data even if it is interrupted. The launcher may receive the program's stop signal twice, and
+    /// the second signal must not cut off the program's last short message.
     private static let shortest = MonotonicTime.Duration.milliseconds(200)
     private static let earlierLauncherTimeout = MonotonicTime.Duration.milliseconds(1_500)
 

@@ -52,12 +52,12 @@ package struct MeshStatus {
         /// Whether the sidecar holds several concurrently signed policies, for example two with the same version number. They are
         /// enforced together until a new policy replaces them.
         package var isFrozen: Bool
-        /// Whether connections are blocked because this sidecar's certificate requires a policy version that the sidecar hasn't
-        /// received yet.
+        /// Whether connections within the mesh are blocked because this sidecar's certificate requires a policy version that the
+        /// sidecar hasn't received yet.
         package var isBehind: Bool
         package var isOwnRevoked: Bool
         /// Whether the policy requires beacons (periodic signed messages that keep the policy fresh). `freshUntil` is when the
-        /// latest beacon expires, or nil before the first beacon.
+        /// latest beacon or the initial grace period expires, or nil if there is neither.
         package var asksForBeacons: Bool
         package var freshUntil: MonotonicTime?
     }
@@ -143,7 +143,7 @@ extension SidecarCore {
             verdicts: mostPermissivePortVerdicts(of: name))
     }
 
-    /// Returns a record with current byte counts for each live flow, oldest first.
+    /// Returns a record with current byte counts for each live flow, in the order of the flows' handles.
     package func liveFlowRecords(at now: Now) -> [FlowRecord] {
         var copy = self
         copy.now = now

@@ -121,7 +121,7 @@ extension SidecarCore {
         }
         (flow.since, flow.refusals, flow.refusal) = (now.monotonic, [], nil)
         flow.route = FlowRoutingInfo(subset: flow.route.subset, connection: connection, preferred: preferred)
-        // Fail the request immediately if the callee has no session and none is expected. A new connection would be refused too.
+        // Fail the request immediately if the callee has no session, unless the port is waiting for a replacement instance.
         guard
             !calleeSessionIDs(of: flow.workload, in: flow.route.subset).isEmpty
                 || isPortBeingReplaced(flow, of: callee)
@@ -163,7 +163,7 @@ extension SidecarCore {
     mutating func sendChangedRoutesToBalancer(after input: Input) {
         guard !balancing.routes.isEmpty else { return }
         switch input {
-        // Skip the routing update for these inputs. They arrive for every connection, and don't change which instances are available.
+        // Skip the routing update for these inputs. They are frequent, and don't change which instances are available.
         case .workloadDialled, .clientCame, .inboundOpen, .streamOpened, .delivered, .flowEnded, .balancing,
             .replicate:
             return

@@ -23,7 +23,7 @@ extension SidecarCore {
         var link: LinkID?
         var flow: FlowHandle?
         var failures: UInt64 = 0
-        /// Whether a flow or dial to this subscriber has failed and the retry isn't due yet.
+        /// Whether a flow or dial to this subscriber has failed or closed, and the retry isn't due yet.
         var isBackingOff = false
         /// The version of the authorization inputs at the time when either end refused the pub/sub flow to this subscriber.
         var refusedEpoch: DecisionEpoch?
@@ -413,7 +413,6 @@ extension Limits {
     /// The maximum number of subscriber instances, and of publisher instances, per sidecar.
     package static let channelListenersMaximum = 256
     package static let publishersMaximum = 256
-    /// The delay before retrying a subscriber that refused the channel flow. Applies if nothing is known to have changed since
-    /// the refusal.
+    /// The delay before retrying a channel flow that either end refused. Applies if nothing is known to have changed since the refusal.
     package static let refusedListenerDelay = MonotonicTime.Duration.seconds(10)
 }

@@ -39,8 +39,8 @@ extension SidecarCore {
         subscribeToChannels()
     }
 
-    /// Connects to the called workload `name`, reusing existing sessions. Dials each remaining instance, unless a dial is in
-    /// progress or the instance's retry delay hasn't passed.
+    /// Connects to the called workload `name`, reusing existing sessions. Dials the remaining instances, normally up to the
+    /// session limit. Skips an instance if a dial is in progress or its retry delay hasn't passed.
     mutating func connectToCalleeInstances(of name: WorkloadName) {
         guard !isStopping, !authorizer.isOwnCertificateRevoked, let callee = callees[name], callee.isWanted
         else {

@@ -48,8 +48,8 @@ extension SidecarCore {
         /// Start copying the data of a flow that `offerStream` held back, because the callee instance has accepted the flow.
         case joinStream(FlowHandle)
         indirect case balancing(BalancingEffect)
-        /// Connect to the workload's port from `source`, a peer's virtual address, or from `localSource` if
-        /// the service listens only on 127.0.0.1. Reply with `delivered` or `deliveryFailed`.
+        /// Connect to the workload's port from `source`, a peer's virtual address. Use `localSource` instead if the service
+        /// listens only on 127.0.0.1, or with `--beside`. Reply with `delivered` or `deliveryFailed`.
         case deliver(
             FlowHandle, source: Endpoint, localSource: Endpoint, ServicePort, FlowPermit)
         /// Like `deliver`, but for a client outside the mesh. A gateway sidecar has forwarded the client's address.
@@ -58,7 +58,7 @@ extension SidecarCore {
         /// notifies the peer separately, if necessary.
         case cut(FlowHandle, CloseReason)
         /// Let the user-space network stack open connections to this endpoint outside the mesh. The permission lasts until the
-        /// given time, or permanently if the time is nil.
+        /// given time, or until it is revoked if the time is nil.
         case allowEgress(Endpoint, until: MonotonicTime?)
         /// Revoke an `allowEgress` permission, and close open flows to the endpoint unless another permission covers them.
         case revokeEgress(Endpoint)

@@ -350,7 +350,7 @@ extension SidecarCore {
     }
 
     /// Checks again whether each live flow is authorized. A flow that is still allowed has its permission confirmed. The other
-    /// flows are closed.
+    /// flows are closed, or retried on another instance if they are still holding back their data.
     mutating func reauthorizeFlows() {
         var decisions: [AuthorizationCacheKey: Decision] = [:]
         var losers: [(FlowHandle, CloseReason)] = []

@@ -70,7 +70,8 @@ extension SidecarCore {
         case streamOpened(FlowHandle, StreamID)
         /// The I/O layer failed to open the stream that `Effect.offerStream` asked for.
         case offerFailed(FlowHandle, LinkID, CloseReason)
-        /// The workload accepted the connection of an inbound flow. `deliveryFailed` reports that the workload refused it.
+        /// The workload accepted the connection of an inbound flow. `deliveryFailed` reports that the connection failed, for
+        /// example because the workload refused it.
         case delivered(FlowHandle)
         case deliveryFailed(FlowHandle, CloseReason)
         /// A program's connection has closed in both directions, or one side reset it. The final byte counts are in its `FlowPermit`.
@@ -89,7 +90,7 @@ extension SidecarCore {
         case probed(ServicePort, isUp: Bool)
         /// The workload's replicated store has started. The sidecar emits no events about the store's replicas before this input.
         case stateBegan
-        /// The workload's replicated store has stopped. The store receives no events until the next `stateBegan`.
+        /// The workload's replicated store has stopped. No replica is reported as reachable until the next `stateBegan`.
         case stateEnded
         /// The workload's replicated store asks to send this gossip message to another instance's replica.
         case replicate([UInt8], to: InstanceID)
@@ -106,9 +107,9 @@ extension SidecarCore {
         indirect case balancing(BalancingInput)
         /// A client connected, or sent its first datagram, to a published port that is forwarded to another workload.
         indirect case clientCame(FlowHandle, Endpoint, by: PortPublication)
-        /// The program is about to be stopped and replaced by another instance.
+        /// The program is about to be stopped, normally to be replaced by another instance.
         case leaving
-        /// The program has exited. Its open flows continue until `stop`.
+        /// Start draining, normally because the program has exited. Open flows continue until `stop`.
         case programExited
         /// Close this workload's connections to the named workload and port. A nil port means all ports. This is requested when
         /// the clients that the program serves have lost their access to the named workload.
@@ -121,7 +122,7 @@ extension SidecarCore {
         case clockStepped
         /// `nextDeadline` has passed.
         case deadline
-        /// The workload has stopped: shut down cleanly.
+        /// Shut down cleanly, normally because the workload has stopped.
         case stop
     }
 }

@@ -2,18 +2,18 @@
 //
 // Theory of operation
 //
-//   A sidecar has a session with each instance of a callee, up to a limit, and each instance sends its own
-//   verdicts. A port is open if any instance accepts flows on it; others may deny this caller, serve other
-//   ports, be starting, or hang.
+//   A sidecar has a session with each instance of a callee, up to a limit, and each instance sends its own verdicts. A port is
+//   open if any instance accepts flows on it; others may deny this caller, serve other ports, be starting, or hang.
 //
-//   With several instances, a flow is offered: no data is sent until the instance accepts. If the instance
-//   refuses, disconnects or doesn't respond within `answerTimeout`, the flow is transparently retried on
-//   another. A flow's data never reaches two programs.
+//   With several instances, a flow is offered: no data is sent until the instance accepts. If the instance refuses, disconnects
+//   or doesn't respond within `answerTimeout`, the flow is transparently retried on another. A flow's data never reaches two
+//   programs.
 //
 //   +Routes chooses among the available instances by traffic split, locality, latency and load.
 //
-//   The first query or flow to a callee waits until the ports in `calls` are open, all instances have sent
-//   verdicts, or `instanceGrace` has passed since the first verdicts.
+//   The first query or flow to a callee waits until the ports in `calls` are open, all instances have sent verdicts, or
+//   `instanceGrace` has passed since the first verdicts. Without a traffic split, a flow starts as soon as an instance has the
+//   flow's port open.
 
 import Identity
 import Primitives
@@ -138,7 +138,7 @@ extension SidecarCore {
     }
 
     /// Returns whether the called workload has no open port yet, and its program is still starting on every port that it allows.
-    /// DNS queries for that workload can be delayed until a port opens.
+    /// DNS queries for that workload can be delayed until a port opens. Always false if `calls` names only specific ports.
     func isCalleeStarting(_ name: WorkloadName) -> Bool {
         guard let callee = callees[name], callee.interest == .anyPort, callee.listeners.isEmpty,
             !isOwnWorkloadWithInstanceAddresses(name)

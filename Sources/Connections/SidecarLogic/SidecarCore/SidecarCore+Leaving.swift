@@ -7,8 +7,9 @@
 //   new callers get the same report. The old instance also still accepts connections that arrive.
 //
 //   Callers route new connections to other instances. If no other instance has the port open, the caller's listener stays open
-//   and new connections wait. The wait ends when an instance opens the port, or `flowWait` after the old instance exits.
-//   Connections addressed to a single instance or to the local host wait for the replacement instance in the same way.
+//   and each new connection waits for up to `flowWait`. The wait ends when an instance opens the port, or `flowWait` after the
+//   old instance exits. Connections addressed to a single instance or to the local host wait for the replacement instance in the
+//   same way.
 
 import Identity
 import Primitives

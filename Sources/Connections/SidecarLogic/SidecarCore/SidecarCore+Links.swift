@@ -180,13 +180,13 @@ extension SidecarCore {
                 .info,
                 "session with \(name?.description ?? "a peer") closed: \(reason.name) \(detail)\(times)")
         }
-        // Record the error only if there is no session with the called workload. Otherwise the failed connection was just an
-        // attempt to find a better network path.
+        // Record the error only if there is no session with the called workload. Otherwise the workload is reachable, and the
+        // failed dial went to another instance or tried a better network path.
         if let dialled = dialledInstance(of: id)?.name, callees[dialled]?.sessions.isEmpty == true {
             callees[dialled]?.problem = detail.isEmpty ? reason.name : detail
         }
         // The completed handshake reset the count of failed connection attempts. Restore that count if the peer then refused this
-        // workload's certificate.
+        // workload's certificate, or if the session closed before the peer reported its policy version.
         let isRefused: Bool = [.revocation, .untrusted].contains(reason) || link.peer?.head == nil
         if isRefused, let name, let instance = link.session?.certificate.instance {
             callees[name]?.providers[instance]?.failures = link.earlierFailures

@@ -2,14 +2,14 @@
 //
 // Theory of operation
 //
-//   TCP takes minutes to detect a dead path, and a session's lease takes 30 s to expire. To fail over sooner, a sidecar
-//   expects a reply whenever it opens a flow, and probes with a CALLS message, which live peers normally answer:
+//   TCP takes minutes to detect a dead path, and a session's lease takes 30 s to expire. To fail over sooner, a sidecar expects a
+//   reply whenever it opens a flow, and probes with a CALLS message, which live peers normally answer:
 //
 //     flow opens ──(no reply in `livenessProbeDelay`)──▶ probe ──(no reply)──▶ unresponsive: dial in parallel
 //
-//   An idle session is probed immediately. The new flow is only offered (its data is held back), so that it can move to the
-//   next session. Open flows stay on an unresponsive session until the lease expires, because the path may recover. If one
-//   end has lost all the addresses that it started with, the session can't recover, and closes at once.
+//   An idle session is probed immediately. The new flow is only offered (its data is held back), so that it can move to the next
+//   session. Open flows stay on an unresponsive session until the lease expires, because the path may recover. If one end has
+//   lost all the addresses that it started with, the session can't recover, and closes as soon as it is replaced.
 
 import Identity
 import Primitives
@@ -57,7 +57,7 @@ extension SidecarCore {
         links.modifyValue(id) { [now] in $0.liveness = SessionLiveness(lastReceivedAt: now.monotonic) }
     }
 
-    /// Starts waiting for a reply, because a flow is opening on the session.
+    /// Starts waiting for a reply, for example because a flow is opening on the session.
     mutating func startPeerReplyTimeout(on id: LinkID) {
         guard links[id]?.liveness.awaitedSince == nil else { return }
         if isSessionIdle(id) { return sendLivenessProbe(on: id) }

@@ -29,7 +29,7 @@ extension WorkloadConfiguration {
 /// A listening socket of the workload's program.
 package struct ProgramListeningSocket: Hashable, Sendable {
     package let port: ServicePort
-    /// Whether the socket is bound to 127.0.0.1 or ::1.
+    /// Whether the socket is bound to a loopback address, such as 127.0.0.1 or ::1, or to the loopback device.
     package let isLocal: Bool
     /// Whether this is a UDP socket connected to a single peer.
     package let isConnected: Bool
@@ -75,8 +75,8 @@ extension SidecarCore {
         downPorts.formUnion(published.subtracting(found))
         downPorts.subtract(listeners.map(\.port))
         downPorts.formUnion(left)
-        // Until the program opens its first port, tell callers which ports they may use only if that has changed. Without this
-        // message, callers keep waiting until the start timeout.
+        // Callers aren't told which ports they may use while the program's first port is awaited. They keep waiting until a port
+        // opens or the start timeout expires.
         if isChanged || !isAwaitingPorts { sendPortVerdictsToAllCallers() }
         schedulePortScan()
     }
@@ -136,7 +136,7 @@ extension SidecarCore {
 }
 
 extension Limits {
-    /// A UDP socket that stays open this long is treated as a server socket.
+    /// An unconnected UDP socket that stays open this long is treated as a server socket.
     static let lastingSocketDuration = MonotonicTime.Duration.milliseconds(500)
     /// The fast scan interval applies while a port is awaited or the program has just started. The slow interval applies otherwise.
     static let fastPortScanInterval = MonotonicTime.Duration.milliseconds(50)
