@@ -1,11 +1,12 @@
-// Keeps a running workload's hidden paths, name resolution files and view of /run up to date as the host's files change.
+// Keeps a running workload's hidden paths, name resolution files and view of /run up to date as the host's files change. The name
+// resolution files of a workload that runs from an image aren't updated.
 //
 // Theory of operation
 //
-//   Three kinds of event trigger an update of all host directories that the workload sees: a change to the workload's mounts,
-//   including a mount that the kernel has detached; a change in /etc or /run; and a change in a parent directory of a hidden
-//   path. Each watch fires once, and is rearmed after a pause. For parent directories, the pause grows while nothing relevant
-//   changes, so that a busy /tmp doesn't keep waking the init process of every workload.
+//   Three main kinds of event trigger an update of all host directories that the workload sees: a change to the workload's
+//   mounts, including a mount that the kernel has detached; a change in /etc or /run; and a change in a parent directory of a
+//   hidden path. Each watch fires once, and is rearmed after a pause. For parent directories, the pause grows while nothing
+//   relevant changes, so that a busy /tmp doesn't keep waking the init process of every workload.
 
 import CLinuxShims
 import Glibc

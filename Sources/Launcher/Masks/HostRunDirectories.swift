@@ -5,8 +5,8 @@ import Glibc
 import Workloads
 
 enum HostRunDirectories {
-    /// Creates those `run-directories` that don't exist yet, owned by the workload's user. Call this before the launcher switches
-    /// to the workload's user.
+    /// Creates those `run-directories` that don't exist yet. If the config names a user and no image, that user owns them. Call
+    /// this before the launcher switches to the workload's user.
     static func createMissingDirectories(for configuration: WorkloadConfiguration) throws(LaunchFailure) {
         for name in configuration.runDirectories where !MeshDirectorySetup.exists("/run/" + name) {
             let path: String = "/run/" + name

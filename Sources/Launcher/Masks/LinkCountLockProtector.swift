@@ -43,8 +43,8 @@ struct LinkCountLockProtector {
         -> HardLinkOrMountChoice
     {
         let isShared: Bool = hasSeveralNamesInRun(file.inode)
-        // If a file has one name in the host's /run but a link count above one, some workload's /run already has a hard link to
-        // the file. So there is no need to wait.
+        // If a file has one name directly in the host's /run but a link count above one, some workload's /run presumably has a
+        // hard link to the file already. So there is no need to wait.
         guard isShared || file.linkCount == 1 else { return .link }
         let due: MonotonicTime = formerlyWaiting[name] ?? now + LinkCountLockProtector.delay
         guard now < due else { return isShared ? .mount : .link }

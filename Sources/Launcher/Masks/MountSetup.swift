@@ -16,7 +16,7 @@ import SystemIO
 
 enum MountSetup {
     private static let readOnlyParts = ["sys", "sysrq-trigger", "irq", "bus", "fs"]
-    /// The paths at which the workload gets fresh file systems that entirely replace the host's mounts.
+    /// The paths at which the workload normally gets fresh file systems in place of the host's mounts.
     static let replaced = ["/proc", "/sys"]
 
     /// Makes all mounts private, so that nothing propagates to or from other mount namespaces.

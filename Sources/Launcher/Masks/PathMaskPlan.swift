@@ -87,7 +87,8 @@ package struct PathMaskPlan: Equatable, Sendable {
         files.contains(path) || directories.contains { PathMaskPlan.isPathWithin(directory: $0, path: path) }
     }
 
-    /// Whether a directory of the host contains anything that is, or may later be, masked or read-only.
+    /// Whether a directory of the host contains anything that is, or may later be, masked or read-only. False if the directory
+    /// itself is masked.
     func containsProtectedPaths(_ directory: String) -> Bool {
         !isPathMasked(directory)
             && (places + binds.map(\.target)).contains {

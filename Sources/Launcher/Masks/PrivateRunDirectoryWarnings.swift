@@ -1,23 +1,24 @@
-// Prints a warning for each case in which a workload's private /run behaves differently from the host's.
+// Prints warnings when a workload's private /run behaves differently from the host's.
 
 struct PrivateRunDirectoryWarnings {
     enum WarningKind: Hashable {
         /// The workload has created a directory in /run, which only it can see.
         case privateDirectory
-        /// An open was denied, because another process created a file with that name first.
+        /// An open was denied, because another process created or locked a file with that name first.
         case refusedOpen
         /// The workload has used a new file in its private /run, but another process took the same name in the host's /run. So
         /// the workload's file never appeared on the host.
         case conflict
         /// A file that the workload deleted remains on the host, because another process holds a lock on it.
         case keptLock
-        /// A file that the workload deleted remains on the host, because another process has it open for writing.
+        /// A file that the workload deleted remains on the host, because another process has it open for writing or has just
+        /// written to it.
         case keptOpen
         /// Another process has removed a file on which the workload holds a lock.
         case removedLock
         /// The workload has created a hard link, possibly for a lock based on link counts.
         case secondName
-        /// The workload has renamed a file that another process created.
+        /// The workload has renamed or hard-linked a file that another process created.
         case rename
         /// The workload has opened a file of SQLite's write-ahead log.
         case writeAheadLog

@@ -1,4 +1,5 @@
-// Writes a workload's resolv.conf and hosts files into its instance directory, and keeps them in sync with the host's.
+// Writes a workload's resolv.conf and hosts files into its instance directory. Unless the workload runs from an image, the files
+// are also kept in sync with the host's.
 
 import Glibc
 import Primitives

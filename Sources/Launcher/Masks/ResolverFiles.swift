@@ -7,9 +7,9 @@ import Workloads
 package enum ResolverFiles {
     /// Returns the workload's resolv.conf, which keeps the host's search list and options.
     ///
-    /// Queries are retried after 2 s instead of 5 s, because a query is lost when a sidecar is replaced. Some resolvers apply the
-    /// timeout to all attempts together, and resolving a callee may take most of that time. A short name may be a workload's
-    /// name, so it is queried unchanged before the search list is applied.
+    /// Queries are normally retried after 2 s instead of 5 s, because a query is lost when a sidecar is replaced. Some resolvers
+    /// apply the timeout to all attempts together, and resolving a callee may take most of that time. A short name may be a
+    /// workload's name, so it is queried unchanged before the search list is applied.
     package static func makeResolvConf(hostResolvConf file: [UInt8], range: VirtualAddressRange = .original)
         -> String
     {

@@ -5,9 +5,10 @@
 //   The kernel detaches a mount when the host deletes the file beneath it, so a mask over Docker's socket would vanish when the
 //   engine restarts. A view shows an empty placeholder for a hidden entry, and a new entry is briefly missing instead of exposed.
 //
-//   Host directories are bind-mounted. For root, the view is stored on the file system of /run (`RunViewBackingDirectory`), and
-//   other entries are normally hard links. So a program can replace a stale socket, and the host sees the PID files and sockets
-//   that the program creates. Other users can't write to /run, so their view is a tmpfs, in which files are bind-mounted too.
+//   Host directories are bind-mounted. For root, a writable view is stored on the file system of /run
+//   (`RunViewBackingDirectory`), and other entries are normally hard links. So a program can replace a stale socket, and the host
+//   sees the PID files and sockets that the program creates. Other users can't write to /run, so their view is a tmpfs, in which
+//   files are bind-mounted too.
 //
 //   Linux can't hide a name in a shared directory, so a view can't make every operation atomic. `RunDirectoryOpenInterceptor`
 //   makes opens atomic, and `PrivateRunDirectoryWarnings` reports the remaining conflicts.
@@ -34,15 +35,15 @@ final class RunDirectoryView {
     let access: MaskedMountTree.MountAccess
     let gate: RunDirectoryOpenInterceptor
     var isGated: Bool = false
-    /// A tmpfs that always covers the host's /run. The workload's private /run is mounted on top, and the tmpfs keeps the host's
-    /// entries hidden while that mount is replaced.
+    /// A tmpfs that always covers the host's /run. If `store` is nil, this tmpfs is the workload's private /run. Otherwise the
+    /// private /run is mounted on top, and the tmpfs keeps the host's entries hidden while that mount is replaced.
     var base: Int32 = -1
     /// The backing directory if the view uses hard links; nil if the view is a tmpfs.
     var store: RunViewBackingDirectory?
     var isAttached: Bool = false
     var entries: [OSString: RunDirectoryEntryInodes] = [:]
-    /// The mount IDs of the entries that are mount points on the host. They are tracked because a cloned mount outlives the
-    /// host's unmount.
+    /// The mount IDs of the visible entries that are mount points on the host, if `access` is `.following`. They are tracked
+    /// because a cloned mount outlives the host's unmount.
     var hostMounts: [OSString: UInt64] = [:]
     /// Maps inode numbers to names, for files that the workload has just created and that another process's file has then replaced.
     var displaced: [UInt64: OSString] = [:]

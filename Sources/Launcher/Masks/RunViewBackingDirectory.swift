@@ -1,5 +1,5 @@
-// A workload that runs as root sees a separate directory (a view) in place of /run. This file manages the directory that stores
-// the view. That directory is on the same file system as /run, so that its entries can be hard links.
+// A workload sees a separate directory (a view) in place of /run. This file manages the directory that stores the view if the
+// launcher runs as root. That directory is on the same file system as /run, so that its entries can be hard links.
 //
 //   /run/mesh-views/NAME/run      the view's entries
 //                        0, z1…   sentinel files (marks)

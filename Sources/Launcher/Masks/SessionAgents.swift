@@ -2,7 +2,8 @@
 //
 // A one-off command can use the agents, just as it can use the user's files. By default, a workload with a name or a published
 // port can't use them, because an intruder could then use unlocked keys. Such a workload sees a dummy socket in place of each
-// agent. When a program connects to the dummy socket, the workload's init process prints the flag that grants access.
+// agent. When a program connects to the dummy socket, the workload's init process prints the flag that grants access. None of
+// this applies to mesh's own workloads or to workloads that run from an image.
 
 import Glibc
 import Identity

@@ -23,7 +23,7 @@ package struct IDMappingPlan: Equatable, Sendable {
 
     /// Specifies which process writes the ID maps of the outer user namespace.
     package enum IDMapWriter: Equatable, Sendable {
-        /// An unprivileged launcher, which can map only its own ID.
+        /// A launcher that maps only its own ID, which needs no privileges.
         case anybody
         /// A launcher that runs as root.
         case launcher

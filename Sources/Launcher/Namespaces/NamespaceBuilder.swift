@@ -24,7 +24,7 @@ struct NamespaceBuilder {
     /// Init's end of its socket to the launcher.
     let initChannel: Int32
     let startPipe: Int32
-    /// The launcher's own descriptors, which the builder inherits. The builder closes them, because no other process may hold them.
+    /// The launcher's descriptors that the builder inherits but must not hold. The builder closes them first.
     let launcherDescriptors: [Int32]
 
     func run() -> Never {

@@ -5,16 +5,16 @@
 //     tap0  to the user-space stack                     lo  local 10.198.0.0/16, in table main
 //     lo    127.0.0.1, local 10.199.0.0/16
 //
-//   The diagram shows the range 10.198.0.0/15 (`VirtualAddressRange`). Its lower half is routed via eth0, as is that of the alias range.
-//   10.198.0.1 and all other addresses are routed to the TAP. The slirp datapath has no M and no veth: the TAP is named eth0, and
-//   the default route also carries mesh traffic.
+//   The diagram shows the range 10.198.0.0/15 (`VirtualAddressRange`). Its lower half is routed via eth0, as is that of the alias
+//   range. 10.198.0.1 and all other addresses are routed to the TAP. The slirp datapath has no M and no veth: the TAP is named
+//   eth0, and the default route also carries mesh traffic.
 //
 //   Programs use the address of the default route's device, or require a single address (Consul). So with veth the TAP has no
 //   address, and the default route names eth0 but is shadowed by two /1 routes to the TAP.
 //
-//   If ports are published externally, eth0 has a second address, 169.254.77.2. Outside clients' connections are made to it from
-//   their original source addresses: M treats every address as local (`local default`), and a routing rule in W sends only
-//   packets from that second address back via eth0.
+//   With veth, if TCP ports are published externally, eth0 has a second address, 169.254.77.2. Outside clients' connections are
+//   normally made to it from their original source addresses: M treats every address as local (`local default`), and a routing
+//   rule in W sends only packets from that second address back via eth0.
 //
 //   eth0's prefix creates no route. It tells programs that serve only their own subnet (dnsmasq, named's `localnets`) that mesh
 //   callers are in it, and outside clients aren't.
@@ -87,7 +87,7 @@ package struct NetworkPlan: Equatable, Sendable {
     package static let meshGatewayV6 = IPAddress(high: 0xFE80 << 48, low: 1)
 
     package var steps: [NamespacedStep]
-    /// The steps that configure IPv6. They run last, and if one fails the workload has no IPv6.
+    /// The steps that configure IPv6. They run after `steps`, and if one fails the workload has no IPv6.
     package var stepsOfIPv6: [NamespacedStep]
 
     /// An IPv6-only listener sees substitute addresses instead of the real addresses of clients outside the mesh. These steps add
