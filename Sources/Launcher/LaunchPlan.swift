@@ -1,4 +1,5 @@
-// All the information that a launch needs, gathered before the workload's namespaces and processes are created.
+// All the information that a launch needs, gathered before the workload's init process and program start. The sidecar starts
+// earlier, while the plan is still incomplete.
 
 import Glibc
 import Identity
@@ -30,7 +31,8 @@ struct LaunchPlan {
     @Boxed var image: ImageLaunchPlan?
     /// The additional programs that have their own images. Excludes the program whose image is the workload's main image.
     var parts: [ProgramImagePlan] = []
-    /// Whether each program that has its own image runs as PID 1 of its own PID namespace.
+    /// Whether the program in the workload's image runs as PID 1 of its own PID namespace. With several programs, this applies to
+    /// each program that has its own image.
     var isProcessOne = false
     /// Whether the runner restarts the program after every exit.
     var isService = false

@@ -11,7 +11,7 @@ struct LaunchPreparation {
     let programs: ExecutableLocator
     /// The file descriptors that the launcher inherited and passes on to the program.
     let handed: [Int32]
-    /// The account that starts the launcher, whose node and trust domain are used.
+    /// The account that starts the launcher. That account's node and trust domain are used, unless a system-wide node serves all users.
     let account = UnixAccount.current()
     /// Holds the instance's directory and its sidecar process, which are set up before the launch plan is complete. Unused unless
     /// `arguments.action` is `.launch`.
@@ -53,13 +53,13 @@ struct LaunchPreparation {
     /// The words after `--`, byte for byte.
     private var givenCommand: [OSString] { OSString.arguments.suffix(arguments.command.count) }
 
-    /// Plans the launch. If root launches for a configured user, this first switches to that user. Also starts the node, except
-    /// in a dry run.
+    /// Plans the launch. If root launches a program without an image for a configured user, this switches to that user. Also
+    /// starts the node, except in a dry run.
     func makeLaunchPlan(_ configuration: WorkloadConfiguration) throws(LaunchFailure) -> LaunchPlan {
         try LaunchPreparation.rejectInheritedListeners()
         try LaunchPreparation.rejectRelativeDirectories()
         if arguments.action == .launch { try LaunchPreparation.rejectNestedLaunch() }
-        // Resolve paths before the working directory changes, because the config file and the command may be relative to it.
+        // Resolve the config file's path before the working directory changes, because the path may be relative.
         let configurationFile = try arguments.configurationFile.map(LaunchPreparation.realPath)
         let instance = InstanceID(LaunchPreparation.randomBytes(16))!
         if arguments.action == .launch { PersistentRuntimeDirectory.setUp(for: account) }

@@ -79,8 +79,8 @@ package struct ConfigurationOverrides: Equatable, Sendable {
             configuration.command = command
             configuration.programs = programs
             if programs.isEmpty { configuration.ends = "all" }
-            // A command given on the command line replaces the config file's programs, and runs in the image of the file's first
-            // program.
+            // A command given on the command line replaces the config file's programs. If each of those programs has an image and
+            // the workload itself has none, the command runs in the first program's image.
             if programs.isEmpty, let file, let leader {
                 configuration.image = file.singleProgramConfiguration(for: leader).image
                 configuration.user = leader.user

@@ -19,9 +19,9 @@ package struct LaunchArguments: Equatable, Sendable {
     package var configurationFile: String?
     package var overrides = ConfigurationOverrides()
     package var joins = false
-    /// Whether the program's changes to its image's files are preserved for the next start.
+    /// Whether the program's changes to its image's files are preserved for the next start, provided that the workload is named.
     package var keepsChanges = false
-    /// Whether an image's program runs as a child of an init process, instead of as PID 1.
+    /// Whether `--init` was given, which asks to run an image's program as a child of an init process instead of as PID 1.
     package var hasInit = false
     package var logsToStandardError = false
     /// Whether the launcher runs for `mesh forward`, which sends it the published ports' sockets over standard input.

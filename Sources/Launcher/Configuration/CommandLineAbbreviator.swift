@@ -1,5 +1,5 @@
-// The form of the command that is reported to the sidecar, the certificate issuer and users. The program itself receives the
-// original arguments, which may be larger than a configuration can hold.
+// The form of the command that is reported to the sidecar and users. The program itself receives the original arguments, which
+// may be larger than a configuration can hold.
 
 import Identity
 import Primitives

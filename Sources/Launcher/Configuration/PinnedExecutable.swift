@@ -4,7 +4,8 @@
 //
 //   The launcher opens the command's file once, early in the launch, and hashes that descriptor. The workload's process executes
 //   the descriptor (execveat(2)), so a file that replaces it in the meantime isn't run. A file that is modified in place isn't
-//   run either. The exception is a path that the workload's process can't open for reading: that path is executed unchecked.
+//   run either. A path that the workload's process can't open for reading is executed unchecked, and so are the programs of a
+//   multi-program workload.
 //
 //   A write changes the file's metadata (`FileChangeMetadata`). A writer can restore all of it except the ctime, which a new
 //   link, a rename or chmod(2) also changes. So if only the ctime differs, the file is hashed again.
@@ -152,8 +153,8 @@ struct OpenFileWithMetadata {
     let stamp: FileChangeMetadata
     /// The first bytes of the file, used to find a script's interpreter.
     let head: [UInt8]
-    /// Whether the program will see this file through a different mount tree. The file has the same path there, but different
-    /// device and inode numbers.
+    /// Whether the program will see this file through a different mount tree. The file has the same path there, but may have
+    /// different device and inode numbers.
     let isMovedLater: Bool
 
     /// Opens the file at `path`. Returns nil if it is unreadable or not a regular file.

@@ -1,7 +1,8 @@
 // The system-wide node that serves all users of this host, if root runs `mesh-system.service`.
 //
-// A symlink to this node replaces the user's own node directory. The user's launches follow that symlink, and so do workloads
-// that root starts for other users (`UserSwitcher`). All other directories stay where they are.
+// A symlink to this node replaces the user's own node directory. The user's launches follow that symlink, and workloads that root
+// starts for other users follow a similar one (`UserSwitcher`). The trust domain's files are then read from this node's state
+// directory. All other directories stay where they are.
 
 import Glibc
 import SystemIO

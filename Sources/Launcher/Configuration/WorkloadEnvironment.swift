@@ -1,4 +1,5 @@
-// The workload's environment: a byte-for-byte copy of the launcher's, except for variables that must differ inside the sandbox.
+// The workload's environment. Without an image, it starts as a byte-for-byte copy of the launcher's; with an image, it is based
+// on the image's variables. Variables that must differ inside the sandbox are then changed.
 
 import Workloads
 
@@ -15,7 +16,7 @@ package struct WorkloadEnvironment: Equatable, Sendable {
         if let notifySocket { set("NOTIFY_SOCKET", notifySocket) }
         // JOURNAL_STREAM tells programs to use journald's socket directly, which the workload normally can't reach.
         unset("JOURNAL_STREAM")
-        // Hide these variables from the program. The runner set them for mesh-launch alone.
+        // Hide these variables from the program, because they are meant only for mesh's own processes.
         unset(MeshPaths.instanceNumberName)
         unset(InstanceAddressAndDNSInfo.variableName)
         unset(LeaseDeadlineFile.variableName)

@@ -7,7 +7,8 @@ import Workloads
 struct DeviceAccessPlan {
     private(set) var volumes: [MountedVolume] = []
     private(set) var edits = CDIContainerEdits()
-    /// The Unix groups that own the devices. If the launcher runs as root, the user inside the image is added to these groups.
+    /// The Unix groups that give access to the devices. The user inside the image is added to these groups. Empty unless the
+    /// launcher runs as root.
     private(set) var groups: [UInt32] = []
     /// Whether the program must keep the supplementary groups of the non-root user who launches it, because a device is accessed
     /// through a group such as dialout. The user namespace can inherit such a group but can't map it.

@@ -13,12 +13,13 @@ struct ImagePreparation {
     let programs: ExecutableLocator
     let instance: InstanceID
     let hostName: String
-    /// Whether changes to the image's files are preserved for the next start.
+    /// Whether changes to the image's files are preserved for the next start, provided that the workload is named.
     let keepsChanges: Bool
-    /// Whether this is a dry run, which creates no files and pulls no image.
+    /// Whether this is a dry run, which creates no volumes or writable layer and pulls no image.
     let isDry: Bool
-    /// Identifies the workload's version, to decide whether scratch directories are reused. A launch reuses the previous launch's
-    /// scratch directories if this value is unchanged. Nil if the workload has no scratch directories.
+    /// Identifies the workload's version, to decide whether scratch directories are reused. A launch that keeps its changes
+    /// reuses the previous launch's scratch directories if this value and the main image are unchanged. Nil if the workload has
+    /// no scratch directories.
     var scratchBase: String?
     /// While an additional program with its own image is prepared: that program's name, and the writable layer of the workload's
     /// main image. Otherwise nil.
@@ -243,7 +244,7 @@ struct ImagePreparation {
 
     /// Returns the mounts for the volumes in the configuration.
     ///
-    /// - Parameter changes: the writable layer of the workload's main image. The directories that all programs share are
+    /// - Parameter changes: the writable layer of the workload's main image. The scratch directories that the programs share are
     ///   stored with that layer.
     private func configuredVolumeMounts(sharing changes: ImageWritableLayer) throws(LaunchFailure)
         -> [MountedVolume]
@@ -299,8 +300,8 @@ struct ImagePreparation {
             ? .host(try resolveOrCreateHostPath(directory)) : .kept(directory)
     }
 
-    /// Returns the mount that the runner passed in the environment for the path `target`, if any. That mount replaces a bind
-    /// mount, or a volume that the image declares.
+    /// Returns the mount that was passed in the environment for the path `target`, if any. The runner normally passes these
+    /// mounts. Such a mount replaces a bind mount, or a volume that the image declares.
     private func replacementMountFromRunner(at target: String) -> Mount? {
         MeshDirectorySetup.environmentVariable([Mount].variableName).flatMap([Mount].init(variable:))?.first {
             $0.program == part?.name ?? "" && $0.target == target
@@ -324,8 +325,8 @@ struct ImagePreparation {
         return try namedVolumeSource(mount.volume)
     }
 
-    /// Returns the source of a project directory: its original path on the host that ran `mesh apply`, or the transferred copy on
-    /// other hosts.
+    /// Returns the source of a project directory: normally its original path on the host that ran `mesh apply`, and the
+    /// transferred copy on other hosts.
     private func resolveProjectDirectoryMount(_ files: ArchivedProjectDirectory) throws(LaunchFailure)
         -> MountedVolume.Source
     {
@@ -393,9 +394,9 @@ struct ImagePreparation {
 }
 
 extension WorkloadConfiguration {
-    /// Returns a version key: a launch reuses the previous scratch directories if this key is unchanged. Returns nil if the
+    /// Returns a version key: a launch reuses the previous scratch directories only if this key is unchanged. Returns nil if the
     /// workload has no scratch directories. If any of them lasts for just one launch, the key is the instance ID. Otherwise the
-    /// key is a hash of the programs and their settings, which identifies one version of a Kubernetes Pod.
+    /// key is a hash of the programs' commands and image settings, which identifies one version of a Kubernetes Pod.
     func scratchDirectoryVersionKey(for instance: InstanceID) -> String? {
         let kinds = images.flatMap(\.volumes).compactMap(\.scratch)
         guard !kinds.isEmpty else { return nil }

@@ -1,7 +1,7 @@
 // A workload's changes to its image's files, and its private volumes.
 //
 //   STATE/images/changes/run/INSTANCE            for a plain launch; deleted when it exits
-//                       /kept/NAMESPACE/NAME/N   for a managed workload; reused if the image and volumes are unchanged
+//                       /kept/NAMESPACE/NAME/N   for a managed workload; normally reused if the image and volumes are unchanged
 //
 //   upper, work     the overlayfs directories
 //   volumes         the volumes that the image declares

@@ -6,8 +6,8 @@ import Workloads
 enum InstanceHostName {
     private static let bytesMaximum = 63
 
-    /// Returns the instance's hostname: `web-1`, `web-2`, or `web-HOST` if each host runs one instance. The first instance is
-    /// plain `web` if it uses the workload's address. A hostname set in the config applies to all instances.
+    /// Returns the instance's hostname, such as `web-1`, `web-2`, or `web-HOST` if each host runs one instance. The first
+    /// instance is normally plain `web` if it uses the workload's address. A hostname set in the config applies to all instances.
     static func hostNameForInstance(configuredBy configuration: WorkloadConfiguration) -> String {
         let name = configuration.workload.name
         let given = configuration.image.hostName
