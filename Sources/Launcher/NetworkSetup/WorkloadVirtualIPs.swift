@@ -34,7 +34,8 @@ package struct WorkloadVirtualIPs: Equatable, Sendable {
 
     /// How long to wait for the node to create a local trust domain, on this user's first launch.
     private static let firstUseMillisecondsMaximum = 5_000
-    /// The extended wait for the trust domain if the node is running, since a slow disk or busy CPU may be delaying it.
+    /// The extended wait for the trust domain if the node is running or the host is overloaded, since a slow disk or busy CPU may
+    /// be delaying the node.
     private static let runningNodeMillisecondsMaximum = 60_000
 
     /// Returns the workload's addresses, based on the trust bundle. If there is no bundle yet, waits for the node to create it.

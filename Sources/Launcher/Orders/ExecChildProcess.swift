@@ -19,7 +19,7 @@ struct ProgramExecutionContext {
     var tree: ProgramPIDNamespace.UnlockedImageMounts?
     let environment: WorkloadEnvironment
     let directory: OSString?
-    /// Whether the workload runs with the user and group IDs of the user who launched it. Such a workload has no capabilities.
+    /// Whether the workload keeps the launcher's user and group IDs. Such a workload has no capabilities.
     let isKept: Bool
     /// The workload's address in the mesh.
     let own: UInt32

@@ -6,7 +6,7 @@
 //
 //   The client then talks directly to init: it sends one request (`ProgramExecRequest`) and any signals, and receives the exit status.
 //   The program's output bypasses both, using the streams sent with the request. Closing the connection while the program runs
-//   acts like a terminal hangup: its process group gets SIGHUP.
+//   acts like a terminal hangup: its process group gets SIGHUP, unless the program was started detached.
 
 import CLinuxShims
 import Glibc
@@ -17,7 +17,7 @@ import Workloads
 struct ExecRequestServer {
     private struct Client {
         let connection: Int32
-        /// The PID of the client's program, or 0 until its request has arrived.
+        /// The PID of the client's program, or 0 if the client has none yet.
         var process: pid_t = 0
         var hasEnded = false
         /// The name of the workload's configured program that this client runs, if any.

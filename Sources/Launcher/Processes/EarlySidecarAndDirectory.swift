@@ -6,8 +6,8 @@
 //                                      └ mesh-sidecar: loads meanwhile, then waits for its first message
 //
 //   Starting the sidecar is the slowest part of a launch, so it happens as soon as the workload's user is known. The sidecar is
-//   cloned into a new user namespace, A, which the builder enters later. If planning fails, the sidecar is killed and the
-//   directory removed.
+//   normally cloned into a new user namespace, A, which the builder enters later. If planning fails, the sidecar is killed and
+//   the directory removed.
 
 import CLinuxShims
 import Glibc
@@ -40,7 +40,7 @@ struct EarlySpawnedSidecar {
     /// The file descriptor of the sidecar's user namespace, or -1 if the launch creates no namespaces.
     let userNamespace: Int32
 
-    /// Spawns the sidecar. `log` receives its stdout and stderr; if nil, it inherits the launcher's.
+    /// Spawns the sidecar. `log` receives its stdout and stderr; if nil, both go to the launcher's stderr.
     init(_ executable: String, _ identity: IDMappingPlan?, log: Int32?) throws(LaunchFailure) {
         let (control, childControl) = try UnixSocketPacket.makeSocketPair()
         self.control = control

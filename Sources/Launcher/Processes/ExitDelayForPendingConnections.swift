@@ -2,8 +2,8 @@
 ///
 /// While a sidecar is being replaced, those connections and their data wait in the listening sockets that the launcher holds.
 struct ExitDelayForPendingConnections {
-    /// The longest delay of the exit, in nanoseconds. Replacing a sidecar takes about 0.1 s, and the called workloads then
-    /// respond within 2 s.
+    /// The longest delay of the exit, in nanoseconds. Replacing a sidecar takes about 0.1 s, and the new sidecar may then retry
+    /// connections to the called workloads for 2 s.
     private static let timeout: UInt64 = 4_000_000_000
     private static let pause: UInt64 = 2_000_000
 

@@ -1,5 +1,6 @@
-// The host sockets of a gateway (a launch without a program). A sidecar can't bind the host's ports below 1024, so the launcher
-// opens and closes these sockets at the sidecar's request. The sockets stay open while the sidecar is replaced.
+// The host sockets of a gateway (a launch without a program) or of the HTTPS site server. A sidecar can't bind the host's ports
+// below 1024, so the launcher opens and closes these sockets at the sidecar's request. The sockets stay open while the sidecar is
+// replaced.
 //
 // `mesh forward` opens its own sockets instead, and sends each one with its `publish` entry to the launcher's standard input,
 // which is a socket. The launcher sends back one byte when it is ready, and one for each client that wasn't served. The launch
@@ -12,7 +13,7 @@ import Workloads
 
 struct GatewayHostSockets {
     private var sockets: [(line: PortPublication, descriptor: Int32)]
-    /// The socket to the `mesh forward` command that started this launcher; -1 if the launcher was started in another way.
+    /// The socket to the process that started this launcher with `--forward`, normally `mesh forward`; otherwise -1.
     let channel: Int32
     /// The path of the file that reports the latest bind results to the runner; nil unless this is a host's gateway.
     private let file: String?

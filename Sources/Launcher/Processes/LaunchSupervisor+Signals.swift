@@ -62,7 +62,8 @@ extension LaunchSupervisor {
         if outcome == nil { outcome = .workload(waitStatus: 0, failure: nil) }
     }
 
-    /// Forwards a signal to all programs. They run in separate sessions, so the terminal's signals don't reach them directly.
+    /// Forwards a signal to all programs. They run in separate sessions, so the terminal's signals don't reach them directly. Of
+    /// the terminal's signals, only SIGINT, SIGQUIT and SIGHUP are forwarded.
     private func forwardToPrograms(_ signal: mesh_signal, _ route: LauncherSignalAction) {
         guard route == .forward || [SIGINT, SIGQUIT, SIGHUP].contains(signal.number) else { return }
         // SIGHUP from kill(1) requests a reload, but SIGHUP from a closed terminal requests a stop.

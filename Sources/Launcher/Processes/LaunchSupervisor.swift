@@ -317,7 +317,7 @@ final class LaunchSupervisor {
 
     /// Flushes the logs and records the outcome. Call after all of the workload's processes have exited.
     ///
-    /// - Returns: a message if the memory limit has caused a process to be killed.
+    /// - Returns: a message if the memory limit has caused a process to be killed, and that hasn't been reported yet.
     func flushLogsAndRecordOutcome(_ outcome: LaunchOutcome) -> String? {
         group?.drainLogs()
         let exceeded = plan.limited?.takeOOMKillMessage()
@@ -326,7 +326,7 @@ final class LaunchSupervisor {
     }
 
     /// Closes the socket for `mesh exec` and the launcher's copies of the published ports' sockets. Those copies stay open if
-    /// this launch is the gateway (the sidecar that serves the host's published ports).
+    /// this launch is a gateway (a sidecar without a program).
     func closeListeners() {
         recovery.stopWatching()
         close(directory.orders.listener)
@@ -370,7 +370,8 @@ final class LaunchSupervisor {
         runner = RunnerWatchdog(plan.paths, at: MonotonicTime.current().nanoseconds)
     }
 
-    /// Removes files left by killed launchers, and releases memory that was needed only for startup.
+    /// Removes files left by killed launchers. Unless the launcher is exiting, also recreates missing instance files, and
+    /// releases memory that was needed only for startup.
     func runPostStartupCleanup(isExiting: Bool = false) {
         guard cleanupAt != nil else { return }
         cleanupAt = nil

@@ -43,8 +43,8 @@ package enum LauncherSignalAction: Equatable, Sendable {
     }
 }
 
-/// The signals that init has recently received directly, rather than through the launcher. Such a signal was sent to the whole
-/// process group, so the workload has received it too.
+/// The signals that init has recently received directly, rather than through the launcher. Init assumes that such a signal was
+/// sent to the whole process group, so that the workload has received it too.
 package struct RecentProcessGroupSignals: Sendable {
     /// How long a forwarded signal is treated as a duplicate of a direct one, in nanoseconds. On a busy host the launcher may
     /// wait that long for a CPU.

@@ -98,7 +98,7 @@ enum NodeStarter {
         return peer.process
     }
 
-    /// Throws if `directory` isn't writable. Without this check, the node would fail with no way to log the error.
+    /// Throws if `directory` isn't writable. Without this check, the node might fail with no way to log the error.
     private static func requireWritableDirectory(
         _ directory: String, description what: String, overrideVariable variable: String
     ) throws(LaunchFailure) {

@@ -16,7 +16,7 @@ struct OrphanedProcesses {
     /// The grace period for processes that are about to exit. Polling stops once all have been idle for `quiet` checks, or after
     /// `most` checks. `pause` is the time between checks, in microseconds.
     private static let grace: (pause: useconds_t, quiet: Int, most: Int) = (5_000, 10, 400)
-    /// Helper daemons that are started on demand, and so cause no warning when they are killed.
+    /// Helper daemons that are started on demand. Killing one causes no warning, unless it was run as the workload's program.
     private static let helpers: Set<String> = [
         "ssh-agent", "gpg-agent", "dirmngr", "scdaemon", "keyboxd", "dbus-daemon", "dbus-launch",
         "git-credential-",

@@ -13,8 +13,9 @@ enum ProgramPIDChooser {
     /// The kernel's default pid limit.
     private static let defaultPIDMax: Int32 = 32_768
 
-    /// Makes the next process in this PID namespace get the launcher's PID, or a random one if that PID is low. On the host, the
-    /// program's PID file then refers to the launcher, which forwards signals. Does nothing if the kernel lacks support.
+    /// Makes the next process in this PID namespace get the launcher's PID, or a random one if that PID is low. In the first
+    /// case, the program's PID file refers on the host to the launcher, which forwards signals. Does nothing if the kernel lacks
+    /// support.
     static func setNextPID(preferringLauncherPID launcher: pid_t) {
         let number = launcher > ordinary ? launcher : .random(in: ordinary..<defaultPIDMax)
         _ = FileBytes.writeKernelSetting("/proc/sys/kernel/ns_last_pid", to: "\(number - 1)")

@@ -12,8 +12,8 @@ enum RootResourceLimitRaiser {
         (8, "IPC_LOCK", .max), (13, "SYS_NICE", 40), (14, "SYS_NICE", 99),
     ]
 
-    /// Raises the limits for all processes that the launcher starts afterwards. For a program in an image, a limit is raised only
-    /// if the program has the matching capability, as in Docker.
+    /// Raises the limits for all processes that the launcher starts afterwards, if the workload runs as root. For a workload with
+    /// images, a limit is raised only if one of its programs has the matching capability, as in Docker.
     static func raiseLimits(for plan: LaunchPlan) {
         guard plan.account.userID == 0, !plan.identity.isKept else { return }
         let granted = plan.configuration.images.reduce(plan.image == nil ? UInt64.max : 0) {

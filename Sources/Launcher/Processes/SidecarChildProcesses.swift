@@ -11,7 +11,7 @@ struct SidecarChildProcesses {
     private var hasReportedLibrary = false
 
     /// Starts a child process, after killing any existing child of the same kind. If the start fails, the sidecar sees its
-    /// channel to the child close, and asks for the child again.
+    /// channel to the child close, and may ask for the child again.
     mutating func start(_ kind: Kind, _ seed: SidecarChildSpawnPlan, in userNamespace: Int32) {
         killAll(kind)
         if let process = try? seed.start(in: userNamespace) { processes.append((process, kind)) }

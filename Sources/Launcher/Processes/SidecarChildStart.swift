@@ -11,7 +11,7 @@ struct SidecarChildSpawnPlan {
     let command: [String]
     /// The process gets these as descriptors 3 and up; the first is its end of the channel to the sidecar.
     let descriptors: [Int32]
-    /// The process's environment variables, as NAME=VALUE.
+    /// The environment variables to set for the process, as NAME=VALUE. The process also inherits those that MESH_ENVIRONMENT lists.
     let variables: [String]
     let log: Int32
     let launcher: pid_t
