@@ -38,7 +38,8 @@ final class FlowRouter: FlowHandlerOwner {
     /// The flows that the sidecar's HTTP process has opened to instances of a callee, in order to load-balance the program's
     /// requests. These flows use no file descriptor.
     private var upstreams: Set<FlowHandle> = []
-    /// The number of sockets that are still delivering the remaining data of a closed flow.
+    /// The number of sockets that are still delivering the remaining data of a closed flow. Sockets of load-balanced connections
+    /// aren't counted.
     private(set) var closingCount = 0
     /// Whether this sidecar currently lets peers on the same host pass it their connections' sockets.
     private(set) var isBorrowing = true
@@ -51,13 +52,13 @@ final class FlowRouter: FlowHandlerOwner {
 
     init(_ driver: SidecarDriver) { self.driver = driver }
 
-    /// The maximum number of flows. Each flow needs a file descriptor, and some descriptors are reserved for pooled sockets,
-    /// connections to other sidecars, and files.
+    /// The number of flows at which new outbound flows are refused. Each flow needs a file descriptor, and some descriptors are
+    /// reserved for pooled sockets, connections to other sidecars, and files.
     var flowsMaximum: Int {
         min(Limits.flowsMaximum, max(64, driver.counters.descriptorsMaximum - 256))
     }
 
-    /// The number of flows that count towards `flowsMaximum`.
+    /// The number of open flows, not counting those in `upstreams`, which use no file descriptor.
     var socketCount: Int { flows.count - upstreams.count }
 
     /// Whether there is room for another socket passed by a peer's sidecar. Such a flow needs two descriptors, and running out of

@@ -13,8 +13,8 @@ final class PeerListener {
     /// The endpoints to announce to peers, in order of preference.
     var endpoints: [Endpoint] {
         guard !isChosen else { return Array(own.prefix(PeerListener.endpointsMaximum)) }
-        // Callers on this host connect directly over loopback. Callers on other hosts use the node's port, or this sidecar's own
-        // port if they can reach that port.
+        // Callers on this host connect directly, over the Unix socket or loopback. Callers on other hosts use the node's port, or
+        // this sidecar's own port if they can reach that port.
         let near = own.filter { $0.address.isLoopback }
         let far = own.filter { !$0.address.isLoopback }
         return Array((near + node + relays + far).prefix(PeerListener.endpointsMaximum))

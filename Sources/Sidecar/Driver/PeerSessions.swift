@@ -133,8 +133,9 @@ final class PeerSessions: PeerLinkDelegate {
         driver.drainer.recordLossIfUnacknowledged(on: link.id, closeReason: reason)
     }
 
-    /// Counts a failed handshake. The peer knew this sidecar's key, but then disconnected or sent an invalid version, payload or
-    /// certificate. An unauthenticated peer that has captured the key can cause such failures too, so logging is rate-limited.
+    /// Counts a failed handshake. For example, the peer knew this sidecar's key, but then disconnected or sent an invalid
+    /// version, payload or certificate. An unauthenticated peer that has captured the key can cause such failures too, so logging
+    /// is rate-limited.
     private func recordHandshakeFailure(_ link: PeerLink, _ reason: CloseReason, _ detail: String) {
         driver.counters.failedHandshakes += 1
         let now = MonotonicTime.current()

@@ -40,7 +40,7 @@ private struct DrainState {
 
 final class ShutdownDrainer {
     /// How long the sidecar spends delivering the exited program's data before it releases the state store and the workload's
-    /// name to the next instance. A shorter delivery finishes before the next instance could start.
+    /// name to the next instance. A shorter delivery is expected to finish before the next instance starts.
     private static let handoverDelay = MonotonicTime.Duration.milliseconds(50)
     private static let leaderTimeout = MonotonicTime.Duration.milliseconds(300)
     /// The minimum interval between counts of the program's closed sockets. Each count scans the kernel's whole connection table,
@@ -53,7 +53,7 @@ final class ShutdownDrainer {
 
     /// Whether the sidecar has started telling the workload's clients to use other instances.
     private(set) var isLeaving: Bool = false
-    /// Whether all callers have acknowledged that this instance is leaving.
+    /// Whether the sidecar has finished telling its callers that this instance is leaving.
     private var isWithdrawn: Bool = false
 
     init(_ driver: SidecarDriver) { self.driver = driver }
@@ -91,7 +91,8 @@ final class ShutdownDrainer {
         }
     }
 
-    /// Starts draining after the program or the launcher has exited, or after a replaced gateway has served its last clients.
+    /// Starts draining after the program or the launcher has exited, or after a replaced gateway has stopped waiting for its last
+    /// clients.
     func startDraining() {
         guard driver.stage != .stopping, drain == nil else { return }
         guard driver.stage == .ready else {

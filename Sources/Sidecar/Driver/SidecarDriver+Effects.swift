@@ -65,7 +65,7 @@ extension SidecarDriver {
             cuts.recordFlowClose(record)
             if drainer.isDraining { drainer.recordLossIfFlowWasReset(record) }
             recorder.append(record)
-            // Report the refusal before the workload sees it, because the workload may exit immediately.
+            // Report the refusal immediately, because the workload may exit as soon as it sees the refusal.
             if let failure = record.refusalMessage { launcher.send(.refused(failure)) }
         case .log(let level, let text): logger.log(level: Logger.Level(level), "\(text)")
         case .stopped: flushAndExit()

@@ -8,9 +8,9 @@
 //      workload ──▶│                          │▶ records, addresses, log
 //         peers ──▶┘                          └▶ exit
 //
-//   Everything runs on one event loop, on the main thread. An effect may produce an input while other effects are still being
-//   performed. Such inputs are queued until those effects are done, so the core sees one input at a time and effects stay in
-//   order.
+//   The driver and the core run on one event loop, on the main thread. An effect may produce an input while other effects are
+//   still being performed. Such inputs are queued until those effects are done, so the core sees one input at a time and effects
+//   stay in order.
 //
 //   Each component owns its state, and reaches the core and other components through the driver. They all live until the process
 //   exits, so their references to each other are strong.
@@ -91,7 +91,7 @@ final class SidecarDriver {
 
     enum LifecycleStage { case starting, ready, stopping }
 
-    /// Whether this sidecar is shutting down, because its program exited or it is being replaced.
+    /// Whether this sidecar is draining or stopping, for example because its program has exited.
     var isShuttingDown: Bool { drainer.isDraining || stage == .stopping }
 
     init(

@@ -17,10 +17,11 @@ private struct OutsideClient {
     let release: () -> Void
 }
 
-/// Serves the published ports, on sockets opened by the launcher or, for ports added by a reload, by this sidecar.
+/// Serves the published ports, on sockets opened by the launcher. Unless `requestsPorts` is true, this sidecar itself opens the
+/// ports that a reload adds.
 ///
-/// If a port forwards to another workload, each outside client becomes an ordinary outbound flow. Its socket is passed to a
-/// callee on this host, or its data is sent over the session to another host.
+/// If a port forwards to another workload, each outside client becomes an ordinary outbound flow. Its socket may be passed to a
+/// callee on this host. Otherwise its data is sent over a session.
 final class PortPublisher {
     private let driver: SidecarDriver
     private(set) var portProxy: PortProxy?

@@ -19,7 +19,8 @@ final class PublishedUDPPort: SocketHandler {
     private var ends: [Endpoint: mesh_datagram_ends] = [:]
     /// The addresses of the datagram that is being handled.
     private var current = mesh_datagram_ends()
-    /// The clients that were refused since the rules last changed. They are remembered so that each refusal is recorded only once.
+    /// Up to 1,024 client addresses that were refused since the rules last changed. They are remembered so that each address's
+    /// refusal is recorded only once.
     private var refused: Set<IPAddress> = []
 
     private(set) lazy var listener = DatagramListener(Endpoint(IPAddress(v4: 0), line.port.port), owner: self)

@@ -27,7 +27,7 @@ final class InboundUDPAssociation: SocketHandler, UDPAssociation {
     private unowned let owner: any UDPAssociationOwner
 
     private var socket: LocalUDPDeliverySocket?
-    /// The workload's endpoint that the peer originally addressed.
+    /// The workload's endpoint that the current route leads to. Replies from other ports don't change this value.
     private(set) var destination: Endpoint?
     /// The source address and port under which this object is registered in `callerPorts`.
     private var source: Endpoint?

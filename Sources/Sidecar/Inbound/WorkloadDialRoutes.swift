@@ -19,8 +19,8 @@ struct WorkloadDialRoute {
         kind.location == .workload && source.port == destination.port ? Endpoint(source.address, 0) : source
     }
 
-    /// Returns a route to the workload's own address, with the caller's virtual IP as the source. The route starts in the network
-    /// namespace at mesh's end of the veth pair.
+    /// Returns a route that starts in the network namespace at mesh's end of the veth pair. For a peer, the route leads to the
+    /// workload's own address, with the peer's virtual IP as the source.
     static func viaMeshNamespace(to address: IPAddress, from source: Endpoint, port: UInt16)
         -> WorkloadDialRoute
     {

@@ -3,8 +3,9 @@
 // Theory of operation
 //
 //   Requests and responses pass through unchanged, and are parsed only to find where they end. One request is in progress at a
-//   time. A WebSocket, a connection's final response, a syntax error or a failure turns the connection into a tunnel to its
-//   current instance. The callee then responds as it would without balancing, so this relay never generates responses.
+//   time. A WebSocket, a connection's final response, a syntax error or a failure that isn't retried turns the connection into a
+//   tunnel to its current instance. The callee then responds as it would without balancing, so this relay never generates
+//   responses.
 
 import NIOCore
 import Primitives

@@ -315,6 +315,7 @@ final class HTTP1ConnectionStateMachine {
 }
 
 extension Limits {
-    /// The maximum size of one read in the HTTP process, which also bounds a connection's buffers.
+    /// The maximum size of one read from a stream in the HTTP process. An HTTP/1 connection also stops reading pipelined requests
+    /// once this many bytes are waiting.
     static let httpReadBytes: Int = 64 << 10
 }

@@ -172,8 +172,8 @@ final class HTTP1Reader {
         input = UnsafeRawBufferPointer(start: start + count, count: input.count - count)
     }
 
-    /// Resets the parser for the next message. A fresh parser keeps no upgrade or keep-alive state, so that `HTTP1ConnectionStateMachine` alone
-    /// makes those decisions.
+    /// Resets the parser for the next message. A fresh parser keeps no upgrade or keep-alive state, so that this reader's owner
+    /// alone makes those decisions.
     private func resetForNextMessage() {
         switch kind {
         case .requests, .requestBoundaries:

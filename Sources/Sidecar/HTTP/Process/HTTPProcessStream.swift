@@ -16,7 +16,8 @@ final class HTTPProcessStream {
     var isOpened: Bool = false
     private(set) var input = ByteBuffer()
     private(set) var hasReceivedEnd: Bool = false
-    /// Whether the other end has reset the stream. Input that arrived before the reset can still be read.
+    /// Whether the stream has failed because the other end reset it. Input that arrived before the reset can still be read,
+    /// unless the reset's reason doesn't allow delivery.
     private(set) var isReset: Bool = false
     /// Whether the stream is fully closed, so that no more frames are sent or received.
     private(set) var isGone: Bool = false
@@ -29,7 +30,8 @@ final class HTTPProcessStream {
     private var hasSentEnd: Bool = false
     private var closedAt: MonotonicTime?
 
-    /// How long input is discarded after `halfCloseAndDiscardInput` before the stream is reset. An immediate reset could destroy the last response.
+    /// How long input is discarded after `halfCloseAndDiscardInput`. Data that arrives later resets the stream. An immediate
+    /// reset could destroy the last response.
     private static let lingerTimeout: MonotonicTime.Duration = .seconds(10)
 
     init(_ id: UInt32, worker: HTTPWorker) {
@@ -172,8 +174,8 @@ final class HTTPProcessStream {
             if hasSentEnd { removeFromWorker() }
         case .reset(_, let reason):
             if !reason.allowsDelivery { (input, hasReceivedEnd) = (ByteBuffer(), false) }
-            // A reset that follows the end of the stream isn't a failure, because the peer's sidecar may simply have exited. But
-            // a reset that the workload itself caused is always a failure.
+            // A reset that follows the end of the stream and allows delivery isn't a failure, because the peer's sidecar may
+            // simply have exited. But a reset that the workload itself caused is always a failure.
             isReset = !hasReceivedEnd || reason == .workloadReset
             removeFromWorker()
         }

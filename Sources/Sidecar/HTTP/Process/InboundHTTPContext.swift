@@ -3,7 +3,7 @@ import SidecarProtocol
 import Workloads
 
 enum RequestEvent: Equatable {
-    /// A finished request, for the metrics. The latency is nil unless the program has responded.
+    /// A request whose outcome is known, for the metrics. The latency is nil unless the program has responded.
     case counted(rule: String, RequestOutcome, latency: MonotonicTime.Duration?)
     case refused(request: String, RequestRefusalReason, isEnforced: Bool = true)
 

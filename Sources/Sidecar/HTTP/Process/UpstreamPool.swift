@@ -52,7 +52,7 @@ final class UpstreamPool {
     /// The load balancer for the callee's port, or nil in the server's sidecar.
     let route: SharedRequestBalancer?
     private(set) var upstreams: [UpstreamConnection] = [] { didSet { updateSpareUpstreamCount() } }
-    /// Whether the client's connection uses HTTP/2, in which case the pool keeps an upstream to each instance.
+    /// Whether the client's connection uses HTTP/2, in which case the pool may keep an upstream to each instance.
     var isMultiplexed: Bool = false
     /// When to close the client's connection because it has no upstream left; nil while it has one.
     private(set) var deadline: MonotonicTime?
@@ -67,8 +67,8 @@ final class UpstreamPool {
     /// How long a spare upstream may stay idle before it is closed. The limit is short because the client doesn't know how old
     /// the upstream is, and so can't avoid sending a request just as the server's idle timeout closes the upstream.
     private static let staleAge: MonotonicTime.Duration = .seconds(1)
-    /// How long the client's connection stays open after the server closes the last upstream. If the server's instance has been
-    /// removed from the balancer, `replacedTimeout` applies instead.
+    /// How long the client's connection normally stays open after it loses its last upstream. `replacedTimeout` applies instead
+    /// if the upstream was still open when its instance was removed from the balancer. There is no wait after a refused upstream.
     private static let closedTimeout: MonotonicTime.Duration = .seconds(2)
     private static let replacedTimeout: MonotonicTime.Duration = .seconds(60)
 
