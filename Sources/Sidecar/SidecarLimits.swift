@@ -34,7 +34,7 @@ extension Limits {
     static let handshakeWarningDuration = MonotonicTime.Duration.seconds(1)
     /// The size limit when the sidecar reads small files, such as its own saved state.
     package static let smallFileBytesMaximum = 16 << 20
-    /// The maximum number of workload pairs that have their own metric series. Further pairs are counted as `other`.
+    /// The maximum number of separate metric series for flows, and likewise for HTTP requests. Further series are counted as `other`.
     package static let metricSeriesMaximum = 256
     /// The maximum number of callee instances that have their own metrics.
     package static let instanceSeriesMaximum = 128

@@ -1,4 +1,4 @@
-// Looks up the names and addresses that `egress` allows, using the host's resolver.
+// Looks up names and addresses with the host's resolver, for example those that `egress` allows.
 
 import CLinuxShims
 import Glibc

@@ -72,7 +72,7 @@ final class NamespaceSocketThreads: Sendable {
     ///
     /// - Parameters:
     ///   - launcher: the SEQPACKET socket to the launcher.
-    ///   - report: called with each event, on the new thread.
+    ///   - report: called with each event, on one of the helper threads.
     init(
         launcher: Int32, range: VirtualAddressRange = .original,
         report: @escaping @Sendable (NamespaceThreadEvent) -> Void

@@ -3,7 +3,8 @@ import Primitives
 import SidecarLogic
 import Workloads
 
-/// Delays the program's start until the ports of the workloads that it calls are known.
+/// Briefly delays the program's start, until the ports of the workloads that it calls are known and its pub/sub subscribers are
+/// connected.
 final class CalleeDiscoveryStartDelay {
     private let driver: SidecarDriver
     /// The time at which the wait for callees began. The sidecar was otherwise ready by then.

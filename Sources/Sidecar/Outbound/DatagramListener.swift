@@ -10,13 +10,14 @@ import SystemIO
 import Transport
 
 /// Receives the datagrams that the workload sends to one endpoint of a peer. The socket is bound to that endpoint, so that
-/// replies come from the address that the workload sent to.
+/// replies come from the address that the workload sent to. `PublishedUDPPort` also uses a listener, for the datagrams of outside
+/// clients.
 final class DatagramListener: ChannelInboundHandler {
     typealias InboundIn = AddressedEnvelope<ByteBuffer>
 
     let endpoint: Endpoint
     private unowned let owner: any UDPAssociationOwner
-    /// Writes replies through the user-space network stack if this listener has no socket; otherwise nil.
+    /// Writes replies if this listener has no socket of its own, for example through the user-space network stack; otherwise nil.
     private let answers: (([UInt8], Endpoint) -> Void)?
     private var context: ChannelHandlerContext?
     private var associations: [Endpoint: OutboundUDPAssociation] = [:]
@@ -191,7 +192,7 @@ protocol UDPAssociationOwner: FlowHandlerOwner {
     func sendPortUnreachable(source: Endpoint, destination: Endpoint)
 }
 
-/// A UDP association from one port of the workload to one port of a peer.
+/// A UDP association from one port of the workload, or of an outside client, to one port of a peer.
 final class OutboundUDPAssociation: UDPAssociation {
     let handle: FlowHandle
     private let source: Endpoint

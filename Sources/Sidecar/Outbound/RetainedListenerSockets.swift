@@ -60,7 +60,8 @@ final class RetainedListenerSockets {
         return socket
     }
 
-    /// Shuts down the listener at `endpoint`, so that connections are refused immediately even if another process holds the socket.
+    /// Shuts down the listener at `endpoint`, so that connections are refused immediately even if another process holds the
+    /// socket. After `leaveOpenForNextSidecar`, the socket stays open instead.
     func closeTCPListener(at endpoint: Endpoint) {
         let name = RetainedListenerSockets.socketName(for: endpoint, purpose: .streams)
         if let socket = open.removeValue(forKey: name) { closeSocket(name, socket) }

@@ -50,7 +50,7 @@ struct OutsideClientRouteBuilder {
         case .client:
             guard canPreserveSourceAddress(of: client) else { return nil }
             var way = WorkloadDialRoute.viaMeshNamespace(to: PortProxyAddress.v4, from: client, port: port)
-            // Fall back to the next route if this one fails. This route needs `PortProxyAddress`, which a workload lacks if it
+            // Fall back to the next route if this one fails. This route needs `PortProxyAddress`, which a workload may lack if it
             // was started without published ports.
             way.isOptional = true
             return way

@@ -101,7 +101,8 @@ extension PortProxy {
         }
     }
 
-    /// Closes the connections whose clients have been sent all data, and returns the backlog of the rest.
+    /// Closes the connections whose clients have been sent all data, and resets those that haven't reached the program. Returns
+    /// the backlog of the rest.
     func closeDrainedAndMeasureBacklog() -> DrainBacklog {
         let backlog: DrainBacklog? = runSynchronously { [self] in
             var backlog = DrainBacklog()
@@ -112,7 +113,7 @@ extension PortProxy {
         return backlog ?? DrainBacklog(connections: 1, bytes: 1)
     }
 
-    /// Resets and reports all remaining connections.
+    /// Resets all remaining connections, and reports those that had reached the program.
     func resetAllConnections() {
         _ = runSynchronously { [self] in
             forEachClientConnection { reportAndClose($0, .shutdown, isReset: true) }

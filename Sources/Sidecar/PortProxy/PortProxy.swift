@@ -73,7 +73,8 @@ final class PortProxy: @unchecked Sendable {
     let substitutes: SharedSubstituteAddressTable
     var reports: [OutsideClientEventReport] = []
     var arrivals: [CrossWorkloadClientConnection] = []
-    /// Until this time, the proxy retries a connection that the workload's program refuses, because the program may still be starting.
+    /// Until this time, the proxy retries a connection that the workload's program refuses, because the program may still be
+    /// starting. Retries at a port stop once a connection there has reached the program.
     var timeout = MonotonicTime(nanoseconds: .max)
     var byDescriptor: UnsafeMutablePointer<UnsafeMutablePointer<PortProxyConnection>?>
     let descriptorsMaximum: Int

@@ -138,7 +138,8 @@ final class SplicedFlow: TCPFlowHandler, SocketRelayDelegate {
     }
 
     /// Returns a socket that delivers the client's remaining data to the callee, because the client may have exited with data
-    /// still in transit. Returns nil if `reason` forbids delivery or the client's socket is gone.
+    /// still in transit. Returns nil if `reason` forbids delivery, the client's socket is gone, or the callee has reset its
+    /// connection.
     private func takeSocketWithUndeliveredData(closeReason reason: CloseReason) -> LingeringSocket? {
         guard reason.allowsDelivery else { return nil }
         if let closing { return closing.isCallee ? self.closing.take()?.socket : nil }

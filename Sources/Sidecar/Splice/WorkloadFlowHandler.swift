@@ -31,8 +31,8 @@ protocol WorkloadFlowHandler: LocalStreamHandler {
     /// stream. If that is a session with a peer, it checks that the flow is still allowed to move bytes.
     func attachToStream(_ link: any StreamTransport, _ stream: StreamID)
 
-    /// Closes the flow, because this sidecar has decided to or the peer has reset it. The `FlowHandlerOwner` isn't notified. The
-    /// workload sees a reset immediately, unless `reason.allowsDelivery` is true.
+    /// Closes the flow, because this sidecar has decided to or the peer has reset it. The `FlowHandlerOwner` isn't notified. For
+    /// a TCP flow, the workload sees a reset immediately, unless `reason.allowsDelivery` is true.
     func cut(reason: CloseReason)
 }
 
@@ -52,7 +52,7 @@ protocol UDPAssociation: WorkloadFlowHandler {
     /// When the last datagram was sent or received.
     var lastUse: MonotonicTime { get }
 
-    /// Closes both ends of this UDP flow because the flow has been idle.
+    /// Closes both ends of this UDP flow with the reason `idle`, normally because the flow has been idle.
     func expire()
 }
 
@@ -62,7 +62,8 @@ protocol FlowHandlerOwner: AnyObject {
     /// owner itself closed the flow with `cut`.
     func flowEnded(_ flow: any WorkloadFlowHandler, _ reason: CloseReason)
 
-    /// Starts a `LingeringSocket` that delivers a flow's remaining data. Called before the flow's end is reported, or during `cut`.
+    /// Starts a `LingeringSocket` that delivers a flow's remaining data, or aborts it if the delivery can't be authorized. Called
+    /// before the flow's end is reported, or during `cut`.
     func deliverRemainingData(through socket: LingeringSocket, of flow: FlowHandle)
 }
 

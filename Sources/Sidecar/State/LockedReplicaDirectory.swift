@@ -12,7 +12,8 @@ import Transport
 struct LockedReplicaDirectory: @unchecked Sendable {
     let number: UInt32
     let directory: StateDirectory
-    /// The replica's name among the other replicas: 16 random bytes, generated when the directory is created.
+    /// The replica's name among the other replicas: 16 random bytes, generated when the directory is first used. A copy of the
+    /// directory gets a new name.
     let name: [UInt8]
 
     /// Locks and returns the first subdirectory `slot-N` of `parent` that no other process has locked.

@@ -24,7 +24,8 @@ final class PubSubRouter: LoopIterationEndHandler {
     struct MessageCounts {
         var published: UInt64 = 0
         var heard: UInt64 = 0
-        /// The number of messages published here that weren't delivered to a subscriber.
+        /// The number of messages published here that were dropped for a subscriber, because they were too large or the
+        /// subscriber was too slow.
         var missed: UInt64 = 0
         /// The number of messages published by other workloads that this program missed.
         var unheard: UInt64 = 0
@@ -106,7 +107,8 @@ final class PubSubRouter: LoopIterationEndHandler {
         end.sendSubscriptions()
     }
 
-    /// Delivers messages to the program's subscribers. `done` is called on the event loop once the state process has handled them.
+    /// Delivers messages to the program's subscribers. `done` is called on the event loop once the state process has handled
+    /// them, or they have been dropped because that process isn't running.
     func deliverToLocalSubscribers(_ messages: [Message], done: @escaping () -> Void) {
         guard let state = driver.replica.state else { return done() }
         for (channel, text) in messages { state.send(.hear(channel: channel, text: text)) }

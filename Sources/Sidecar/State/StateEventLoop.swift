@@ -29,12 +29,12 @@ protocol StateEventLoopDelegate: AnyObject {
     /// Registers a new connection and returns its ID, or returns nil to refuse it.
     func acceptClient(from address: String, to local: String) -> ClientID?
     func handleInput(_ bytes: UnsafeRawBufferPointer, from client: ClientID)
-    /// Called when a client stops reading its replies, or resumes.
+    /// Called when a client's unread replies start to exceed the limits (`Limits.stateOutputPause`), and when they no longer do.
     func setClientPaused(_ client: ClientID, _ isPaused: Bool)
     func wantsInput(from client: ClientID) -> Bool
     /// Called after a client's connection has been closed, by either side. Nothing more can be written to it.
     func handleClientDisconnected(_ client: ClientID)
-    /// Called at the end of each loop iteration, after all available input has been delivered.
+    /// Called at the end of each loop iteration, after that iteration's input has been delivered.
     func handleLoopIterationEnd()
     /// Performs work that was deferred until this iteration's replies were written. Returns true if `handleLoopIterationEnd` must be called again.
     func runWorkDeferredUntilRepliesSent() -> Bool
@@ -81,7 +81,7 @@ final class StateEventLoop: @unchecked Sendable {
         let descriptor: Int32
         let client: ClientID
         var output = ChunkedSendQueue()
-        /// When the client last read some of its queued replies.
+        /// When the client last read some of its queued replies, or when those replies began to wait for it.
         var lastTaken = MonotonicTime(nanoseconds: 0)
         var events: UInt32
         var isTouched = false
@@ -456,7 +456,7 @@ extension Limits {
     /// and `memory` divided by `stateOutputPart` for the unread replies of all clients.
     static let stateOutputPause = 1 << 20
     static let stateOutputPart = 4
-    /// The maximum size of a chunk in a `ChunkedSendQueue`, unless a single reply is larger.
+    /// The maximum size of a chunk in a `ChunkedSendQueue`, unless a single `append` adds more bytes.
     static let stateOutputPiece = 1 << 20
     /// How often the state loop checks for clients that aren't reading their replies.
     static let stateStallLook = MonotonicTime.Duration.seconds(1)

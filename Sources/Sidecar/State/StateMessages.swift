@@ -63,7 +63,8 @@ enum StateProcessReport: Equatable {
     case published(channel: [UInt8], text: [UInt8])
     /// The state store has finished loading its files.
     case opened
-    /// Whether the other replicas currently depend on this replica as their Raft leader.
+    /// True when this replica becomes the Raft leader. False when it becomes a follower, or when it is leaving and the other
+    /// replicas no longer need it.
     case leads(Bool)
     /// A message to show to the user at the terminal.
     case told(String)

@@ -266,7 +266,8 @@ final class StateProcessController: SocketHandler, LoopIterationEndHandler {
         send(.listen, descriptor: copy)
     }
 
-    /// Passes a connection that was accepted elsewhere to the state process, and takes ownership of `socket`.
+    /// Passes a connection that was accepted elsewhere to the state process, and takes ownership of `socket`. Closes the socket
+    /// instead if too many connections are waiting to be passed.
     func passConnection(_ socket: Int32, from address: String) {
         if waiting.count + (channel?.leaving.count ?? 0) >= Limits.childChannelDescriptorsMaximum / 2 {
             Glibc.close(socket)
@@ -284,7 +285,8 @@ final class StateProcessController: SocketHandler, LoopIterationEndHandler {
         send(.watch(isWatched))
     }
 
-    /// Calls `answer` with the replica's role (`StateStoreReplica.role`), once the state process has handled all earlier requests.
+    /// Calls `answer` with the replica's role (`StateStoreReplica.role`), once the state process has handled all earlier
+    /// requests. The answer is `waiting` if that process can't be asked or exits first.
     func queryReplicaRole(completion answer: @escaping (String?) -> Void) {
         guard channel != nil, settings != nil else { return answer("waiting") }
         questions.append(answer)

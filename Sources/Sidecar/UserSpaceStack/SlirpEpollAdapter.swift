@@ -11,7 +11,7 @@ import Glibc
 final class SlirpEpollAdapter {
     let epoll: Int32
     private var entries: [DescriptorState] = []
-    /// The descriptors that are registered with epoll, and some that have just been removed.
+    /// The descriptors that libslirp has listed and that are registered with epoll, and some that have just been removed.
     private var listed: [Int32] = []
     private var ready: [Int32] = []
     private var round: UInt32 = 0
