@@ -32,8 +32,8 @@ package enum HostAddresses {
         !(bytes[0] == 0xFE && bytes[1] & 0xC0 == 0x80) && !bytes.dropLast().allSatisfy { $0 == 0 }
     }
 
-    /// Returns the endpoints at which a socket listening on `endpoint` can be reached. A wildcard address expands to all of the
-    /// host's addresses.
+    /// Returns the endpoints at which a socket listening on `endpoint` can be reached. A wildcard address expands to the
+    /// addresses that `interfaceAddresses` returns.
     package static func reachableEndpoints(ofListenerAt endpoint: Endpoint) -> [Endpoint] {
         guard endpoint.address.bytes.allSatisfy({ $0 == 0 }) else { return [endpoint] }
         return interfaceAddresses(includingIPv6: endpoint.address.v4 == nil).map {

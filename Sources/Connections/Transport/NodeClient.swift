@@ -35,7 +35,7 @@ package final class NodeClient {
         /// The node runs in a guest container, and the named host has accepted it.
         case guestConnected(host: String)
         case guestDisconnected
-        /// The node rejected the last message, or sent a malformed one. The text gives the reason.
+        /// The node rejected a message, or sent a malformed one. The text gives the reason.
         case refused(String)
         case disconnected(String)
     }

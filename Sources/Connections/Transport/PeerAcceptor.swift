@@ -49,8 +49,8 @@ package final class PeerAcceptor: @unchecked Sendable {
     ///   - listeners: non-blocking listening sockets, which this object closes.
     ///   - admit: called on the acceptor thread with a connected socket, and takes ownership of the socket. The receiver must
     ///     call `releasePendingConnectionSlot` once it processes the socket.
-    ///   - refuse: called on the acceptor thread just before a socket with an invalid first handshake message is closed.
-    ///     Unauthenticated peers control how often this happens.
+    ///   - refuse: called on the acceptor thread just before a socket from `listeners` is closed, if its first handshake message
+    ///     is invalid or its peer has closed without sending one. Unauthenticated peers control how often this happens.
     package init(
         _ listeners: [Int32], capacity: PendingHandshakeLimits = PendingHandshakeLimits(),
         admit: @escaping @Sendable (Int32) -> Void, refuse: (@Sendable (Int32) -> Void)? = nil

@@ -100,7 +100,7 @@ package final class PeerLink {
     let sockets: SocketEventDispatcher
     var eventLoop: any EventLoop { sockets.eventLoop }
     var session: Session?
-    /// The current socket. During dialling, the next endpoint's socket may replace this socket before it has reported its close.
+    /// The current socket, or nil before one has connected and after it has reported its close.
     var socket: SessionSocket?
     var phase = Phase.connecting
 
@@ -201,7 +201,8 @@ package final class PeerLink {
     /// The peer's address and port, or nil if there is no connection.
     package var remoteEndpoint: Endpoint? {
         guard let socket, socket.isLocal else { return socket?.remoteEndpoint }
-        // For a peer that is connected over a unix socket, report the peer's TCP endpoint.
+        // For a peer that is connected over a unix socket, report the dialled peer's first TCP endpoint. If this sidecar accepted
+        // the connection, report the loopback address with port 0.
         return target?.endpoints.first ?? Endpoint(IPAddress(v4: 0x7F00_0001), 0)
     }
 
@@ -217,8 +218,8 @@ package final class PeerLink {
         scheduleFlush()
     }
 
-    /// Measures the session's round-trip time and passes it to `answered`. The result is nil if the link closes first or too many
-    /// pings are outstanding.
+    /// Measures the session's round-trip time and passes it to `answered`. The result is nil if the session isn't established,
+    /// the link closes first, or too many pings are outstanding.
     ///
     /// - Parameter isLarge: whether full-size packets precede the ping and its answer.
     package func ping(isLarge: Bool = false, _ answered: @escaping (MonotonicTime.Duration?) -> Void) {

@@ -66,7 +66,7 @@ extension SidecarCore {
                 + (renewalProblem ?? "the issuer has not responded; run mesh check and see the node's log"))
     }
 
-    /// Whether two thirds of the lifetime of this sidecar's certificate have passed.
+    /// Whether 66 % of the lifetime of this sidecar's certificate has passed.
     package func isRenewalOverdue(at now: WallTime) -> Bool {
         credential?.lifetime.isRenewalOverdue(at: now) ?? false
     }
@@ -102,7 +102,7 @@ extension SidecarCore {
     }
 
     /// The change in the offset between the wall and monotonic clocks that counts as a clock jump. Gradual adjustment (slewing)
-    /// between two inputs is smaller.
+    /// between two inputs is normally smaller.
     static let stepMilliseconds: Int64 = 1000
 
     /// Resets wall-clock deadlines and reauthorizes all flows after a clock step.

@@ -13,8 +13,9 @@
 //   A replica is reachable if it has a session with a permit; its announcement is needed only to dial it. When the state store
 //   starts, it is notified of all replicas that are already reachable.
 //
-//   A replica that has vanished stays announced for some minutes, and is redialled with backoff. When the limit on sessions or
-//   announcements is reached, new replicas displace unresponsive ones.
+//   A replica that has vanished stays announced for some minutes, and is redialled with backoff. At the limit on sessions,
+//   further replicas wait, and those with the fewest failures are dialled first. At the limit on announcements, a new replica
+//   displaces the unconnected one with the most failures.
 
 import Identity
 import Primitives
@@ -29,8 +30,8 @@ extension SidecarCore {
         var link: LinkID?
         /// The number of failed dials and lost sessions since the replica was last reachable.
         var failures: UInt64 = 0
-        /// The number of extra dials to the replica since its last message arrived. An extra dial is made while a session with
-        /// the replica already exists.
+        /// The number of extra dials to the replica since its last message arrived. An extra dial is made when the existing
+        /// session with the replica isn't responding.
         var parallelDials: UInt64 = 0
         var unreachableSince: MonotonicTime?
         /// Whether dialling this replica is postponed, because the limit on replica sessions has been reached.
@@ -202,8 +203,8 @@ extension SidecarCore {
     }
 
     /// Reauthorizes replication after session `id` has received a HEAD frame, which reports the peer's policy version. If that
-    /// session is still allowed, the other sessions aren't checked. Each session receives the frame every few seconds, so
-    /// checking all of them each time would take quadratic time.
+    /// session is still allowed, the other sessions aren't checked. Each session receives the frame regularly, so checking all of
+    /// them each time would take quadratic time.
     mutating func reauthorizeReplicas(afterPolicyHeadOn id: LinkID) {
         guard let permit = links[id]?.replicaPermit, let peer = links[id]?.peer,
             authorizer.mayReplicate(peer, at: now).isAllowed
@@ -314,8 +315,8 @@ extension Limits {
     package static let knownReplicasMaximum = 4 * registeredHostsMaximum
     /// How long the instance with the higher id waits for the other one to dial.
     package static let replicaDialTimeout = MonotonicTime.Duration.seconds(1)
-    /// The initial cap on the delay between redials of a replica. Replicas recover from a partition only when redialled, so the
-    /// cap starts short and grows with the outage.
+    /// The initial cap on the delay between redials of a replica. Replicas that lost their session in a partition recover only
+    /// when redialled, so the cap starts short and grows with the outage.
     package static let replicaRedialDelay = MonotonicTime.Duration.milliseconds(250)
     package static let replicaRedialDelayMaximum = MonotonicTime.Duration.seconds(5)
 }

@@ -16,8 +16,7 @@ extension SidecarCore {
     struct CalleeBalancingState {
         /// The statistics of each announced or connected instance, per port.
         var statistics: [InstancePort: InstanceStatistics] = [:]
-        /// The sequence that distributes flows over the shares of a traffic split. Created for the first flow that is subject to
-        /// a split.
+        /// The sequence that distributes flows over the shares of a traffic split. Created on first use.
         var spread: TrafficSplitPointGenerator?
         var subsets: [InstanceSubset: SubsetRoutingState] = [:]
     }
@@ -118,8 +117,9 @@ extension SidecarCore {
     }
 
     /// Creates the sequence that distributes connections among the versions in a traffic split. Each instance of the callee gives
-    /// its callers numbers, and this caller's number determines where the sequence starts. All callers use the number from the
-    /// instance with the lowest ID, so that they share one numbering. Without a number, the start is random.
+    /// its callers numbers, and this caller's number determines where the sequence starts. Each caller uses the number from the
+    /// connected instance with the lowest ID, so that callers normally share one numbering. Without a number, the start is
+    /// random.
     private mutating func makeTrafficSplitSequence(of name: WorkloadName) -> TrafficSplitPointGenerator {
         let numbers = (callees[name]?.sessions ?? []).compactMap { id -> (InstanceID, UInt32)? in
             guard let link = links[id], let reportedLoad = link.route.reportedLoad,

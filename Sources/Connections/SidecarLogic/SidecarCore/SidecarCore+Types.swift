@@ -15,14 +15,14 @@ extension SidecarCore {
         var isWanted = false
         var topic: TopicID?
         var providers: [InstanceID: DiscoveredInstance] = [:]
-        /// The usable sessions (encrypted connections between sidecars) to this callee, one for each of its instances. Among
-        /// equally good sessions, the earliest in the list is chosen.
+        /// The usable sessions (encrypted connections between sidecars) to this callee, one for each connected instance. If no
+        /// session can accept a flow immediately, the earliest of the best sessions in the list is chosen.
         var sessions: [LinkID] = []
         /// Whether initial discovery is over: the callee's instances have reported which ports they allow, or have timed out.
         var isSettled = false
         var listeners: Set<ServicePort> = []
         var queries: [DNSQueryID] = []
-        /// When the oldest pending DNS query arrived.
+        /// When the current wait for DNS answers began. Queries that arrive within `Limits.queryPause` of this time share one deadline.
         var askedAt: MonotonicTime?
         var waiting: [FlowHandle] = []
         /// The error of the last dial that failed while the callee had no session. Cleared once there is a session.
@@ -100,7 +100,7 @@ extension SidecarCore {
         var obstacle: String?
         /// Whether another session with the same instance has superseded this one; see `retireDuplicateSession`.
         var isRetired = false
-        /// The sequence number of the peer's trust bundle, or nil until the peer reports it. Peers of release 0.1.0 never report it.
+        /// The sequence number of the peer's trust bundle, or nil until the peer reports it.
         var peerBundle: UInt64?
         /// This workload's ports that the peer lists in its `calls`, or nil until the peer sends that list.
         var interest: CallerDeclaredPorts?
@@ -119,8 +119,8 @@ extension SidecarCore {
         var replicaPermit: FlowPermit?
         /// When this sidecar began waiting for a replication message from the peer; nil if the sidecar isn't waiting.
         var stateAwaited: MonotonicTime?
-        /// The ports whose denial has already been logged. The set is cleared when the version of the sidecar's authorization
-        /// inputs differs from `deniedEpoch`.
+        /// The ports whose denial has already been written to the flow records. The set is cleared when the version of the called
+        /// sidecar's authorization inputs differs from `deniedEpoch`.
         var denied: Set<ServicePort> = []
         var deniedEpoch: UInt64 = 0
     }

@@ -78,7 +78,7 @@ package struct SidecarCore {
     /// Whether the I/O layer has reported that the datapath supports IPv6, and IPv6 listeners are enabled.
     var hasIPv6 = false
     var wantsIPv6 = false
-    /// Local ports that refused their last connection or weren't opened in time.
+    /// Local ports that count as down, for example because they refused their last connection or weren't opened in time.
     var downPorts: Set<ServicePort> = []
     /// Ports that the program hasn't opened yet, and when the wait for each started.
     var startingPorts: [ServicePort: MonotonicTime] = [:]
@@ -176,7 +176,7 @@ package struct SidecarCore {
         indirect case successor(WorkloadName, InstanceSubset?)
         case instanceDial(HeldConnectionAttemptID)
 
-        /// A fast hash for the three timers that every flow sets and removes; see `SequentialIdentifier`.
+        /// A fast hash for the three timers that flows set and remove; see `SequentialIdentifier`.
         func _rawHashValue(seed: Int) -> Int {
             switch self {
             case .wait(let flow): return flow._rawHashValue(seed: seed)
@@ -217,7 +217,7 @@ package struct SidecarCore {
         (ownInstanceAddress ?? addresses?.address(of: configuration.workload)).map { IPAddress(v4: $0) }
     }
 
-    /// Returns the local address and port to which an inbound flow is delivered. Like the other methods called for each flow,
+    /// Returns the local address and port to which an inbound flow is delivered. Like some other methods called for each flow,
     /// this one is `mutating` because a non-mutating call would copy the whole `SidecarCore`.
     package mutating func localDestination(of port: ServicePort) -> (address: IPAddress?, port: UInt16) {
         (ownAddress, authorizer.configuration.programListeningPort(forDialled: port).port)

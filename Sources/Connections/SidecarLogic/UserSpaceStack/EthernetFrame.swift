@@ -8,11 +8,11 @@ package enum EthernetFrame: Equatable, Sendable {
     case ipv4(IPv4Packet)
 
     package enum ParseError: Error, Equatable, Sendable {
-        /// The frame is too short, has a length field that exceeds it, or has a wrong checksum.
+        /// The frame is invalid. For example, it is too short, has a length field that exceeds it, or has a wrong checksum.
         case malformed
         /// The packet has IPv4 options, which are rejected because they include source routing.
         case options
-        /// The packet is an IPv4 fragment. Only the reassembled datagram identifies the destination port.
+        /// The packet is an IPv4 fragment. Only a datagram's first fragment identifies the destination port.
         case fragment
         /// The frame has an EtherType other than ARP or IPv4, such as IPv6 or NCSI.
         case etherType(UInt16)

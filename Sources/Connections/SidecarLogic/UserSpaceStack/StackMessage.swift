@@ -32,11 +32,11 @@ package enum UserSpaceStackReport: Hashable, Sendable {
     /// The reply to the sidecar's `settle` command. The stack has processed and reported everything that the workload sent before
     /// the command.
     case settled
-    /// The number of connections and bytes that the stack hasn't delivered yet. This is the reply to the `settle` command if the
-    /// sidecar has sent `exchangeEnds`; otherwise the reply is `settled`.
+    /// The number of connections to destinations outside the mesh, and of bytes, that the stack hasn't delivered yet. This is the
+    /// reply to the `settle` command if the sidecar has sent `exchangeEnds`; otherwise the reply is `settled`.
     case backlog(connections: UInt32, bytes: UInt32)
-    /// The workload closed the connection: with a FIN if `isClean`, and otherwise with a reset. A FIN comes after the bytes that
-    /// are still in the connection's socket. The stack sends this report only if the sidecar has enabled it with `exchangeEnds`.
+    /// The workload sent a FIN if `isClean`; otherwise the connection was reset. A FIN comes after the bytes that are still in
+    /// the connection's socket. The stack sends this report only if the sidecar has enabled it with `exchangeEnds`.
     case ended(UserSpaceStackConnectionID, isClean: Bool)
 }
 
@@ -44,7 +44,7 @@ package enum UserSpaceStackReport: Hashable, Sendable {
 package enum UserSpaceStackCommand: Hashable, Sendable {
     case answer(UserSpaceStackConnectionID, UserSpaceStackConnectionVerdict)
     /// Accept the workload's connections to this virtual address without asking the sidecar each time, until a `withdraw` command
-    /// cancels this.
+    /// cancels this. An endpoint outside the mesh is a DNS server whose queries the sidecar may answer.
     case serve(IPv4Endpoint)
     case withdraw(IPv4Endpoint)
     /// Deliver a datagram to the workload. The source is a virtual address or an intercepted DNS server.
@@ -133,7 +133,8 @@ package struct UserSpaceStackFrameCounters: Hashable, Sendable {
     package var malformed: UInt64 = 0
     /// The number of frames whose source address wasn't the workload's.
     package var spoofed: UInt64 = 0
-    /// The number of IPv4 fragments that were dropped because they weren't part of the workload's own UDP datagrams.
+    /// The number of IPv4 fragments that were dropped before reassembly, for example because they weren't part of the workload's
+    /// own UDP datagrams.
     package var fragments: UInt64 = 0
     /// The number of unsupported frames, such as IPv6, other EtherTypes, multicast and broadcast.
     package var unserved: UInt64 = 0

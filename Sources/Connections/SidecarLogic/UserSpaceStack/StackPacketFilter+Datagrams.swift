@@ -7,8 +7,8 @@ import Workloads
 extension StackPacketFilter {
     // MARK: Fragments
 
-    /// Collects a fragment from the workload. The datagram is filtered only after reassembly, because a fragment doesn't identify
-    /// the destination port.
+    /// Collects a fragment from the workload. The datagram is filtered only after reassembly, because only the first fragment
+    /// identifies the destination port.
     mutating func receiveFragment(_ frame: RawSpan, at now: MonotonicTime, effects: inout [PacketAction]) {
         guard let fragment = IPv4Fragment(frame), fragment.hardwareSource == configuration.hardware,
             fragment.source == configuration.own,

@@ -32,8 +32,8 @@ final class SessionSocket: SocketHandler {
     private(set) var unsentByteCount = 0
     /// Whether the socket accepts more output. Becomes false at `outputBytesMaximum` unsent bytes, and true again at `outputBytesLow`.
     private(set) var hasRoom = true
-    /// Whether the kernel still has unsent stream data for a slow connection. Writing pauses meanwhile, because the kernel would
-    /// accept far more data than it can send soon.
+    /// Whether the kernel still has unsent stream data for a slow connection. Large payloads wait meanwhile, because the kernel
+    /// would accept far more data than it can send soon.
     private(set) var hasTurnQueued = false
     private var awaitsRoom = false
     private var pacing = TCPSendPacer()
