@@ -7,7 +7,7 @@ extension Limits {
     package static let adminBodyBytesMaximum = 65_536
     /// The maximum number of unanswered pings on one link.
     package static let linkPingsMaximum = 16
-    /// The maximum number of bytes read from the response to an outgoing HTTP POST.
+    /// The response to an outgoing HTTP POST is read only until its body exceeds this many bytes.
     package static let postAnswerBytesMaximum = 65_536
     /// The size in bytes above which a log file is rotated. One older file is kept.
     package static let logBytesMaximum = 1 << 20

@@ -7,7 +7,8 @@
 //   have the same instance and static key, must grant the topic, and must not have expired.
 //
 //   Among one instance's announcements, the greatest (incarnation, sequence) wins. The time to live is measured on
-//   the receiver's clock from the time of receipt, and is capped at the certificate's expiry.
+//   the receiver's clock from the time of receipt, and is capped at the certificate's expiry. A node subtracts the
+//   time for which other nodes have already held the announcement.
 
 import Identity
 import Primitives

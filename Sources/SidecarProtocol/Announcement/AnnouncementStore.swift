@@ -13,7 +13,7 @@
 //
 //   An instance that may not announce on any topic leaves no state, so past instances add no cost for running ones.
 //
-//   The time to live is measured on this host's monotonic clock, from the time of receipt.
+//   The time to live is measured on this host's monotonic clock, and includes the time that other nodes have used up.
 
 import Identity
 import Overlay
@@ -81,7 +81,7 @@ package struct AnnouncementStore: Sendable {
         case stored(Announcement)
         /// The announcement is already known, expired, or older than the stored one.
         case stale
-        /// The announcement is queued until its certificate arrives. The node must request the certificate.
+        /// The announcement is queued until its certificate arrives.
         case waits(certificateHash: [UInt8])
         case refused(AnnouncementStoreError)
     }

@@ -10,10 +10,11 @@ package enum AuthorizationPreview {
     /// only compared with itself.
     private static let nowhere = TrustDomainID([UInt8](repeating: 0, count: 32))!
 
-    /// The values that a sidecar uses to authorize connections, as reported by that sidecar.
+    /// The values that a sidecar uses to authorize connections, as reported by that sidecar or taken from a config alone.
     package struct SidecarInputs {
         @Boxed package var configuration: WorkloadConfiguration
-        /// When the sidecar's certificate expires, and which version of the policy the sidecar has. Nil if it has no certificate yet.
+        /// When the sidecar's certificate expires, and which version of the policy the sidecar has. Nil if the sidecar has no
+        /// certificate yet, or if only the config is known.
         package var standing: (notAfter: WallTime, head: PolicyEpochAndHash)?
         /// The workload as its certificate describes it; nil if only its name is known.
         package var subject: PolicySubject?

@@ -203,7 +203,8 @@ extension Authorizer {
         return .deny("no rule in calls")
     }
 
-    /// Decides from `serves` and `accepts` alone whether `caller` may use `port`. An unnamed workload serves no callers.
+    /// Decides from the config alone, normally `serves` and `accepts`, whether `caller` may use `port`. An unnamed workload
+    /// serves no callers.
     package func authorizeInboundByConfig(from caller: WorkloadName, port: ServicePort) -> Decision {
         guard configuration.isNamed else { return .deny("workload has no name") }
         guard servedPorts.contains(port) || caller == .gateway && configuration.gatewayPorts.contains(port)
@@ -258,7 +259,7 @@ extension Authorizer {
         return nil
     }
 
-    /// Whether the policy revokes this certificate, so that nobody may have a session with it.
+    /// Whether an enforced policy revokes this certificate, so that nobody may have a session with it.
     package func isRevoked(_ subject: PolicySubject) -> Bool {
         policy?.isCertificateOrIssuerRevoked(of: subject) ?? false
     }

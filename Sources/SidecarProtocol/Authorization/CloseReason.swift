@@ -5,10 +5,10 @@ package enum CloseReason: UInt8, Hashable, Sendable, CaseIterable {
     case finished = 0
     /// A configuration or policy doesn't allow the flow, or no longer does.
     case policy = 1
-    /// A certificate has expired.
+    /// A certificate has expired, or the sidecar doesn't have one yet.
     case expiry = 2
     case revocation = 3
-    /// The flow's time-limited permission expired before the peer renewed it by reporting a matching policy version.
+    /// The peer hasn't reported a matching policy version, either at all or in time to renew the flow's time-limited permission.
     case lease = 4
     /// The workload that serves the port refused the connection.
     case workloadRefused = 5
@@ -16,7 +16,7 @@ package enum CloseReason: UInt8, Hashable, Sendable, CaseIterable {
     case workloadReset = 6
     /// The session between the sidecars was lost.
     case sessionLost = 7
-    /// No instance of the callee could be reached before the connection timed out.
+    /// No instance of the callee could be reached in time, or the callee's sidecar couldn't reach its program.
     case unreachable = 8
     /// A resource limit in one of the sidecars was reached.
     case limit = 9
@@ -24,7 +24,7 @@ package enum CloseReason: UInt8, Hashable, Sendable, CaseIterable {
     case protocolError = 10
     /// A sidecar is shutting down together with its workload.
     case shutdown = 11
-    /// A UDP association reached its idle timeout.
+    /// The flow was idle. For example, a UDP association reached its idle timeout.
     case idle = 12
     /// The session was closed in favor of another one with the same peer, such as after simultaneous dials.
     case duplicate = 13

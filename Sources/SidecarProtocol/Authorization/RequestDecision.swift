@@ -10,8 +10,8 @@ package struct HTTPRequestPermissions: Hashable, Sendable {
     package let caller: String
     /// The request rules for this caller, or nil if any request is allowed.
     package let rules: [RequestRule]?
-    /// The request rules for clients outside the mesh (`outside/clients`). Set if the caller is a workload that forwards such a
-    /// client. A request then has to pass both these rules and `rules`.
+    /// The request rules for clients outside the mesh (`outside/clients`). Set only if the caller is a workload that forwards
+    /// such a client. A request then has to pass both these rules and `rules`.
     package let outsideRules: [RequestRule]?
     /// The limits that the domain's current policies put on this caller's HTTP requests.
     package let restrictions: [RequestRestriction]

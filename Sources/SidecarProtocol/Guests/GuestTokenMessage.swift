@@ -4,7 +4,7 @@ import Primitives
 /// Messages between hosts about guests, which are containers that join without being hosts. Hosts use these messages to share the
 /// guests' tokens, and to ask a managing host for a guest's certificate.
 package enum GuestTokenMessage: Hashable, Sendable {
-    /// Lists the IDs of unexpired tokens that the sender knows. Each token lets containers join without being hosts.
+    /// Lists the `recordID`s of unexpired tokens that the sender knows. Each token lets containers join without being hosts.
     case offer([[UInt8]])
     case fetch([[UInt8]])
     /// The next piece of an encoded `SharedGuestToken`, which is sent in pieces because it may not fit into a single message.

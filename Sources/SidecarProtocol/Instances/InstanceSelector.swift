@@ -28,7 +28,8 @@ package struct InstanceSelector {
         package var locality: InstanceProximity
         package var version: VersionPrefix?
         package var experience: InstanceStatistics
-        /// The number of connections that other callers have open to the instance, according to the instance's own report.
+        /// An estimate of the instance's flows other than this caller's, based on the instance's own report. Includes the flows
+        /// that the instance itself has opened.
         package var others: Double
 
         package init(

@@ -10,7 +10,7 @@ import Identity
 import Primitives
 
 package struct InstanceStatistics: Sendable {
-    /// The number of this caller's open flows to the instance, and the total number so far.
+    /// The number of this caller's open flows to the instance, and the total number of flows and load-balanced HTTP requests so far.
     package private(set) var open = 0
     package private(set) var taken: UInt64 = 0
     /// The moving average of the time to accept a flow and respond, in nanoseconds. Nil until the first response.
@@ -21,7 +21,7 @@ package struct InstanceStatistics: Sendable {
     /// The total number of failures, and the number of times that the instance was excluded.
     package private(set) var failed: UInt64 = 0
     package private(set) var pauses: UInt64 = 0
-    /// The instance's current exclusion from load balancing: its reason and earliest end. Nil if it isn't excluded.
+    /// The instance's exclusion from load balancing: its reason and earliest end. Stays set after that end, until a success clears it.
     package private(set) var pause: LoadBalancerExclusion?
 
     package struct LoadBalancerExclusion: Sendable {

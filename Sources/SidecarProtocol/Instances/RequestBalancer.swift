@@ -217,8 +217,8 @@ package struct RequestBalancer {
     package mutating func finishRequest(
         _ ticket: PendingRequest, _ result: BalancedRequestOutcome, at now: MonotonicTime
     ) {
-        // Ignore the result if the instance was removed from the route and added again. The instance's `load` then no longer
-        // includes its earlier requests.
+        // Ignore the result if the instance is no longer in the route, or has no open requests. If an instance was removed and
+        // added again, its `load` no longer includes its earlier requests.
         guard let index = instanceIndex(of: ticket.link), members[index].load > 0 else { return }
         if result == .succeeded {
             members[index].candidate.experience.recordSuccess()

@@ -26,16 +26,16 @@ package enum HostAdminRequest: Hashable, Sendable {
     /// another host must sign one, and otherwise `done`.
     case operating
     /// Signs an `IssuerCertificateRequest` or `PolicyOrOperatorKeyRequest` from a host that has already joined. The reply is
-    /// `certificate`.
+    /// `certificate`, or `done` if this host leaves the request to another host or the request offers a root key.
     ///
     /// - Parameter shown: the certificate of the requesting host's certificate authority, from the handshake.
     case renew(request: [UInt8], shown: [UInt8]? = nil)
     /// Installs a new certificate for this host's certificate authority, for its key for deploying, or for its key for signing
     /// policies.
     case take(certificate: [UInt8])
-    /// Removes a host from the domain, for `mesh hosts remove`.
+    /// Removes a host from this manager's register of hosts, for `mesh hosts remove`.
     case remove(host: String)
-    /// Invalidates all existing join tokens.
+    /// Invalidates all join tokens that this host has created.
     case endInvitations
     /// Lets `host` become a manager, which may deploy, invite and remove hosts. Takes effect as soon as `host` offers its own
     /// root key. Used by `mesh hosts promote`.
@@ -214,12 +214,12 @@ package enum HostAdminReply: Hashable, Sendable {
     case done
     /// The host was admitted. `isLast` is true if no further host may use the same join token.
     case admitted(JoinAnswer, isLast: Bool = false)
-    /// A signed `IssuerCertificateRequest`, to be sent to a host that has a root key.
+    /// A signed `IssuerCertificateRequest` or `PolicyOrOperatorKeyRequest`, to be sent to a host that has a root key.
     case request([UInt8])
     case certificate([UInt8])
     /// An encoded `SharedGuestToken`.
     case guestToken([UInt8])
-    /// The request was refused. The text gives the problem and its remedy, separated by a semicolon.
+    /// The request was refused. The text gives the problem, normally followed by a semicolon and the remedy.
     case refused(String)
 
     package func encoded() -> [UInt8] {

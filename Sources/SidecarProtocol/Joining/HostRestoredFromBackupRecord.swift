@@ -1,6 +1,6 @@
 // A signed record that a host was restored from its backup at a given time. The restored host publishes the record in the
-// domain's store. If the original machine ever starts again, the record makes it stop acting as that host. The host's issuer (its
-// certificate authority) signs the record, so no other host can forge it.
+// domain's store. If the original machine ever starts again and receives the record, that machine stops acting as the host. The
+// host's issuer (its certificate authority) signs the record, so no other host can forge it.
 
 import Identity
 import Primitives

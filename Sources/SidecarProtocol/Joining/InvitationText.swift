@@ -3,8 +3,8 @@
 // The alphabet is Crockford's base 32, which omits I, L, O and U. Those letters are read as the characters that they resemble.
 // Whitespace, all kinds of dashes and quotation marks are ignored, and full-width characters are accepted.
 //
-// If a token is invalid, every single-character substitution and every swap of adjacent characters is tried. If exactly one
-// position can be corrected in this way, the error names its group.
+// If a token is invalid and not unusually long, every single-character substitution and every swap of adjacent characters is
+// tried. If exactly one position can be corrected in this way, the error names its group.
 
 import Primitives
 

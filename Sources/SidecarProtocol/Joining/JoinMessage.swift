@@ -37,7 +37,7 @@ package enum JoinAnswer: Hashable, Sendable {
     /// The host may join. The values are its certificate with the domain's roots and discovery key, the inviting host's name, and
     /// whether the new host is to become a manager.
     case admitted(IssuerCertificateGrant, by: String, manages: Bool = false)
-    /// The host was refused. The text gives the problem and its remedy, separated by a semicolon.
+    /// The host was refused. The text gives the problem, normally followed by a semicolon and the remedy.
     case refused(String)
 
     package func encoded() -> [UInt8] {

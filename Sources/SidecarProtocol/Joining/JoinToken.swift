@@ -124,7 +124,7 @@ package struct JoinToken: Hashable, Sendable {
 }
 
 extension JoinToken.Address {
-    /// The default port of a node, which a token omits.
+    /// The default port of a node, which a token omits after an IP address.
     package static let usualPort: UInt16 = 7400
 
     package var port: UInt16 {
@@ -196,6 +196,6 @@ extension JoinToken.Address: CustomStringConvertible {
 
 extension Limits {
     package static let invitationEndpointsMaximum = 3
-    /// A join token expires after this time.
+    /// A join token expires after this time at the latest.
     package static let invitationLife = MonotonicTime.Duration.seconds(600)
 }

@@ -121,9 +121,9 @@ package struct NodeStatus: Hashable, Sendable {
     package var certificates: UInt64
     /// The number of connected nodes on other hosts.
     package var neighbours: UInt64
-    /// The reason why the node's config file isn't in effect. Empty if it is in effect or there is none.
+    /// The reason why the node's config file isn't in effect, or why the node can't listen. Empty if there is no such problem.
     package var configurationProblem: String
-    /// Whether other hosts could connect to this one at their last attempt. Nil until one has tried.
+    /// Whether all connected hosts that have tried could connect to this one at their last attempt. Nil if none of them has tried.
     package var isReachable: Bool?
     /// The relays through which other hosts reach this host's workloads if they can't connect directly.
     package var relays: [Endpoint] = []

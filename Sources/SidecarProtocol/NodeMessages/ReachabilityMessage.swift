@@ -19,8 +19,8 @@ package enum ReachabilityMessage: Hashable, Sendable {
     case waits(CallbackID, for: InstanceID)
     /// To the callee: an inbound connection is waiting at a relay with these endpoints.
     case fetch(CallbackID, at: [Endpoint])
-    /// To a calling sidecar: the complete list of reachable hosts that can relay its connections. `isOpen` is whether others can
-    /// connect directly to the sidecar's own host, which may be true even if that host also advertises relays.
+    /// To a calling sidecar: the reachable hosts that can relay its connections. The list replaces the previous one. `isOpen` is
+    /// whether others can connect directly to the sidecar's own host, which may be true even if that host also advertises relays.
     case detours([Endpoint], isOpen: Bool)
 }
 
@@ -144,6 +144,6 @@ extension Limits {
     package static let detoursMaximum = 20
     /// The maximum number of nodes that forward a callback request.
     package static let callHopsMaximum: UInt64 = 4
-    /// The maximum number of callees in one `relayMe` message. Each takes 70 bytes, and a record between nodes holds 4,096.
+    /// The maximum number of callees in one `relayMe` message. Each takes about 70 bytes, and a record between nodes holds 4,096.
     package static let relayedCalleesInMessage = 48
 }

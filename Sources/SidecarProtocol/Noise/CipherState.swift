@@ -3,7 +3,7 @@ import Primitives
 
 /// The reason why a handshake message or record is rejected. The failed call leaves the Noise state unchanged.
 package enum NoiseError: Error, Equatable, Sendable {
-    /// The other side is to write next, or the handshake is complete.
+    /// The call doesn't fit the handshake's progress. For example, the other side is to write next, or the handshake is complete.
     case outOfTurn
     /// The message has, or would have, this many bytes, which exceeds `Limits.noiseMessageBytesMaximum`.
     case messageTooLong(Int)

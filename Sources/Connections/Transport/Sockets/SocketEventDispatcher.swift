@@ -65,7 +65,7 @@ package final class SocketEventDispatcher {
     // MARK: Sockets
 
     /// Watches a socket, edge-triggered, for input and hang-ups, and also for writability if `room` is true. Conditions that
-    /// already hold are reported immediately.
+    /// already hold are reported too.
     ///
     /// - Returns: false if the kernel refuses the registration.
     package func watchEdgeTriggered(
