@@ -6,9 +6,9 @@
 //   an early client waits in the kernel's backlog. The issuer is started next, and creates the local trust domain while
 //   this process starts its event loop.
 //
-//   The main thread waits for signals and process exits (`ProcessExitWatcher`), restarts the issuer if it dies, and passes
-//   everything else to the event loop thread, which owns the topic table. Either thread may call `exit`. The kernel then
-//   closes the descriptors, releases the lock and kills the issuer.
+//   The main thread waits for signals and process exits (`ProcessExitWatcher`), loads the config file, and restarts the issuer if
+//   it dies. That thread passes everything else to the event loop thread, which owns the topic table. Either thread may call
+//   `exit`. The kernel then closes the descriptors, releases the lock and kills the issuer.
 
 import CLinuxShims
 import Glibc

@@ -4,9 +4,9 @@ import Primitives
 /// Chooses the one host that a guest stays connected to.
 ///
 /// Each guest has its own ranking of the hosts, which spreads the guests evenly. While disconnected, the guest dials the hosts by
-/// rank in quick succession, and keeps the first host that responds. A new guest knows only the host that invited it, so ten
-/// seconds after connecting, a guest tries once to move to its top-ranked host. The old connection stays open meanwhile, because
-/// the new host may be full.
+/// rank in quick succession, and keeps the first host that responds. A new guest normally knows only the addresses in its token,
+/// so ten seconds after connecting, a guest tries once to move to its top-ranked host. The old connection stays open meanwhile,
+/// because the new host may be full.
 ///
 /// A host that refuses a guest still completes the handshake, so a refusal looks like a short connection. After several of those
 /// in a row, the guest pauses all dialling.

@@ -36,7 +36,8 @@ package struct NodeConnectionPlanner: Sendable {
         case part(Link, because: String)
         /// Announce this host's endpoints on the local network.
         case announceOnLAN
-        /// Report a problem with the connection to this address. Emitted only if the problem differs from the last one at this address.
+        /// Report a problem with the connection to this address. A repeated problem is emitted again only if a connection has
+        /// succeeded in between.
         case tell(String, problem: String)
     }
 
@@ -290,7 +291,7 @@ package struct NodeConnectionPlanner: Sendable {
     /// Records that a connection has closed or a dial has failed, and schedules the next attempt.
     ///
     /// - Parameters:
-    ///   - link: the closed connection; nil if none was established.
+    ///   - link: the closed connection; nil if the dial failed before a TCP connection was opened.
     ///   - chance: a random number for jitter, so that hosts that are disconnected together don't all redial together.
     package mutating func handleConnectionEnded(
         _ link: Link?, dialledAddress address: String?, because reason: String, at now: MonotonicTime,

@@ -19,7 +19,8 @@ struct SeenUpdateIndex: Sendable {
     /// For each gossip update seen so far: which instance's announcement or exit it reports. Superseded updates are included, so
     /// that they are recognized if they arrive again.
     private var subjects: [UpdateID: GossipUpdateSubject] = [:]
-    /// The neighbours that haven't sent anything yet, each with the deadline after which it is assumed not to support update ids.
+    /// In a large domain, the neighbours that haven't sent anything yet. Each has the deadline after which it is assumed not to
+    /// support update ids.
     var silent: [TopicTable.NeighbourConnectionID: MonotonicTime] = [:]
 
     /// Whether gossip saves traffic by sending only update ids to some neighbours.

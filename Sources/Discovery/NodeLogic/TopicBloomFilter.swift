@@ -1,6 +1,6 @@
-// The set of topics to which a host's sidecars subscribe, as announced to other hosts.
+// The set of topics to which a host subscribes, for example for its sidecars, as announced to other hosts.
 //
-// It is a Bloom filter in which each topic sets four of 1,024 bits, so any number of topics fits into a host's announcement.
+// The set is a Bloom filter in which each topic sets four of 1,024 bits, so any number of topics fits into a host's announcement.
 // There are no false negatives, and about 1 % false positives with a hundred topics. A topic's ID is already a keyed hash, so its
 // bytes select the bits directly.
 

@@ -68,8 +68,8 @@ extension TopicTable {
     }
 
     /// Tells the sidecars that this joined container (a guest) is connected to a host, so that they announce themselves again.
-    /// The container left signed withdrawals of their announcements with its previous host, which is about to publish those
-    /// withdrawals.
+    /// The container may have left signed withdrawals of their announcements with a previous host, which is about to publish
+    /// those withdrawals.
     func askSidecarsToReannounce(_ clients: [ClientConnectionID], effects: inout [Effect]) {
         guard isGuest,
             let host = sortedNeighbours.compactMap({ neighbours[$0] }).last(where: \.hasAccepted)?.host

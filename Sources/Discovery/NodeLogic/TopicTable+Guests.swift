@@ -35,8 +35,8 @@ extension TopicTable {
         /// The containers that were connected to a neighbouring host when that host was lost, by the ID of each container's CA
         /// key. Each entry is retained until the container has had time to find another host.
         var stranded: [[UInt8]: (guest: KnownGuest, until: MonotonicTime)] = [:]
-        /// Containers that connect to this host leave exit notices for their instances in advance. This host publishes none of
-        /// those notices before this time.
+        /// Containers that connect to this host leave exit notices for their instances in advance. When a container disconnects,
+        /// this host schedules the publication of its notices for no earlier than this time.
         private(set) var depositsHeldUntil = MonotonicTime(nanoseconds: 0)
 
         /// Called after this host has lost an IP address, to delay announcing that the instances of disconnected containers have

@@ -108,7 +108,7 @@ extension TopicTable {
     }
 
     /// Adds `host` to the known hosts or updates its entry, unless the host's certificate authority (issuer) is revoked. Returns
-    /// whether the host was added or its entry has changed.
+    /// whether the host was added, or its entry has changed in more than the last-seen time.
     @discardableResult
     private mutating func addOrUpdateKnownHost(_ host: KnownHost, effects: inout [Effect]) -> Bool {
         guard !revokedIssuers.contains(host.issuerKeyID), knownHosts?.recordHostSeen(host) == true else {

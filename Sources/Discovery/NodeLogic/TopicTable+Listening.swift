@@ -104,8 +104,8 @@ extension TopicTable {
         listening.heard[name] = TopicSubscriptions.HostSubscriptions(instance: host.instance, topics: topics)
         guard known?.isSuperset(of: topics) != true else { return }
         let own = neighbours.filter { $0.value.host == name }.keys
-        // Skip neighbours that take part in gossip by update id, in which only the ids of updates may be sent. Such a neighbour
-        // already stores the announcements on all topics that any host subscribes to.
+        // In a large domain, skip neighbours that take part in gossip by update id, in which only the ids of updates may be sent.
+        // Such a neighbour already stores the announcements on all topics that any host subscribes to.
         let ways = (own.isEmpty ? Array(neighbours.keys) : Array(own)).filter {
             !updates.usesDigests || lacksUpdateIDSupport($0)
         }.sorted { $0.number < $1.number }
@@ -156,6 +156,6 @@ extension TopicTable {
 extension Limits {
     /// How long a neighbour has to declare its topics, before this host listens to all topics on its behalf.
     static let hostSilenceTimeout = MonotonicTime.Duration.seconds(1)
-    /// How long this host keeps receiving a topic that nobody here listens to any more.
+    /// The longest time for which this host keeps receiving a topic that nobody here listens to any more.
     static let hostTopicsKept = MonotonicTime.Duration.seconds(600)
 }

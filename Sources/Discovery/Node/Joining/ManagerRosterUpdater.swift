@@ -7,7 +7,7 @@
 //
 //   A host with trust/manager.key offers its root to its neighbours until the host is a manager. A manager admits the root if the
 //   host was invited as a manager, or when an operator promotes the host. Otherwise the manager names the host as a standby, up
-//   to a limit. On a host that has joined, the issuer adds new statements to the trust bundle. The issuer verifies each
+//   to a limit. Each host's issuer adds new statements to that host's trust bundle. The issuer verifies each
 //   statement, regardless of its source.
 
 import Glibc
@@ -101,8 +101,8 @@ struct ManagerRosterUpdater {
 
     // MARK: Other hosts' roots
 
-    /// Handles a root that another host has offered. Admits that host as a manager if it was invited as one. Otherwise makes it a
-    /// standby (a possible future manager) if there is room.
+    /// Handles a root that another host has offered. Admits that host as a manager if it was invited as one, and the limit on
+    /// managers allows that. Otherwise makes it a standby (a possible future manager) if there is room.
     ///
     /// - Parameter isInvited: whether the host was invited as a manager.
     mutating func admitAsManagerOrStandby(

@@ -8,8 +8,7 @@
 //
 //   The issuer generates the keys on this host, and attests to that with its own signature. Its node
 //   forwards the request to its neighbours, and a manager signs it. The first host signs its own once other hosts have
-//   joined. Certificates are requested again after half of their lifetime. Keys that an operator created manually are
-//   left alone while their certificates are valid.
+//   joined. Certificates are requested again after half of their lifetime, even for keys that an operator created manually.
 
 import Glibc
 import Identity

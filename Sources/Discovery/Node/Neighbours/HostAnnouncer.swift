@@ -23,7 +23,8 @@ final class HostAnnouncer {
     private var sequence: UInt64 = 0
     private var announced: MonotonicTime?
     private var timer: Scheduled<Void>?
-    /// The discovery topics, such as `svc/NAMESPACE/NAME`, whose announcements this host's sidecars want to receive.
+    /// The discovery topics, such as `svc/NAMESPACE/NAME`, whose announcements this host wants to receive, for example for its
+    /// sidecars.
     private var topics = TopicBloomFilter()
     /// The hosts that this host reports as missing, encoded by concatenating the ID of each host's latest announcement. See
     /// `KnownHost.missedKey`.
@@ -104,7 +105,7 @@ final class HostAnnouncer {
         if !endpoints.isEmpty { announceOnLAN() }
     }
 
-    /// Announces a change of the topics to which this host's sidecars subscribe.
+    /// Announces the topics to which this host subscribes, for example after they have changed.
     func announceSubscriptions(_ topics: TopicBloomFilter) {
         self.topics = topics
         announceWithRateLimit()

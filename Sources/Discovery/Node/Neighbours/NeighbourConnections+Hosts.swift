@@ -23,7 +23,7 @@ extension NeighbourConnections {
         relays.setCalleesReachedViaNeighbours(unlinkedHosts.isEmpty ? [] : delegate.indirectCallees)
     }
 
-    /// Disconnects and replaces a neighbour that has sent data that no honest node would send.
+    /// Disconnects and replaces a neighbour, for example one that has sent data that no honest node would send.
     func replaceMisbehavingNeighbour(_ neighbour: TopicTable.NeighbourConnectionID, because fault: String) {
         guard let link = links[neighbour] else { return }
         guard !guests.contains(neighbour) else { return link.close(fault) }
@@ -105,7 +105,7 @@ extension NeighbourConnections {
     // MARK: Renewing issuers
 
     /// Requests any certificates that are due for three of this host's keys: the issuer key (its CA key), the operator key and
-    /// the policy key. If this host is to become a manager, also offers its root key to the existing managers.
+    /// the policy key. If this host could become a manager, also offers its root key to the existing managers.
     ///
     /// - Parameter neighbour: the neighbour to ask, or nil to ask all neighbours.
     func renewCertificates(via neighbour: TopicTable.NeighbourConnectionID? = nil) {

@@ -156,7 +156,7 @@ extension NeighbourConnections {
     }
 
     /// The hosts that other hosts report as running, but that this host isn't connected to. Empty in a large domain, where a host
-    /// isn't connected to most other hosts anyway.
+    /// isn't connected to most other hosts anyway. Also empty in a container that joined without being a host.
     var unlinkedHosts: [String] {
         let here = delegate.hosts.filter(\.isHere)
         guard !isGuest, here.count < Limits.hostsAllConnected else { return [] }

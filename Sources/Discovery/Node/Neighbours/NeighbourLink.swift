@@ -145,7 +145,7 @@ final class NeighbourLink: ChannelInboundHandler {
         self.context = nil
     }
 
-    /// The reason that is logged when the other node closes the link. The real cause is unknown, because a node tells an
+    /// The reason that is logged when the other node closes the link. The real cause is unknown: for example, a node tells an
     /// unauthenticated peer nothing.
     private var remoteCloseReason: String {
         wasEstablished

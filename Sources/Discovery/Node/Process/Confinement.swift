@@ -6,8 +6,8 @@ import SystemIO
 import Transport
 
 extension Confinement {
-    /// The system calls allowed to the node. They include exec, to start the issuer and the config compiler. Child processes
-    /// inherit the filter, and so can't do more than the node.
+    /// The system calls allowed to the node. They include exec, to start the issuer, the DHT process and the config compiler.
+    /// Child processes inherit the filter, and so can't do more than the node.
     package static let nodeCalls =
         SystemCalls.runtime + SystemCalls.eventLoop + SystemCalls.network + SystemCalls.files
         + SystemCalls.processes + SystemCalls.programs + SystemCalls.relaying
@@ -16,8 +16,8 @@ extension Confinement {
     package static let issuerCalls =
         SystemCalls.runtime + SystemCalls.eventLoop + SystemCalls.files + SystemCalls.processes
 
-    /// The Linux capabilities that the certificate issuer needs when it runs as root. The issuer uses them to inspect other
-    /// users' programs that request a workload name.
+    /// The Linux capabilities that the certificate issuer keeps when it runs as root. They allow the issuer to inspect other
+    /// users' processes that request a workload name.
     private static let issuerCapabilities: UInt64 =
         1 << UInt64(MESH_CAN_TRACE) | 1 << UInt64(MESH_CAN_READ_ALL)
 

@@ -1,4 +1,4 @@
-// Waits for process exits and signals on the node's main thread.
+// Waits for process exits and signals on the main thread of the node or the issuer.
 
 import CLinuxShims
 import Glibc

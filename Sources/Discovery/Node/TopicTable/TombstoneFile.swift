@@ -1,5 +1,5 @@
-// The file in which the node saves what it knows about workload instances, for example that one has exited.
-// `ExitedInstanceRecord` defines the format. Records are appended, and the file is compacted when it has grown too large.
+// The file in which the node saves its records of workload instances that have exited. `ExitedInstanceRecord` defines the format.
+// Records are appended, and the file is compacted when it has grown too large.
 
 import Glibc
 import Identity
