@@ -9,8 +9,8 @@ package struct NodeConfiguration: Hashable, Sendable {
     /// The `address:port` endpoints by which other nodes know this node. A seed with the same endpoint is skipped, so that all
     /// hosts may share one list of seeds.
     package var advertise: [String]
-    /// The `host:port` endpoints of the nodes that this node dials. In a large domain, this node dials them only while it has few
-    /// other neighbours.
+    /// The `host:port` endpoints of the nodes that this node dials. In a large domain with `discover: hosts`, this node dials
+    /// them only while it has few other neighbours.
     package var seeds: [String]
     /// Additional ways to find the domain's hosts, as raw values of `DiscoveryMethod`.
     package var discover: [String]

@@ -54,7 +54,7 @@ package struct PlacementSettings: Hashable, Sendable {
     package var endsFirst = false
     /// Whether the workload must never have two instances running, even briefly.
     package var isExclusive = false
-    /// The only host that may run an exclusive workload (its home host). Set when the workload is applied.
+    /// The only host that may run a workload that is exclusive or has volumes (its home host). Set when the workload is applied.
     package var home = ""
     /// The settings for the data in the workload's volumes.
     @Boxed package var data = VolumeDataSettings()
@@ -62,8 +62,8 @@ package struct PlacementSettings: Hashable, Sendable {
     @Boxed package var update = Schedule()
     /// The sites: the names at which every host serves the workload to browsers.
     package var sites: [WebsiteConfiguration] = []
-    /// For each of the workload's published ports and HTTPS site addresses, the time at which the workload first claimed it.
-    /// Keyed by `PortOrSiteClaim.key`.
+    /// For each of the workload's host ports and site addresses, the time at which the workload first claimed it. Keyed by
+    /// `PortOrSiteClaim.key`.
     package var claims: [UInt64: UInt64] = [:]
 
     package init() {}

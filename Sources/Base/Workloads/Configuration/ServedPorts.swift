@@ -32,7 +32,7 @@ extension WorkloadConfiguration {
     }
 
     /// Whether a lookup of the workload's own name finds the workload's other instances, as it does for `mesh run`. In a workload
-    /// that serves ports, that name resolves to the instance that asks.
+    /// that serves ports, that name resolves to the instance that asks, unless each instance has its own address.
     package var callsOwnInstances: Bool {
         accepts.isEmpty && serves.isEmpty && calls.contains { $0.target == workload }
     }

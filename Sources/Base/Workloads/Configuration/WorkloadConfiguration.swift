@@ -66,7 +66,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
 
     package struct InboundAccessRule: Hashable, Sendable {
         package var from: IdentityPattern
-        /// The ports that the caller may connect to; empty for all ports in `serves`.
+        /// The ports that the caller may connect to; empty for all ports that the workload serves.
         package var ports: [UInt16]
         /// The requests that the caller may send to HTTP ports; empty for any traffic.
         package var requests: [RequestRule]

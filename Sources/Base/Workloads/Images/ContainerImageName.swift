@@ -81,7 +81,7 @@ package struct ContainerImageName: Hashable, Sendable {
         "\(registry)/\(repository)" + (tag.map { ":\($0)" } ?? "") + (digest.map { "@\($0)" } ?? "")
     }
 
-    /// The short name that people write, without the default parts.
+    /// The short name that people write, normally without `docker.io/` and `library/`.
     package var shortName: String {
         let parts = repository.split(separator: "/").map(String.init)
         guard registry == ContainerImageName.usualRegistry else { return fullName }

@@ -6,10 +6,10 @@ import Primitives
 package struct MultiPlatformImageInfo: Hashable, Sendable {
     /// The CPU architecture of the deployment order's image, as images name it, such as `amd64`.
     package var architecture: String
-    /// The digest of the multi-platform index that the image's tag resolved to in the registry. Empty for an image that was built
-    /// or imported.
+    /// The digest that the image's tag resolved to in the registry, which is normally that of a multi-platform index. Empty for
+    /// an image that was built or imported.
     package var index: String
-    /// The architectures for which the registry has this version of the image.
+    /// The architectures that the multi-platform index lists. Empty if the image has no such index.
     package var platforms: [String]
 
     package init(of image: StoredImage) {

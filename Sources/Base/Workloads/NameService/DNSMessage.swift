@@ -21,7 +21,7 @@ package struct DNSQuestion: Hashable, Sendable {
     package var name: String
     /// The numeric query type. `kind` maps it to A, PTR or AAAA.
     package var type: UInt16
-    /// The largest UDP response that the resolver accepts; 512 bytes if it doesn't specify a size.
+    /// The largest UDP response that the resolver accepts, clamped to between 512 and 4,096 bytes; 512 if it doesn't specify a size.
     package var payloadBytesMaximum: Int
     package var hasEDNS: Bool
 

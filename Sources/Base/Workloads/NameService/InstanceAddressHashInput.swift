@@ -117,7 +117,7 @@ extension WorkloadSpec {
 }
 
 extension PlacementSettings {
-    /// The maximum number of instances that may run at once; nil if each host runs one.
+    /// The highest number of instances that these settings ask for; nil if each host runs one.
     package var maximumInstanceCount: UInt64? {
         guard case .number(let number) = count else { return nil }
         return max(number, range?.most ?? 0)

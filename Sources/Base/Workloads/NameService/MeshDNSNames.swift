@@ -87,8 +87,8 @@ package enum MeshDNSNames {
             whole.hasPrefix(namespace + "-") ? [String(whole.dropFirst(namespace.count + 1))] : []
         return ([whole] + short).flatMap { text in
             text.indices.reversed().filter { text[$0] == "-" }.compactMap { dash in
-                // Skip repeated dashes. An instance's hostname is `web--2` instead of `web-2` if `web-2` is the name of another
-                // workload.
+                // Skip repeated dashes. An instance's hostname is `web--2` instead of `web-2` if, for example, its workload calls
+                // a workload named `web-2`.
                 let label = String(text[dash...].drop { $0 == "-" })
                 guard InstanceAddressHashInput.isValidLabel(label),
                     let workload = try? WorkloadName(namespace: namespace, name: String(text[..<dash]))

@@ -38,7 +38,8 @@ package struct VirtualAddressTable: Sendable {
     /// An alternative address range. An address in this range means the same as the address at the same offset in `range`.
     package var alias: VirtualAddressRange?
     private var first: UInt32 { range.first + VirtualAddressTable.firstOffset }
-    /// This sidecar's workload. Nil in a table that was read from disk, until the sidecar sets it.
+    /// This sidecar's workload. Nil if this instance has an address of its own, because the workload's address then leads to the
+    /// other instances. Also nil in a table that was read from disk, until the sidecar sets it.
     package var own: WorkloadName?
     private var addressOf: [WorkloadName: UInt32] = [:]
     private var workloadAt: [UInt32: WorkloadName] = [:]
@@ -91,8 +92,8 @@ package struct VirtualAddressTable: Sendable {
         return (address, true)
     }
 
-    /// Assigns an address to a flow's peer. If the peer is another instance of this sidecar's workload, it gets a separate
-    /// address, never the workload's own.
+    /// Assigns an address to a flow's peer. If the peer is another instance of the workload `own`, it gets a separate address,
+    /// never the workload's own.
     package mutating func assignAddress(toPeer peer: WorkloadName) -> (address: UInt32, isNew: Bool)? {
         assignAddress(to: peer == own ? VirtualAddressTable.siblings : peer)
     }

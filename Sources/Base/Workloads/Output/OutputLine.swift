@@ -53,8 +53,8 @@ package struct OutputLine: Equatable, Sendable {
 }
 
 extension MeshPaths {
-    /// Returns a workload's log directory. The directory has one subdirectory per concurrent instance (`0`, `1`, …). An instance
-    /// that replaces another reuses that subdirectory.
+    /// Returns a workload's log directory. The directory has one subdirectory per concurrent instance (`0`, `1`, …). A new
+    /// instance reuses the first subdirectory that no other instance has locked.
     package func logDirectory(_ workload: WorkloadName) -> String {
         "\(state)/logs/\(workload.namespace)/\(workload.name)"
     }

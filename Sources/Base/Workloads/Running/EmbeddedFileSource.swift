@@ -1,7 +1,7 @@
 import Primitives
 
-/// Identifies the user's file that supplied an `EmbeddedFile` (a small file sent with a deployment order). A restart reads the
-/// user's file again.
+/// Identifies the user's file that supplied an `EmbeddedFile` (a small file sent with a deployment order). When the user restarts
+/// the workload on `host`, mesh reads that file again.
 package struct EmbeddedFileSource: Hashable, Sendable {
     /// The name of the program that mounts the file; empty for the workload's first program.
     package let program: String

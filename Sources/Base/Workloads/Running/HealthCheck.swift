@@ -21,7 +21,8 @@ package struct HealthCheck: Hashable, Sendable {
     package var startPeriod = MonotonicTime.Duration.seconds(0)
     /// The maximum delay between checks until the first one passes.
     package var startInterval = MonotonicTime.Duration.seconds(5)
-    /// The program in whose file system a check command runs, if the workload has several; nil for the first.
+    /// The program in whose file system a check command runs, if the workload has several. Nil means the workload's own file
+    /// system, which is the first program's if there is a `primaryProgram`.
     package var program: String?
     /// Whether an unhealthy program is restarted.
     package var restarts = true

@@ -5,7 +5,8 @@ import Identity
 import Primitives
 
 package struct JobSettings: Hashable, Sendable {
-    /// Whether the workload's file explicitly declares a job. A compose service without `restart` could be either a job or a server.
+    /// Whether the workload's file shows that it is a job, for example because another service waits for its completion. A
+    /// compose service without `restart` could be either a job or a server.
     package var isDeclared = false
     /// The maximum number of restarts after failures; nil for no limit.
     package var retries: UInt32?

@@ -20,7 +20,7 @@ package struct Mount: Hashable, Sendable {
         case instance
         /// The mount's content is separate on each host.
         case host
-        /// A read-only file. The file's content is embedded in the stored deployment of the workload.
+        /// A read-only file. In a domain, the file's content is embedded in the stored deployment of the workload, if it fits.
         case carried
         /// A read-only directory of the compose project. Hosts receive the directory as an archive that accompanies the deployment.
         case project
@@ -54,12 +54,13 @@ package struct Mount: Hashable, Sendable {
     package var target: String
     package var isReadOnly: Bool
     package var role = StorageRole.data
-    /// The name of the volume that holds the mount's data; empty for roles other than data.
+    /// The name of the volume that holds the mount's data. Empty for roles other than data, and if `source` already names the volume.
     package var volume = ""
     /// If `role` is `data`, this is the mounted directory inside `volume`, with a leading slash, or empty for the whole volume.
     /// For other roles, the host path may lie inside a writable bind mount; this is then the part of the path below that mount.
     package var subpath = ""
-    /// The host and directory that the mount's data was first taken from; nil if there is no such directory.
+    /// The host and directory that the mount's data was first taken from. If there is no such directory, this is nil, or has an
+    /// empty path if `role` is `local` or `pinned`.
     package var origin: OriginalDataLocation?
     /// An archive of the mounted directory. Set if `role` is `project` and the workload is deployed to the whole domain.
     package var files: ArchivedProjectDirectory?

@@ -5,7 +5,7 @@
 //             ─► signals for the program, for as long as it runs
 //             ◄─ why the program didn't start, or how it exited
 //
-// The connection represents the requester: when it closes, the program gets a hangup.
+// The connection represents the requester: when it closes, the program gets a hangup, unless it is detached.
 
 import Primitives
 
@@ -21,11 +21,11 @@ package struct ProgramExecRequest: Hashable, Sendable {
     /// A health check of a port, to run instead of a program. If set, `words` only gives the process its name.
     package var probe: HealthCheckPortProbe?
     /// The name of one of the workload's programs. The new process uses that program's files and user. Nil means the workload's
-    /// first program.
+    /// own files and user, which are normally the first program's if there is a `primaryProgram`.
     package var program: String?
     /// The name of the program to run, if the workload's config defines that program. Nil for a program that the config doesn't define.
     package var run: String?
-    /// The signal that the program gets instead of SIGTERM.
+    /// The signal that the program gets instead of a SIGTERM from a requester that has attached with `follow`.
     package var stopSignal: Int32?
     /// The user to run as: `NAME` or `UID`, optionally with `:GROUP`; nil for the workload's user.
     package var user: String?
