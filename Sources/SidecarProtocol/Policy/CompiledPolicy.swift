@@ -173,7 +173,7 @@ package struct CompiledPolicy: Sendable {
     }
 
     /// Returns a denial if the policy has revoked or temporarily blocked (locked) this identity. Returns nil otherwise. If the
-    /// policy is enforced, such an identity may have no connections.
+    /// policy is enforced, such an identity may have no connections within the mesh.
     package func revocationOrLockDenial(of subject: PolicySubject, at time: WallAndSteadyTime)
         -> PolicyVerdict?
     {

@@ -76,7 +76,7 @@ extension PolicyDocument {
         return turns
     }
 
-    /// Whether both policies agree in everything that a policy file sets.
+    /// Whether both policies agree in everything that a policy file sets, except locks and revocations.
     package func hasSameRules(as other: PolicyDocument) -> Bool {
         mode == other.mode && unmatched == other.unmatched && discovery == other.discovery
             && rules == other.rules && channelRules == other.channelRules
@@ -147,8 +147,8 @@ extension PolicyDocument {
         ledger = next
         next.turns = changeCounts.filter { $0.value.count > 1 && ($0.value.until ?? .latest) > issuedAt }
         ledger = next
-        // List the policies that this policy replaces in `settles`. If a process of an earlier release has one of them, the list
-        // makes that process accept this policy instead.
+        // List the policies that this policy replaces in `settles`. If a process of an earlier release has two of them in
+        // conflict, that process accepts this policy only if the list names both.
         var heads = held.map(\.head)
         for head in held.validPolicies.flatMap(\.document.settles).sorted(by: { $0.epoch > $1.epoch })
         where !heads.contains(head) {

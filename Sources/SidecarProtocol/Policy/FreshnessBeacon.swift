@@ -1,8 +1,8 @@
-// A beacon: a signed heartbeat that the supervisor of a domain's policy sends.
+// A beacon: a signed heartbeat that `mesh policy beacon` sends.
 //
-// A policy may list the keys that sign these heartbeats (freshness keys). If the policy is enforced, connections then continue
-// for at most `Limits.lease` after the last heartbeat signed with a listed key, or after a grace period starts. A heartbeat
-// asserts nothing but its creation time.
+// A policy may list the keys that sign these heartbeats (freshness keys). If the policy is enforced, connections within the mesh
+// then continue for at most `Limits.lease` after the last heartbeat signed with a listed key, or after a grace period starts. A
+// heartbeat asserts nothing but its creation time.
 
 import Identity
 import Primitives
@@ -60,7 +60,7 @@ package struct PolicyFreshnessTracker: Sendable {
     /// For each signing key, the issue time of its latest policy heartbeat, so that a replayed heartbeat has no effect.
     private var newest: [[UInt8]: WallTime] = [:]
     /// The time at which connections stop being allowed unless another signed policy heartbeat arrives. Nil before the first
-    /// heartbeat or grace period.
+    /// heartbeat or grace period, and after the current heartbeat has been discarded.
     package private(set) var until: MonotonicTime?
     /// The signed policy heartbeat from which `until` was computed, retained for peers that connect later.
     package private(set) var beacon: [UInt8]?

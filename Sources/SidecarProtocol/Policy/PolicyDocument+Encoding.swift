@@ -15,8 +15,7 @@ extension PolicyDocument {
         static let locks: UInt64 = 9
         static let freshnessKeys: UInt64 = 10
         static let settles: UInt64 = 11
-        /// The CBOR map keys that the second version of the policy format added. They are even, because a reader skips an unknown
-        /// key that is even.
+        /// The CBOR map keys that later schemas of the policy added. They are even, because a reader skips an unknown key that is even.
         static let splits: UInt64 = 66
         static let channelRules: UInt64 = 68
         static let internet: UInt64 = 70

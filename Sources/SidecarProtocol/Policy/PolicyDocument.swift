@@ -59,8 +59,8 @@ package struct PolicyDocument: Hashable, Sendable {
     package var requestRules: [PolicyRule] = []
     package var revocations: [PolicyRevocation] = []
     package var locks: [PolicyLock] = []
-    /// The keys that may sign policy heartbeats. If there are any keys, an enforced policy allows connections only while the
-    /// latest heartbeat is younger than `Limits.lease`, or during the grace period for the first heartbeat.
+    /// The keys that may sign policy heartbeats. If there are any keys, an enforced policy allows connections within the mesh
+    /// only while the latest heartbeat is younger than `Limits.lease`, or during the grace period for the first heartbeat.
     package var freshnessKeys: [SigningPublicKey] = []
     /// The epoch and hash of earlier policies that this document replaces, including policies that conflicted with each other. At
     /// most `Limits.policySettlesMaximum` are listed.
@@ -138,7 +138,7 @@ package struct PolicyRevocation: Hashable, Sendable {
     }
 }
 
-/// A temporary block of all flows from or to the matching workloads.
+/// A temporary block of all flows from or to the matching workloads, except their flows to destinations outside the mesh.
 package struct PolicyLock: Hashable, Sendable {
     package var pattern: IdentityPattern
     package var until: WallTime

@@ -19,7 +19,7 @@ package enum PolicyError: VersionedFieldsDecodingError, Equatable, Sendable, Cus
     case unknownRoot(keyID: [UInt8])
     case badCertificateSignature
     case badSignature
-    /// The policy's issue time is outside the validity period of its key's certificate.
+    /// The policy's issue time is outside the validity period of its key's certificate, or of the root that signed that certificate.
     case signedOutsideCertificate
     /// The issue time is this far in the future, beyond the allowed clock skew.
     case notYetIssued(milliseconds: Int64)

@@ -24,7 +24,8 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
         /// This policy is now in force, possibly alongside other stored policies. The sidecar or node must persist this policy
         /// and report it to all peers.
         case adopted(SignedPolicy)
-        /// This policy conflicts with the current policy: neither replaces the other, so both are now in force.
+        /// This policy conflicts with the current policy: neither replaces the other, so both are now stored. Normally both are
+        /// in force.
         case conflict(SignedPolicy)
         /// A signed policy heartbeat that keeps the policy fresh for longer, and the peer that sent the heartbeat.
         case beacon([UInt8], from: Peer?)
@@ -50,8 +51,8 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
     /// The policy versions that still need to be fetched, each with a peer that has reported it, in the order of the reports.
     private var offers: [(peer: Peer, head: PolicyEpochAndHash)] = []
     private var refused: [PolicyEpochAndHash] = []
-    /// Policy versions that peers reported recently, and that weren't fetched because a stored policy seemed to supersede them.
-    /// These versions are reconsidered if the stored policy becomes invalid.
+    /// Policy versions that peers reported recently, and that weren't fetched because a stored policy seemed to supersede them or
+    /// because they had been rejected. These versions are reconsidered if the stored policy becomes invalid.
     private var passedOffers: [(peer: Peer, head: PolicyEpochAndHash)] = []
     /// The last signed policy heartbeat that arrived while a new policy was being fetched. The heartbeat is verified again
     /// against the new policy.
@@ -303,7 +304,8 @@ extension PolicyExchange {
         -> [PolicyMessage]
     {
         guard let policy = store.policy(of: head) else {
-            // The requested policy has been replaced, so reply with the versions of the current policies.
+            // The requested policy isn't stored, for example because it has been replaced. Reply with the versions of the current
+            // policies.
             return store.heads.map { .head($0) }
         }
         let bytes = policy.encoded

@@ -8,7 +8,7 @@ import Identity
 import Primitives
 
 package enum PolicyMessage: Hashable, Sendable {
-    /// The version number and hash of the sender's current policy. Between two sidecars, a dedicated HEAD frame is used instead
+    /// The version number and hash of a policy that the sender has. Between two sidecars, a dedicated HEAD frame is used instead
     /// of this message.
     case head(PolicyEpochAndHash)
     /// Requests the policy with this version number and hash, starting at the byte `offset`.

@@ -21,7 +21,7 @@ package struct PolicyStore: Sendable {
     package enum PolicyAcceptResult: Hashable, Sendable {
         /// The new policy is now the stored policy with the highest version number (epoch). Other policies may remain in force too.
         case adopted
-        /// The new policy was stored but didn't become the current one. Both policies are in force.
+        /// The new policy was stored but didn't become the current one. Normally both policies are in force.
         case conflict
         /// Nothing was stored, because the store already has the received policy, or has a policy that supersedes it.
         case known
@@ -30,7 +30,7 @@ package struct PolicyStore: Sendable {
     package let domain: TrustDomainID
     /// The stored policies, by descending epoch. Policies of the same epoch are in order of arrival.
     package private(set) var policies: [SignedPolicy] = []
-    /// The version number and hash of each policy that, when it arrived, was already superseded by a stored policy.
+    /// The version number and hash of each recent policy that, when it arrived, was already superseded by a stored policy.
     private var outdated: [PolicyEpochAndHash] = []
     /// Former policies whose replacement was signed with a different key. The list has at most one policy for each signing key,
     /// with the newest last.
@@ -197,7 +197,7 @@ extension [SignedPolicy] {
         count < 2 ? self : filter { !isSignerRevoked(of: $0, ignoring: [$0.head]) }
     }
 
-    /// The ids of revoked issuers, policy keys, operators' keys and guest tokens.
+    /// The ids of the issuers, policy keys, operators' keys and guest tokens that valid, enforced policies revoke.
     package var revokedKeyIDs: Set<[UInt8]> {
         validPolicies.reduce(into: []) { $0.formUnion($1.document.revokedKeyIDs) }
     }

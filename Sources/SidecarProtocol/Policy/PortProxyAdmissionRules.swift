@@ -33,8 +33,8 @@ package struct PortProxyAdmissionRules: Hashable, Sendable {
         self.ownV6 = ownV6
     }
 
-    /// Returns the workload and port to which clients of this workload's `port` are forwarded. Returns nil if this workload
-    /// serves those clients itself.
+    /// If this workload is a port relay (the helper that opens published ports in earlier releases), returns the workload and
+    /// port to which clients of its `port` are forwarded. Ignores `publish` entries that name their callee.
     package func forwardingTarget(of port: ServicePort) -> PortForwardingTarget? {
         entries.lazy.filter { $0.publication.callee == nil }.compactMap(\.way).first { $0.port == port }
     }
@@ -82,7 +82,8 @@ package struct OutsideClientEventReport: Hashable, Sendable {
     package var sent: UInt64
     package var received: UInt64
     package var milliseconds: UInt64
-    /// The workload that serves `port`. Nil if the port belongs to the workload whose sidecar makes this report.
+    /// The workload that serves `port`, if the `publish` entry names it. Normally nil means that the port belongs to the workload
+    /// whose sidecar makes this report.
     package var callee: WorkloadName?
 
     package init(
@@ -127,8 +128,8 @@ extension PolicyQuery {
     }
 
     /// Returns the policy query for outside clients that connect through a `publish` entry. Returns nil if the entry has only
-    /// local clients, which don't count as outside clients. The query covers both the workload that publishes the port and the
-    /// workload to which the port forwards.
+    /// local clients, which don't count as outside clients. The query covers the workload to which the port forwards. It also
+    /// covers the workload that publishes the port, unless that is the gateway.
     package static func forOutsideClients(
         at publication: PortPublication, of configuration: WorkloadConfiguration,
         ownSubject own: PolicySubject
@@ -153,8 +154,8 @@ extension PolicyQuery {
 
 extension Authorizer {
     /// Decides whether outside clients may connect through a `publish` entry. In policy rules, these clients are named
-    /// `outside/clients`. The policy is checked for both the workload that publishes the port and the workload to which the port
-    /// forwards.
+    /// `outside/clients`. The policy is checked for the workload to which the port forwards. It is also checked for the workload
+    /// that publishes the port, unless that is the gateway.
     package func outsideClientDecision(for publication: PortPublication, entryIndex index: Int, at now: Now)
         -> Decision
     {

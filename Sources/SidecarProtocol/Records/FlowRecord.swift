@@ -14,7 +14,7 @@ package struct FlowRecord: Hashable, Sendable {
     package struct Attempt: Hashable, Sendable {
         /// The target of the attempt, such as `web.mesh`, `web.mesh:81` or `example.com`.
         package var name: String
-        /// How many times this attempt has been refused, including this time.
+        /// How many times this attempt has been refused, including this time. Always 1 for an HTTP request.
         package var count: UInt64
         /// The method and path, if an HTTP request was refused.
         package var request: String?

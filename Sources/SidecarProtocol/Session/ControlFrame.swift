@@ -57,12 +57,12 @@ package struct PortAccessDecisions: Hashable, Sendable {
         package var port: ServicePort
         package var verdict: AccessDecision
         /// The access rule that allowed or denied the port, worded as in flow records: for example `accepts[0] default/client` or
-        /// `no rule`.
+        /// `no rule in accepts`.
         package var rule: String
         /// If `verdict` is `allow`, true means that the program hasn't opened the port yet, so callers prefer other instances. If
         /// `verdict` is `down`, true means that the instance is being replaced.
         package var isStarting: Bool
-        /// The port's HTTP protocol, or nil if its requests aren't inspected.
+        /// The port's HTTP protocol, or nil if its requests aren't inspected or the port is denied.
         package var http: HTTPProtocol?
         /// Whether the callee treats every flow whose OPEN frame has a client address as coming from outside the mesh, and
         /// applies its access rules for such clients.
@@ -106,7 +106,7 @@ package struct PortAccessDecisions: Hashable, Sendable {
 package enum ControlFrame: Hashable, Sendable {
     case open(StreamID, FlowOpenRequest)
     case accepted(StreamID)
-    /// The callee refused the stream, or either side aborted it. The stream is closed, and its workload sees a reset.
+    /// The callee refused the stream, or either side aborted it. The stream is closed, and its workload normally sees a reset.
     case reset(StreamID, CloseReason)
     case calls(CallerDeclaredPorts)
     /// Like the `calls` frame, lists the ports that the caller wants, but also asks on which ports the callee's program is
@@ -131,7 +131,7 @@ package enum ControlFrame: Hashable, Sendable {
     /// The addressing and DNS information of the sender's instance, for an instance that has a virtual IP address of its own.
     indirect case instance(InstanceAddressAndDNSInfo)
     /// Announces that the sending sidecar keeps delivering a stream's data to its program after the stream's END frame, even if
-    /// the session closes. The other sidecar therefore needn't wait for that program to read the data.
+    /// the session is lost. The other sidecar therefore needn't wait for that program to read the data.
     case finishesStreams
     case goodbye(CloseReason)
     /// A message between two replicas of one workload's state, as StateGossip encodes it.
@@ -165,7 +165,7 @@ extension ControlFrame {
         }
     }
 
-    /// Decodes a control frame. Returns nil for other frame types, and for optional frames in an unknown format.
+    /// Decodes a control frame. Returns nil for other frame types, and for some optional frames in an unknown format.
     static func decode(
         _ type: FrameType, _ stream: StreamID, _ body: UnsafeRawBufferPointer
     ) throws(SessionError) -> ControlFrame? {
@@ -274,7 +274,7 @@ extension PassedSocketReport {
 
 extension CallerDeclaredPorts {
     /// Encodes the ports as a list, or as null for any port. A query number, if given, replaces the null, or is appended to the
-    /// list as a nested list. Earlier versions ignore the number.
+    /// list as a nested list. Release 0.1.0 closes the session if it receives the number.
     fileprivate func encodedAsCBOR(queryNumber number: UInt64?) -> CBOR {
         switch self {
         case .anyPort: number.map { .unsigned($0) } ?? .null

@@ -3,8 +3,8 @@
 //   type (1) · stream (4; 0 if none) · body length (2) · body
 //
 // All numbers are big-endian, and a record holds only whole frames. A reader may skip unknown types from 0x80 upward. An unknown
-// type below that is an error, and so is a body that is too short. Extra bytes at the end of a body are ignored, because a newer
-// version may have added them.
+// type below that is an error, and normally so is a body that is too short. Extra bytes after a body's fixed-size fields are
+// normally ignored, because a newer version may have added them.
 
 import Identity
 import Primitives
@@ -49,7 +49,7 @@ package enum FrameType: UInt8, Hashable, Sendable {
     /// sender at the address that all instances of the sender's workload share.
     case instance = 0x85
     /// Announces a capability: once a stream's END frame has arrived, the sender of this frame keeps delivering the stream's
-    /// data, even if a RESET follows or the session ends.
+    /// data, even if a RESET follows or the session ends. The reason for closing must allow that (`CloseReason.allowsDelivery`).
     case finishesStreams = 0x86
 }
 

@@ -15,8 +15,8 @@
 //
 // The first 56 bytes are the handshake's prologue, so changing any of them makes the first encrypted message undecryptable. The
 // tag is a keyed BLAKE2b hash of all preceding bytes. Its key is derived from the responder's static key (XK), the domain's
-// discovery key (XX, none) or a join token (NNpsk0). An unauthenticated peer that scans or floods ports therefore costs one hash
-// and gets no response.
+// discovery key (XX, none) or a join or guest token (NNpsk0). An unauthenticated peer that scans or floods ports therefore costs
+// one hash and gets no response.
 
 import Identity
 import Primitives
@@ -25,7 +25,7 @@ package struct HandshakePreamble: Hashable, Sendable {
     package enum Pattern: UInt8, Hashable, Sendable {
         case xk = 0
         case xx = 1
-        /// The Noise NNpsk0 handshake, used by a host that is joining the domain and has only a join token.
+        /// The Noise NNpsk0 handshake, used by a host or container that is joining the domain and has only a join token or guest token.
         case invitation = 2
         /// A callback connection: the sender connects at the receiver's request, and the receiver starts the handshake.
         case called = 3

@@ -9,7 +9,7 @@
 //   for one retransmission. An unauthenticated peer therefore normally occupies only silent slots, and these never block
 //   a new connection, because an old one is evicted. A source that exceeds its share loses its own oldest
 //   connection. If all slots are in use, the source with the most connections does. An attacker with one address
-//   thus evicts only itself, and one with many addresses evicts the sources that have many connections.
+//   thus normally evicts only itself, and one with many addresses evicts the sources that have many connections.
 //
 //   A per-source rate limit bounds the cost in sockets and events before any session is created. Loopback
 //   addresses have no rate limit and no per-source share, because all of the host's sidecars use them and may be

@@ -6,9 +6,9 @@
 //   flow's turn is therefore limited to 5 ms at the connection's rate, and only about two turns are queued.
 //
 //   The flows also share one congestion window, which CUBIC reduces at every loss. A loss while the round trip is near
-//   its minimum comes from the link, not from a full queue. After two such losses the connection switches to BBR, which
-//   doesn't slow down for them. Other connections keep the host's default, because BBR doubles the worst response
-//   times on a slow, lossless link.
+//   its minimum comes from the link, not from a full queue. After two such losses on a long path, the connection switches
+//   to BBR, which doesn't slow down for them. Other connections keep the host's default, because BBR doubles the worst
+//   response times on a slow, lossless link.
 
 import Primitives
 

@@ -13,7 +13,8 @@ enum ZoneFile {
             return try FileBytes.readPrivate(paths.zoneFile, limit: Limits.zoneBytesMaximum)
                 .flatMap { Zone(String(decoding: $0, as: UTF8.self)) }
         } catch {
-            // Continue without a zone. Until the runner reports it again, local callers prefer only instances on this host.
+            // Continue without the saved zone. Unless the config file sets a zone, local callers then prefer only instances on
+            // this host until the runner reports the zone again.
             logger.error("\(error)")
             return nil
         }

@@ -1,7 +1,7 @@
 // Notifies the issuer that the policy on disk has changed.
 //
-// Otherwise the issuer would read the file only when it next issues a certificate, up to half an hour later, and a rollback to an
-// older file in the meantime would go unnoticed.
+// Otherwise the issuer would read the file only when it next issues a certificate, which may be half an hour later. A rollback to
+// an older file in the meantime would go unnoticed.
 
 import NIOCore
 import Primitives

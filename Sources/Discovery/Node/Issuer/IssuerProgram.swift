@@ -11,7 +11,8 @@ import Transport
 import Workloads
 
 enum IssuerProgram {
-    /// Serves the listening socket inherited from the node as descriptor 3, until the node exits.
+    /// Serves the listening socket inherited from the node as descriptor 3, until the node exits. A guest's issuer also exits
+    /// when it is idle.
     static func run() -> Int32 {
         guard Socket.value(.socketLevel(SO_ACCEPTCONN), of: IssuerProcess.listenerDescriptor) == 1 else {
             NodeProgram.printError("the issuer is started by mesh-node and cannot be run directly")
@@ -31,7 +32,7 @@ enum IssuerProgram {
             NodeProgram.writeLogLine("not fully confined: cannot \(failure)")
         }
         let eventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
-        // Start even if the trust domain's files can't be loaded. Each client request checks them again and reports the problem.
+        // Start even if the trust domain's files can't be loaded. Each certificate request checks them again and reports the problem.
         let source = IssuerKeyMaterialCache(paths: paths)
         let server = startServer(source, watch: watch, on: eventLoop)
         watch.run { event in
@@ -57,7 +58,7 @@ enum IssuerProgram {
     }
 }
 
-/// Caches the issuer's trust domain, and reloads it if its files have changed or the issuer certificate needs renewal.
+/// Caches the issuer's trust domain, and reloads it if its public files have changed or the issuer certificate needs renewal.
 struct IssuerKeyMaterialCache: Sendable {
     let paths: MeshPaths
     private var domain: IssuerKeyMaterial?

@@ -7,8 +7,8 @@
 //   policies applies, if that policy is valid and enforced.
 //
 //   The highest head ever seen is saved in issuer/policy.head before any certificate carries that head. So if the policy file is
-//   lost or rolled back, certificates still name the newer head. New sidecars then block all traffic until they obtain the newer
-//   policy from a peer or a node.
+//   lost or rolled back, certificates still name the newer head. New sidecars then block traffic within the mesh until they
+//   obtain the newer policy from a peer or a node.
 
 import Glibc
 import Identity
