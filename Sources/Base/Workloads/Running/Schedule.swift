@@ -26,7 +26,8 @@ package struct Schedule: Hashable, Sendable {
     /// The schedule as it was written; empty if there is none.
     package private(set) var text = ""
     package private(set) var times: Recurrence?
-    /// The time zone, such as `Europe/Berlin`; nil for the host's own.
+    /// The time zone, such as `Europe/Berlin`. If nil, the runner uses the workload's inherited `TZ` variable, or else the host's
+    /// own zone.
     package var zone: String?
     package var overlap = RunOverlapPolicy.forbid
     /// How late a missed start may still be performed; nil for no limit.

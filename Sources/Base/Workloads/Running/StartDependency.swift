@@ -5,9 +5,9 @@ import Primitives
 
 package struct StartDependency: Hashable, Sendable {
     package enum Condition: String, Sendable, CaseIterable {
-        /// The needed workload is running, and didn't exit immediately.
+        /// The needed workload's program is running, or has exited cleanly.
         case started
-        /// The needed workload passes its health check.
+        /// The needed workload passes its health check, or has none and is ready.
         case healthy
         /// The needed workload has run, and exited with code 0.
         case completed

@@ -28,7 +28,7 @@ package struct VolumeDataSettings: Hashable, Sendable {
         }
     }
 
-    /// The number of hosts that store the data, including the workload's own host.
+    /// The number of hosts that store the data, including the workload's own host. `takesOver` implies at least two, even if this is 1.
     package var copies: UInt64 = 1
     /// A counter that increases each time that the volumes move to another host. Set by `mesh`, never by a config file.
     package var epoch: UInt64 = 0

@@ -20,7 +20,8 @@ package struct WorkloadProgram: Hashable, Sendable {
     package var command: [String]
     /// Environment variables in addition to the workload's, each as `NAME=value`.
     package var environment: [String] = []
-    /// The working directory, relative to the workload's; nil to use the workload's.
+    /// The working directory, relative to the workload's; nil to use the workload's. A program with its own image doesn't use the
+    /// workload's working directory.
     package var directory: String?
     package var restart = WorkloadSpec.RestartPolicy.always
     /// The program's own image settings. Without an image name, it uses the workload's files.
@@ -32,7 +33,8 @@ package struct WorkloadProgram: Hashable, Sendable {
     package var isHelper = false
     /// The program's health check. If it fails and its `restarts` is true, only this program is restarted.
     package var health: HealthCheck?
-    /// The program's readiness check. Callers can't reach the workload until it passes.
+    /// The program's readiness check. Callers can't reach the workload until this check passes, unless the workload sets `ready`
+    /// itself.
     package var readiness: HealthCheck?
 
     package init(name: String, command: [String]) {

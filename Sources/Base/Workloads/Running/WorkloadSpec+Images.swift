@@ -40,7 +40,8 @@ extension WorkloadSpec {
         }
     }
 
-    /// Pins the images' digests, so that each host runs exactly these images rather than others with the same names.
+    /// Pins the images' digests, so that each host runs exactly these images rather than others with the same names. If an image
+    /// has no entry in `imageOrigins`, a host that can't get that image may still use another.
     package mutating func pinImagesToRecordedDigests() {
         let images = images
         if !images.isEmpty {

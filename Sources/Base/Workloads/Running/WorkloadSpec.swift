@@ -7,7 +7,7 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// The policy for restarting the program after it exits.
     package enum RestartPolicy: String, Sendable {
         case always
-        /// Restart unless the program exited with code 0, or was terminated by a signal that asks it to stop.
+        /// Restart unless the program exited with code 0, or was terminated by SIGHUP, SIGINT, SIGPIPE or SIGTERM.
         case onFailure = "on-failure"
         case never
     }
@@ -19,7 +19,8 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var source: String
     /// The program's initial working directory.
     package var directory: String
-    /// The environment variables that the source file sets, each as `NAME=value`.
+    /// The environment variables that the source file sets, each as `NAME=value`. mesh also stores some values of its own here,
+    /// such as the images' digests.
     package var environment: [String] = []
     /// Variables inherited from the environment in which the spec was applied, such as `PATH` and the locale. Changing only these
     /// causes no restart.
@@ -47,12 +48,13 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// volumes that store the data of other kinds of mounts.
     package var volumes: [String] = []
     /// The mounts whose `role`, such as `shared` or `scratch`, must be stored because the config doesn't imply it (see
-    /// `Mount.needsExplicitRole`). Changing them doesn't change the spec's version.
+    /// `Mount.needsExplicitRole`). Project directories and some writable host paths are listed too. Changing the list doesn't
+    /// change the spec's version.
     package var mounts: [Mount] = []
     /// The host programs that the workload runs, as its config names them.
     package var programs: [String] = []
-    /// The files, directories and devices that the workload's host must have. Earlier releases mistake a CDI (Container Device
-    /// Interface) name in this list for a file, and so reject the workload.
+    /// The files, directories and devices that the workload's host must have, except for those that `requiresHostPath` exempts.
+    /// Earlier releases mistake a CDI (Container Device Interface) name in this list for a file, and so reject the workload.
     package var paths: [String] = []
     package var hasHTTPPorts: Bool = false
     /// A path that can't exist, listed as a required path to encode `hasHTTPPorts`. Hosts of earlier releases decline the
@@ -68,8 +70,8 @@ package struct WorkloadSpec: Hashable, Sendable {
     /// The config, compiled to its canonical form, so that the workload's host needn't start a process to compile it. Empty if
     /// the host must compile the config itself.
     package var compiled: [UInt8] = []
-    /// The stored value of `launchVersion`, a number that changes when the workload must restart to apply a changed spec. Nil in
-    /// specs of earlier releases.
+    /// The stored value of `launchVersion`, a number that changes when the workload must restart to apply a changed spec. Nil if
+    /// the number is computed from the spec instead, for example in specs of earlier releases and after an image update.
     package var statedLaunchVersion: UInt64?
     /// Whether the workload's virtual IPs come from a private address range. False, for example, if the workload was first
     /// applied by an earlier release; such a workload keeps its original range on every host, unless its config sets `addresses`.

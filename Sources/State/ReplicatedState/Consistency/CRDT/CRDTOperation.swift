@@ -68,8 +68,8 @@ struct CRDTOperation: Hashable, Sendable {
 
     /// The key that the operation changes; empty for `deleteAll`, `seal` and `begin`.
     var key: ByteString
-    /// Whether the key was new to the replica that made this change, or was replaced as a whole by a plain SET. If so, the change
-    /// cancels any earlier expiry that this replica had seen for the key.
+    /// Whether the key was new to the replica that made this change, or had no stored expiry and was replaced as a whole by SET.
+    /// If so, the change cancels any earlier expiry that this replica had seen for the key.
     var isFresh = false
     var action: Action
 }

@@ -59,8 +59,9 @@ struct KeyExpiry: CRDTCellValue {
 // MARK: - Values visible to clients
 
 extension CRDTCell<ByteString> {
-    /// Returns the value that clients see: the winner among concurrent writes, plus all replicas' increments. The increments are
-    /// ignored if the winner isn't an integer, and start from 0 if there is no winner. The total saturates at 64 bits.
+    /// Returns the value that clients see: the winner among concurrent writes, plus the increments that count toward it (see
+    /// `sumsContributingToValue`). The increments are ignored if the winner isn't an integer, and start from 0 if there is no
+    /// winner. The total saturates at 64 bits.
     func visibleValue(_ replicas: ReplicaIndexTable) -> ByteString? {
         let winner = winningValue(replicas: replicas)
         let sums = sumsContributingToValue(replicas: replicas)
@@ -87,7 +88,7 @@ extension CRDTCell<SortedSetScore> {
         for sum in sums {
             total += Double(bitPattern: sum.total) - Double(bitPattern: sum.floorTotal)
         }
-        // Infinities that cancel each other out give zero, as in Redis.
+        // Infinities that cancel each other out give zero, as in Redis's ZUNIONSTORE.
         return total.isNaN ? 0 : total
     }
 }

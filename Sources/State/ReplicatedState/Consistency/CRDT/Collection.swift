@@ -1,4 +1,4 @@
-/// The CRDT cells of a hash, a set or a sorted set, keyed by field or member.
+/// The CRDT cells of a hash, a set, a sorted set or a stream, keyed by field, member or entry id.
 struct CRDTCellCollection<Value: CRDTCellValue>: Sendable {
     private(set) var cells: [ByteString: CRDTCell<Value>] = [:]
     /// The number of cells that are invisible to clients.

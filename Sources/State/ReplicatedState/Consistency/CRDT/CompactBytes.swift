@@ -1,5 +1,5 @@
-// The compact encoding of deltas, their gossip messages and snapshots. Unsigned integers are base-128 varints, and byte strings
-// are length-prefixed. Each integer or string has exactly one encoding, and the reader rejects any other.
+// The compact encoding of deltas, their gossip messages and snapshots. Most integers are base-128 varints, and byte strings are
+// length-prefixed. Each integer or string has exactly one encoding, and the reader rejects any other.
 
 package enum CompactDecodingError: Error, Equatable, Sendable {
     case truncated(at: Int)

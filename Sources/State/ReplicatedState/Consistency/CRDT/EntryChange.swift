@@ -263,7 +263,7 @@ extension CRDTCellCollection {
 }
 
 extension Mutation {
-    /// The data type that the mutation changes; nil if it applies to the key as a whole.
+    /// The data type that the mutation changes; nil if it applies to whole keys, and for `large`.
     var contentKind: RedisDataType? {
         switch self {
         case .delete, .expire, .deleteAll, .setExpiry, .large: nil

@@ -45,7 +45,7 @@ extension StateGossip {
         _ effects: inout [Effect]
     ) {
         if store.hasFinalChanges(ofDepartedReplica: origin) {
-            // The replica `origin` has left, and this replica has all of its changes, although the version vector omits them.
+            // The replica `origin` has left, and this replica has all of its changes, although the version vector may omit them.
             // Acknowledge the changes. Otherwise the peer would report each second that its log lacks them, and would never
             // report the other gaps in its log.
             var all = VersionVector()

@@ -75,7 +75,8 @@ extension ReplicatedStore {
         absences.farewells[replica] = AbsentReplicas.ShutdownNotice(counter: counter, time: time)
     }
 
-    /// Stops waiting for the replicas that have shut down cleanly and whose changes have all arrived.
+    /// Stops waiting for the replicas that have shut down cleanly and whose changes have all arrived, if they are still absent
+    /// after `Limits.replicaReturnDuration`.
     ///
     /// - Returns: their ids, for the durable log.
     mutating func stopWaitingForShutDownReplicas(at time: MonotonicTime) -> [ReplicaID] {
@@ -108,14 +109,15 @@ extension ReplicatedStore {
         }
     }
 
-    /// The replicas that have shut down cleanly, each with the number of changes that it made. Some peers may not know of these
-    /// shutdowns yet.
+    /// The replicas that have shut down cleanly and whose last change isn't agreed on yet, each with the number of changes that
+    /// it made. Some peers may not know of these shutdowns yet.
     var shutDownReplicas: [(name: ReplicaID, counter: UInt64)] {
         standings.indices.dropFirst().filter { standings[$0] == .left && mayRejoin(replicaAt: $0) }
             .map { (name: replicas.names[$0], counter: seen[$0]) }.sorted { $0.name < $1.name }
     }
 
-    /// Returns whether `peer` is known to have stopped accepting changes from `replica`.
+    /// Returns whether `peer` is known to have stopped accepting changes from `replica`. The result may also be true if `peer`
+    /// has changes from `replica` and this store has none.
     func hasPeer(_ peer: ReplicaID, stoppedAccepting replica: ReplicaID) -> Bool {
         guard let position = replicas.position(of: peer), let other = replicas.position(of: replica) else {
             return false

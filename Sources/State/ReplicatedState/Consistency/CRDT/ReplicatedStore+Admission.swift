@@ -4,6 +4,7 @@
 
 extension ReplicatedStore {
     /// Returns whether the replica has left, and this store has removed it from the version vectors and has since dropped its id.
+    /// Returns false once the store has dropped every id of the replica, because it then keeps no record of them.
     func hasRetiredAndDroppedReplica(_ replica: ReplicaID) -> Bool {
         if mutant == .recallsForgotten { return false }
         return replicas.position(of: replica) == nil
@@ -69,7 +70,7 @@ extension ReplicatedStore {
         }
     }
 
-    /// Whether changes from this replica are accepted.
+    /// Whether this store knows the replica and considers it live. Gossip accepts deltas only from such peers.
     func isKnownLiveReplica(_ replica: ReplicaID?) -> Bool {
         guard let replica, let position = replicas.position(of: replica) else { return false }
         return isLive(replicaAt: position)
@@ -88,7 +89,8 @@ extension ReplicatedStore {
     }
 
     /// Returns whether the replica has left and this store has all of its changes. That is so from the moment that the live
-    /// replicas have agreed on the departed replica's last change.
+    /// replicas have agreed on the departed replica's last change. Returns false once the store has dropped every id of the
+    /// replica.
     func hasFinalChanges(ofDepartedReplica replica: ReplicaID) -> Bool {
         guard let position = replicas.position(of: replica) else {
             return hasRetiredAndDroppedReplica(replica)
@@ -233,8 +235,9 @@ extension ReplicatedStore {
 }
 
 extension StateStreamDecoder.Header {
-    /// Returns whether the sender has removed the id `name` from its version vectors and then dropped the id. A later id of the
-    /// same replica, with a higher restart counter, counts too.
+    /// Returns whether the sender has removed the id `name` from its version vectors and then dropped the id. Dropping a later id
+    /// of the same replica, with a higher restart counter, counts too. Returns false if the sender has dropped every id of the
+    /// replica, because it then keeps no record of them.
     func senderHasDroppedRetiredReplica(_ name: ReplicaID) -> Bool {
         forgotten.contains { $0.hash == name.hash && name.epoch <= $0.epoch }
     }

@@ -79,8 +79,8 @@ extension ReplicatedStore {
     private mutating func findOrRegisterOriginReplica(of delta: Delta) throws(DeltaApplicationError) -> Int? {
         if hasRetiredAndDroppedReplica(delta.origin) { return nil }
         if let position = replicas.position(of: delta.origin) { return position }
-        // Once this store has dropped the id of any departed replica, an unknown id could be a dropped one. Accept deltas from an
-        // unknown replica only after it has appeared in a digest, the summary of seen changes that replicas exchange.
+        // Once this store has dropped all ids of some departed replica, an unknown id could be a dropped one. Accept deltas from
+        // an unknown replica only after it has appeared in a digest, the summary of seen changes that replicas exchange.
         if !isRestoring, horizon.raw > 0 { throw .sealed(delta.origin) }
         guard let position = registerReplica(delta.origin) else {
             statistics.refused += 1

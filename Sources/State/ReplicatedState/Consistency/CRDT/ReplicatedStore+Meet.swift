@@ -118,7 +118,7 @@ extension ReplicatedStore {
             contents.expiry == nil
         else { return }
         // Expire the key only if this replica wrote to it at or before the expiry time. A later local write must stay, because
-        // the key had by then expired on this replica too.
+        // the key had by then expired on this replica too. Increments always count as earlier, because their times are unknown.
         if contents.hasValueWritten(atOrBefore: time, byWriterMatching: { wasWrittenByThisReplica($0) }) {
             amendments[key] = .ends(time)
         }
@@ -236,9 +236,10 @@ extension ReplicatedStore {
         dot.replica == 0 || replicas.names[dot.replica].hash == replica.hash
     }
 
-    /// Returns whether the local write `dot` was a SET of the whole string rather than a partial edit. The answer comes from the
-    /// write's delta, which stays in the log while other replicas may lack that delta. Returns true if the delta is no longer in
-    /// the log.
+    /// Returns whether the local write `dot` was a SET of the whole string rather than a partial edit. The answer is the write's
+    /// `isFresh` flag, which is also true for an edit that created the key, and false for a SET of a key with a stored expiry.
+    /// The flag comes from the write's delta, which normally stays in the log while other replicas may lack that delta. Returns
+    /// true if the delta is no longer in the log.
     private func wasWrittenBySETCommand(_ dot: CompactChangeID) -> Bool {
         guard let record = log.records(ofOrigin: dot.replica, fromCounter: dot.counter)?.first,
             let delta = try? Delta(encoded: record.bytes), dot.counter >= delta.from, dot.counter <= delta.to
@@ -250,8 +251,8 @@ extension ReplicatedStore {
 // MARK: - Finding the values that given replicas wrote
 
 extension CRDTKeyEntry.Contents {
-    /// Returns whether a replica selected by the predicate `isOf` wrote a visible value at or before `time`. Sums of increments
-    /// count regardless of `time`, because their write times are unknown.
+    /// Returns whether a replica selected by the predicate `isOf` wrote any of the key's values at or before `time`. Sums of
+    /// increments count regardless of `time`, because their write times are unknown.
     fileprivate func hasValueWritten(
         atOrBefore time: KeyExpiry, byWriterMatching isOf: (CompactChangeID) -> Bool
     ) -> Bool {

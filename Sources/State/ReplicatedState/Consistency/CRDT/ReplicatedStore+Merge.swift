@@ -128,8 +128,8 @@ extension ReplicatedStore {
     private mutating func advanceVersionVector(to theirs: [UInt64]) {
         for (index, counter) in theirs.enumerated() where seen[index] < counter {
             seen[index] = counter
-            // This replica's counter has just jumped past deltas that the log doesn't have. Drop the replica's logged deltas, so
-            // that the log has no gap.
+            // The counter of the replica at `index` has just jumped past deltas that the log doesn't have. Drop that replica's
+            // logged deltas, so that the log has no gap.
             log.dropRecords(ofOrigin: index, upTo: .max)
             if index != 0, !advancedReplicas.contains(index) { advancedReplicas.append(index) }
         }

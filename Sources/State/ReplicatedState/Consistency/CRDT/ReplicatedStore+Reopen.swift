@@ -47,8 +47,9 @@ struct SealComparisonResult {
 }
 
 extension ReplicaLifecycle {
-    /// Whether this store had dropped the departed replica's ID, and added it again because a delta or an imported state
-    /// mentioned it. If so, the stored counter isn't that of the replica's agreed last change.
+    /// Whether the departed replica's ID had already been dropped, by this store or by the sender of an imported state. For
+    /// example, this store adds a dropped ID again if a delta mentions it. If so, the stored counter may not be that of the
+    /// replica's agreed last change.
     var wasForgottenEarlier: Bool { self == .recalled }
 
     static let recalled: ReplicaLifecycle = .retired(time: HybridTimestamp(raw: 0))
@@ -60,8 +61,8 @@ extension ReplicaLifecycle {
     func agreedLastCounterAndSealTime(seenCounter seen: UInt64) -> (counter: UInt64, time: HybridTimestamp)? {
         switch self {
         case .sealed(_, let counter, let time): (counter, time)
-        // A `seen` of zero means that the store has just learned of the replica from an imported state. An agreed last counter is
-        // never zero.
+        // A `seen` of zero means that the store has just learned of the replica from an imported state. Replicas don't agree on a
+        // last change for a replica that made no changes.
         case .retired(let time): wasForgottenEarlier || seen == 0 ? nil : (seen, time)
         case .live, .left, .free: nil
         }

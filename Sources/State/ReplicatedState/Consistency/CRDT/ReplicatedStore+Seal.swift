@@ -266,8 +266,9 @@ extension ReplicatedStore {
         closings[index] = nil
     }
 
-    /// Forgets each retired replica if no stored value refers to one of its changes any more, and frees its index. A retired
-    /// replica is a departed one that version vectors already omit.
+    /// Forgets retired replicas if no stored value refers to their changes any more, and frees their indices. A retired replica
+    /// is a departed one that version vectors already omit. An ID is kept if an earlier ID of its replica isn't retired yet. A
+    /// replica's only known ID is also kept while any departed replica may return.
     mutating func forgetUnusedReplicas() {
         var isUsed = [Bool](repeating: false, count: seen.count)
         for entry in entries.entries { entry.value.forEachDot { isUsed[$0.replica] = true } }

@@ -28,7 +28,8 @@ extension ReplicatedStore {
         collectGarbage()
     }
 
-    /// Returns whether a version vector covers every change that this store has seen.
+    /// Returns whether a version vector covers every change that this store has seen. Ignores retired replicas, which version
+    /// vectors omit.
     private func coversAllSeenChanges(_ version: VersionVector) -> Bool {
         seen.indices.allSatisfy {
             seen[$0] == 0 || !standings[$0].hasContext || version[replicas.names[$0]] >= seen[$0]
