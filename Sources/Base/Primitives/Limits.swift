@@ -2,7 +2,7 @@
 package enum Limits {
     /// The maximum nesting depth below the outermost item of a CBOR encoding.
     package static let cborDepthMaximum = 8
-    /// The maximum size of a gossip message between replicas of a state store. A session sends such a message as a single frame
-    /// in one encrypted record.
+    /// The maximum size of a message between replicas of a state store. A session sends such a message as a single frame in one
+    /// encrypted record.
     package static let stateMessageBytesMaximum = 60_000
 }

@@ -98,7 +98,7 @@ extension FileBytes {
     }
 
     /// Like `replace`, but normally needs no free disk space if the content is unchanged or differs in one byte. For example,
-    /// stopping a workload changes one byte of its stored deployment order.
+    /// stopping a workload may change only one byte of its stored deployment order.
     package static func updateIfChanged(_ path: String, with bytes: [UInt8], isDurable: Bool)
         throws(FileError)
     {

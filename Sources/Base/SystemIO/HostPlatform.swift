@@ -24,7 +24,7 @@ package enum HostPlatform: Equatable, Sendable {
     ///
     /// - Parameters:
     ///   - container: the container type that systemd has recorded.
-    ///   - firstEnvironment: the environment variables of process 1, which only root can read.
+    ///   - firstEnvironment: the environment variables of process 1, which normally only root can read.
     ///   - model: the board's name in the device tree.
     ///   - hasEngineMark: whether there is a sign of a container engine, such as /.dockerenv.
     package init(container: String, firstEnvironment: [UInt8], model: String, hasEngineMark: Bool = false) {

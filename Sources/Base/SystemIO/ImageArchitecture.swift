@@ -13,7 +13,8 @@ package enum ImageArchitecture {
             ?? machine
     }()
 
-    /// Returns whether programs of this architecture can run here, natively or through an emulator that is registered with the kernel.
+    /// Returns whether programs of this architecture can run here, natively or through a QEMU emulator that is registered with
+    /// the kernel.
     package static func canRun(_ architecture: String) -> Bool {
         let machines = ["amd64": "x86_64", "arm64": "aarch64", "386": "i386"]
         return architecture.isEmpty || architecture == own || own == "amd64" && architecture == "386"

@@ -2,13 +2,14 @@
 //
 // Theory of operation
 //
-//   `confineProcess` is called while the process has one thread; threads that it starts later inherit everything. The steps are, in order:
-//   disable core dumps and tracing by the same user; drop all capabilities but the named ones; forbid gaining privileges through
-//   exec; and finally install the system call allowlist, which lacks the calls that could undo these steps. A call that isn't on
-//   the list fails with EPERM, and the kernel logs it. A call that mesh never makes but an attacker needs
+//   `confineProcess` is called while the process has one thread; threads that it starts later inherit everything. The steps are, in
+//   order: disable core dumps and tracing by the same user; drop all capabilities but the named ones; forbid gaining privileges
+//   through exec; and finally install the system call allowlist, which lacks the calls that could undo these steps. A call that
+//   isn't on the list fails with EPERM, and the kernel logs it. A call that mesh never makes but an attacker needs
 //   (`docs/reference/system-calls.md`) kills the process.
 //
-//   A step that the kernel doesn't support is skipped and reported, never silently: mesh then runs with weaker confinement.
+//   A step that the kernel doesn't support is skipped and reported, never silently. Most processes then run with weaker
+//   confinement, but those that inspect HTTP or run scripts treat the failure as an error.
 
 import CLinuxShims
 import Glibc

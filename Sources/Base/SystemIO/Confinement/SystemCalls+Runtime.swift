@@ -43,7 +43,7 @@ extension SystemCalls {
     /// CLONE_THREAD | CLONE_VM, without which clone(2) would create a process.
     private static let threadFlags: Int32 = 0x0001_0000 | 0x0000_0100
 
-    /// All CLONE_NEW… flags, which create namespaces.
+    /// The CLONE_NEW… flags with which clone(2) creates namespaces.
     private static let namespaceFlags: Int32 = 0x7E02_0000
 
     private static let threads: [SystemCall] = [

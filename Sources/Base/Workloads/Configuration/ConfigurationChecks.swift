@@ -242,8 +242,8 @@ extension WorkloadConfiguration {
     }
 
     private func unservedPortErrors() -> [ValidationIssue] {
-        // Skip the check unless the config's `serves` lists ports explicitly. Without such a list, the program's listening
-        // sockets decide which ports are served.
+        // Skip the check if the config's `serves` is empty or contains `any`. The program's listening sockets then decide which
+        // ports are served.
         guard !serves.isEmpty, !serves.contains(.any) else { return [] }
         let served = servedPortNumbers
         var found: [ValidationIssue] = []
@@ -270,8 +270,9 @@ extension WorkloadConfiguration {
         ConfigurationKey.all.filter { $0.change == change && $0.differs(self, other) }.map(\.name)
     }
 
-    /// Returns the config keys that have a different value in `other` and can't change while the workload runs. Where only part
-    /// of a key can't change, the entry is a phrase such as "the http ports of serves".
+    /// Returns the changed config keys that make a reload to `other` fail, because they can't change while the workload runs.
+    /// Keys that a reload ignores are left out. Where only part of a key can't change, the entry is a phrase such as "the http
+    /// ports of serves".
     ///
     /// - Parameter keepsState: whether the running workload already has a state store, regardless of its configuration.
     package func changedKeysNeedingRestart(

@@ -6,7 +6,7 @@ import Primitives
 
 /// An invalid configuration value, with advice on fixing it.
 package struct ConfigurationError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// A description of the problem, including the offending value.
+    /// A description of the problem, which normally includes the offending value.
     package let what: String
     /// Advice on what to write instead.
     package let fix: String

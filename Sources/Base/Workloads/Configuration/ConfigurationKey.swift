@@ -80,7 +80,7 @@ package struct ConfigurationKey: Sendable {
     package let form: ValueSyntax
     package let change: ReloadBehavior
     package let flag: CommandLineFlag?
-    /// An example value as written in the config file; for a list, one entry.
+    /// An example value as written in the config file; for a list, normally one entry.
     package let example: String
     /// The key's description in docs/reference/config.md.
     package let explanation: String
@@ -92,7 +92,7 @@ package struct ConfigurationKey: Sendable {
     /// Copies the key's value from the first configuration to the second.
     package let copy: @Sendable (WorkloadConfiguration, inout WorkloadConfiguration) -> Void
     /// Merges this key's value from the first argument into the second, `inout` configuration. For a list, adds the entries that
-    /// the second configuration lacks.
+    /// the second configuration lacks, which may replace some of its own.
     package let extend: @Sendable (WorkloadConfiguration, inout WorkloadConfiguration) -> Void
 
     /// Whether the key is omitted from a generated config unless it is set. Hosts that run release 0.2.0 need this, because they
@@ -141,7 +141,7 @@ extension ConfigurationKey {
 
     typealias Field<Value> = any WritableKeyPath<WorkloadConfiguration, Value> & Sendable
 
-    /// Creates a key whose value is `true`, `false` or `auto`. `auto` is stored as nil, and leaves the decision to `mesh apply`.
+    /// Creates a key whose value is `true`, `false` or `auto`. `auto` is stored as nil, and leaves the decision to mesh.
     static func optionalBooleanKey(
         _ name: String, _ field: Field<Bool?>, _ change: ReloadBehavior, _ explanation: String
     )
@@ -157,7 +157,7 @@ extension ConfigurationKey {
         return key
     }
 
-    /// Creates a key with a single value. If the key is given twice, the later value wins.
+    /// Creates a key with a single value. If the key's flag is given twice, the later value wins.
     static func singleValueKey<Value: Equatable & Sendable>(
         _ name: String, _ field: Field<Value>, form: ValueSyntax = .text, _ change: ReloadBehavior,
         _ flag: CommandLineFlag? = nil,

@@ -92,7 +92,7 @@ extension WorkloadConfiguration.Egress {
         return .addresses(.network(network))
     }
 
-    /// The address ranges that a network in `egress` can never allow: the host's own, link-local, mesh and reserved addresses.
+    /// The address ranges that a network in `egress` can never allow: loopback, link-local, mesh, multicast and reserved addresses.
     private static let closed = [
         (0x0000_0000, 8), (0x7F00_0000, 8), (0xA9FE_0000, 16), (0xC612_0000, 15), (0xE000_0000, 3),
     ].map { IPNetwork(IPAddress(v4: $0), $1) }

@@ -89,7 +89,7 @@ package struct FlowRecordCleanupPlanner {
         }
     }
 
-    /// The retention limits that workloads have configured, by workload name. The host-wide limit doesn't apply to these workloads.
+    /// The retention limits that differ from the default, by workload name. The host-wide limit doesn't apply to these workloads.
     package var bounds: [String: FlowRecordRetentionLimits]
 
     package init(bounds: [String: FlowRecordRetentionLimits] = [:]) { self.bounds = bounds }

@@ -13,7 +13,7 @@ package struct ImageSettings: Hashable, Sendable {
     package var directory = ""
     package var volumes: [Volume] = []
     package var devices: [HostDevice] = []
-    /// The host name that the program sees; empty for the workload's name.
+    /// The host name that the program sees; empty to derive it from the workload's name.
     package var hostName = ""
     /// Capabilities added to (`NET_ADMIN`) or dropped from (`-CHOWN`) docker's defaults; `ALL` means every one.
     package var capabilities: [String] = []
@@ -33,7 +33,7 @@ package struct Volume: Hashable, Sendable {
         /// A directory or file of the host. A relative path starts at the launcher's working directory.
         case path(String)
         /// An in-memory volume, which is deleted when the workload exits. The value is its size in bytes, or 0 for half of the
-        /// host's memory.
+        /// host's memory. Certain `sharing` names select an on-disk scratch directory or the Docker socket instead.
         case memory(UInt64)
     }
 
@@ -80,8 +80,8 @@ extension Volume {
     /// The lifetime of a shared scratch directory that is stored on disk, such as `memory/disk.cache:/cache`. Earlier releases
     /// store such directories in memory.
     package enum ScratchLifetime: String, CaseIterable, Sendable {
-        /// The directory keeps its contents when the instance's program restarts, unless the program's image, command or
-        /// environment has changed.
+        /// The directory keeps its contents when the instance's program restarts, unless a program's command or image settings
+        /// have changed, or the workload also has an `ofLaunch` directory.
         case ofInstance = "disk."
         /// The directory is empty at each launch.
         case ofLaunch = "disk-once."

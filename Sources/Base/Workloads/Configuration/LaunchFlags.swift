@@ -38,7 +38,7 @@ package struct LaunchFlags: Hashable, Sendable {
         }
     }
 
-    /// The keys whose flags can be combined with a config file.
+    /// The keys that have a flag, other than the workload's name and namespace.
     private static var keys: [ConfigurationKey] {
         ConfigurationKey.all.filter { $0.flag != nil && $0.form != .workload && $0.form != .namespace }
     }

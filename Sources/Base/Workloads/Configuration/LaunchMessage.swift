@@ -2,14 +2,14 @@
 // packet holds one message, and descriptors are attached with SCM_RIGHTS.
 //
 // A launcher lives as long as its program, and each sidecar runs the version that is installed when it starts. So either side may
-// be newer than the other, and ignores unknown fields and messages. The first release doesn't: it checks the field count of
-// messages 1 to 8, and its sidecar exits on an unknown message. So those eight messages never gain fields, and a launcher sends
-// newer messages only to a sidecar that has sent `speaks`.
+// be newer than the other, and ignores unknown fields and messages. The first release doesn't: it checks the field count of the
+// launcher's messages 1 to 5 and the sidecar's 1 to 8, and its sidecar exits on an unknown message. So those messages never gain
+// fields, and a launcher sends newer messages only to a sidecar that has sent `speaks`.
 
 import Identity
 import Primitives
 
-/// The protocol level of a launcher or a sidecar. Each addition that matters to the other side raises it by one.
+/// The protocol level of a launcher or a sidecar. An addition that matters to the other side normally raises it by one.
 package enum LaunchProtocolVersion {
     /// The protocol version that lets the launcher save descriptors for the next sidecar (`LauncherMessage.kept`), and lets the
     /// sidecar delay connection attempts (`.dials`). Also adds the sidecar's corresponding messages.
@@ -28,8 +28,8 @@ package enum LaunchProtocolVersion {
     package static let draining: UInt64 = 5
     /// The protocol version from which any sidecar, including a gateway, may ask for an HTTP process with `SidecarMessage.startHTTP`.
     package static let balancing: UInt64 = 6
-    /// From this protocol version on, the workload's network has routes for the IPv6 addresses that stand in for clients' real
-    /// addresses (`SubstituteClientAddressPool.baseV6`).
+    /// From this protocol version on, the launcher tries to give the workload's network routes for the IPv6 addresses that stand
+    /// in for clients' real addresses (`SubstituteClientAddressPool.baseV6`).
     package static let substitutingIPv6: UInt64 = 7
     package static let own = substitutingIPv6
 
@@ -81,7 +81,7 @@ package enum SidecarMessage: Hashable, Sendable {
     case ready
     /// The sidecar can't serve this workload. If the workload isn't running yet, the launcher prints the text and exits with 125.
     case failed(String)
-    /// Asks the launcher to start a node, because the sidecar needs a certificate and no node answers.
+    /// Asks the launcher to start a node, because the sidecar has no connection to one.
     case needsNode
     /// Asks the launcher to start the user-space stack, replacing a running one. The sidecar itself may not execute programs. Two
     /// descriptors are attached: the stack's end of the channel, and the stack's log.
@@ -101,8 +101,8 @@ package enum SidecarMessage: Hashable, Sendable {
     /// Asks the launcher to start the process that inspects HTTP requests, replacing a running one. Two descriptors are attached:
     /// the new process's end of the channel, and its log.
     case startHTTP
-    /// The workload was denied something that an entry in its configuration could allow. The text is for the user at the
-    /// terminal, if there is one.
+    /// A notice for the user at the terminal, if there is one. For example, the workload was denied something that an entry in
+    /// its configuration could allow.
     case refused(String)
     /// The sidecar's `LaunchProtocolVersion`. Sent once, as the first message.
     case speaks(UInt64)
@@ -123,8 +123,8 @@ package enum SidecarMessage: Hashable, Sendable {
     case keepPorts([PortPublication])
     /// The sidecar couldn't serve a client that connected to a port opened by `mesh forward`.
     case clientRefused
-    /// This gateway sidecar has stopped accepting clients, and will exit when its last client disconnects. The launcher should
-    /// start the next sidecar now, alongside this one.
+    /// This gateway sidecar has stopped accepting clients, and will exit when its last client disconnects or a timeout expires.
+    /// The launcher should start the next sidecar now, alongside this one.
     case handsOver
     /// The sidecar still has this many of the exited program's bytes to deliver, but holds nothing that a new launch of the
     /// workload would need. Sent every second after `LauncherMessage.finish`, once the sidecar has released the workload's name

@@ -1,4 +1,4 @@
-/// A command-line option of mesh-launch that has no equivalent key in the config file.
+/// A command-line option of mesh-launch that isn't the flag of a config key (`ConfigurationKey.flag`).
 package struct LaunchOption: Sendable {
     package let name: String
     /// The placeholder for the option's value; nil for a switch.

@@ -11,7 +11,7 @@ package struct MeshPaths: Hashable, Sendable {
     package let state: String
     /// The directory for the node's and the user's configuration.
     package let config: String
-    /// The directory for compiled configurations, which are named by the hash of their source file.
+    /// The directory for cached data, such as compiled configurations, which are named by the hash of their source file.
     package let cache: String
     /// The directory for the trust domain, its issuer and its policy. It equals `state`, unless one node serves all users.
     package var domain: String
@@ -86,7 +86,7 @@ package struct MeshPaths: Hashable, Sendable {
     package var issuerSocket: String { nodeDirectory + "/issuer.sock" }
     package var nodeLock: String { nodeDirectory + "/lock" }
     /// The file in which the issuer logs which workload names each process holds, and which names a process has granted to
-    /// another user. The next issuer process reads the file. The file lasts until reboot.
+    /// another user. The next issuer process reads the file. The file isn't needed after a reboot.
     package var issuerRightsFile: String { nodeDirectory + "/rights" }
     private static func runnerDirectory(below runtime: String) -> String { runtime + "/runner" }
     package var runnerDirectory: String { MeshPaths.runnerDirectory(below: runtime) }
