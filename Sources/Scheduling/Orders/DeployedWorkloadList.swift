@@ -9,7 +9,7 @@ package struct DeployedWorkloadList: Hashable, Sendable {
         package var workload: WorkloadName
         /// The path of the file that the workload was applied from, on the host where it was applied.
         package var source = ""
-        /// The workload's only host; empty if any host may run it.
+        /// The only host that may run the workload; empty if the workload isn't bound to one host.
         package var homeHost: String { placement.home }
         package var version: UInt64 = 0
         /// The workload's placement settings. The instance count is 0 while it is stopped.

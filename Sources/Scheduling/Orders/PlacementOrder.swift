@@ -29,7 +29,8 @@ package struct PlacementOrder: Hashable, Sendable {
     /// order with the same key on its host, so the time also serves as a sequence number.
     package var issuedAt: WallTime
     package var subject: DeploymentAction
-    /// The host that issued the order and the orders that preceded it. Nil in orders of earlier releases.
+    /// The host that issued the order and the orders that preceded it. Nil in orders for a single host, and in orders of earlier
+    /// releases.
     package var origin: IssueHistory?
     /// Whether the workload is stopped only temporarily, until a `mesh` command has finished. Meanwhile the workload's published
     /// ports stay open, and new connections wait.
@@ -38,14 +39,14 @@ package struct PlacementOrder: Hashable, Sendable {
     package var stopTimeout: MonotonicTime.Duration?
     /// Whether the workload is stopped and this version has never been started.
     package var isUnstarted: Bool = false
-    /// Whether a workload's single instance restarts on its current host, so that the changes it has made to the image's files
-    /// are preserved. Applies only to domain-wide orders.
+    /// Whether a workload's single instance should restart on its current host, so that the changes it has made to the image's
+    /// files are preserved. A disruption budget may still move the instance. Applies only to domain-wide orders.
     package var restartsInPlace: Bool = false
-    /// Set in an order that removes a host: the key ID of the removed host's certificate authority. The host's name alone isn't
-    /// enough, because another machine may reuse the name later.
+    /// Set in an order from `mesh hosts remove`: the key ID of the removed host's certificate authority. The host's name alone
+    /// isn't enough, because another machine may reuse the name later.
     package var hostKeyID: [UInt8]?
-    /// Set in an order that removes a lost host: the time at which the `mesh-runner` process last started on that host. The time
-    /// is from the lost host's clock, which may have been months ahead.
+    /// Set in an order that removes a host: the time at which the `mesh-runner` process last started on that host, if known. The
+    /// time is from the removed host's clock, which may have been months ahead.
     package var hostRun: UInt64?
 
     /// If this order removes a lost host, the removal applies to each `mesh-runner` process that started there at or before this

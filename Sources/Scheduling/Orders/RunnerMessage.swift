@@ -1,5 +1,5 @@
 // The messages between `mesh` and mesh-runner over the runner's socket, each prefixed with its length (4 bytes, big-endian). Each
-// request has one answer.
+// request has one answer, except `relay` and `told`, which have none.
 
 import Identity
 import Primitives
@@ -11,7 +11,7 @@ package enum RunnerRequest: Hashable, Sendable {
     /// Submits an encoded spec, to run one of mesh's internal workloads on this host only. If `restarts` is true, a program
     /// running with an earlier spec is restarted; otherwise the program keeps running.
     case keep([UInt8], restarts: Bool)
-    /// Stops the workload, and removes it from the managed workloads.
+    /// Stops a workload that is deployed only on this host, and removes it from the managed workloads.
     case forget(WorkloadName)
     /// Stops one instance on this host, and starts it again immediately.
     case restart(Slot)
@@ -30,7 +30,8 @@ package enum RunnerRequest: Hashable, Sendable {
     case placeFormer([UInt8])
     /// Asks for the status of each host of the domain; answered by `hosts`.
     case hosts
-    /// Asks for the workloads that are deployed to the domain. Answered by `RunnerResponse.placed`.
+    /// Asks for the workloads that are deployed to the domain. Answered by `RunnerResponse.placed`, or by `done` if the runner
+    /// doesn't take part in the domain's scheduling.
     case placed
     /// Makes the wrapped request apply to the workloads that are deployed only on this host, instead of those deployed to the
     /// domain. The wrapped request is about deployment orders or hosts.
@@ -59,7 +60,7 @@ package enum RunnerResponse: Hashable, Sendable {
     case done
     /// The request was rejected, with a description of the problem and its fix.
     case refused(String, fix: String)
-    /// A signed `PlacementOrder`, or nil if there is none.
+    /// An encoded `PlacementOrder`, or nil if there is none. An order for the whole domain is signed.
     case order([UInt8]?)
     /// The status of each host, and whether it is responding.
     case hosts([HostStatusWithLiveness])
@@ -139,7 +140,7 @@ package struct ManagedWorkload: Hashable, Sendable {
         }
 
         package var state: State
-        /// The message of the last failed check.
+        /// The message of the last failed check. A passing check clears it.
         package var reason: String
 
         package init(state: State, reason: String) {

@@ -46,8 +46,9 @@ struct HostAndSpecIndex: Sendable {
     /// The other hosts that were alive at the last placement decision, and those that were dead.
     var living: Set<String> = []
     var dead: Set<String> = []
-    /// The hosts that send no heartbeats but keep their instances: the hosts in `held`, and hosts loaded from disk that haven't
-    /// sent a heartbeat yet. A host loaded from disk may be fine, because the local host may be the one that was offline.
+    /// The hosts that send no heartbeats but keep their instances: the hosts in `held` and, for a limited time, hosts that
+    /// haven't sent a first heartbeat, such as those loaded from disk. A host loaded from disk may be fine, because the local
+    /// host may be the one that was offline.
     var absent: Set<String> = []
     /// The hosts that fell silent together with many others, each with the time until which it keeps its instances.
     var held: [String: MonotonicTime] = [:]
@@ -75,7 +76,8 @@ struct HostAndSpecIndex: Sendable {
     var doubts: Set<WorkloadName> = []
     /// The instances that have been seen serving since their workload was last stopped, by workload and instance number.
     private(set) var served: Set<Slot> = []
-    /// The removed hosts, each with the wall clock time of its removal.
+    /// The removed hosts, each with a wall clock time, normally that of its removal. A host's status is ignored if its runner
+    /// started at or before that time.
     private var forgotten: [String: UInt64] = [:]
 
     mutating func storeSpec(_ spec: SchedulingSpec) {

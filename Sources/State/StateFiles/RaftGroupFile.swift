@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   One replica founds a group, once, and all others join it. On a host that knows no other hosts, the first replica to start is
-//   the founder, and a file beside the replicas' directories informs the later ones. If there are other hosts, one of them might
-//   found its own group, so an operator has to decide with `mesh state init`, which writes the file without a founder.
+//   One replica founds a group, once, and all others join it. On a host that knows no other hosts or has the domain's first root
+//   key, the first replica to start is the founder. A file beside the replicas' directories informs the later ones. Any other host
+//   might found a second group, so there an operator has to decide with `mesh state init`, which writes the file without a founder.
 //
 //   The file has one line with the group ID and the founder. The founder is `-` if there is none yet, the name of a replica,
 //   which may have been killed before it finished, or `begun` once the group exists on disk.
@@ -31,7 +31,7 @@ package enum RaftGroupFile {
     /// - Parameters:
     ///   - parent: the directory that contains the replicas' directories.
     ///   - replica: the name of the starting replica.
-    ///   - mayFound: whether a new group may be created, because this host knows no other hosts.
+    ///   - mayFound: whether a new group may be created, because this host knows no other hosts or has the domain's first root key.
     package static func chooseAndRecordStartupRole(
         inDirectory parent: String, replicaName replica: [UInt8], mayCreateGroup mayFound: Bool
     ) throws(StateDirectoryError) -> StartupRole {

@@ -2,7 +2,7 @@ import Glibc
 
 /// A system call on a state's directory that failed.
 package struct StateDirectoryError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// The failed call and its argument, such as `open(path)`.
+    /// The failed call and its argument, such as `open(path)`, or a description of the problem.
     package let stage: String
     /// The errno value. EWOULDBLOCK means that another process has locked the directory.
     package let code: Int32

@@ -86,7 +86,7 @@ package struct AlertCondition: Hashable, Sendable {
 /// can send them.
 package struct HostAlertReport: Hashable, Sendable {
     /// The revision of the alert settings and ledger that this host last shared as a manager (`SignedAlertSettingsRecord`), or 0
-    /// if it has shared none.
+    /// if it has shared none or isn't a manager.
     package let revision: UInt64
     package let troubles: [AlertCondition]
 

@@ -14,7 +14,7 @@
 import Primitives
 
 package struct AlertIncident: Hashable, Sendable {
-    /// `origin` is the manager host that opened the incident. `number` is the incident's number among those that host has opened.
+    /// `origin` is the manager host that opened the incident. `number` increases with each incident that this manager opens.
     package let origin: String
     package let number: UInt64
     package let trouble: AlertCondition
@@ -53,7 +53,7 @@ package struct AlertIncidentLog: Hashable, Sendable {
     /// A host's view of its domain.
     package struct DomainHealthSnapshot: Sendable {
         package let host: String
-        /// The sorted names of the live hosts that have the manager role, including this host.
+        /// The sorted names of the live hosts that have the manager role. This host is always included, even if it isn't a manager.
         package var managers: [String]
         /// Maps each live host to the time at which its `mesh-runner` process started.
         package var living: [String: UInt64] = [:]

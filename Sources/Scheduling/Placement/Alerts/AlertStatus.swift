@@ -10,9 +10,9 @@ package struct AlertStatus: Hashable, Sendable {
     package var revision: UInt64 = 0
     /// The time at which the alert settings that the runner uses were applied.
     package var settingsTime = WallTime(seconds: 0)
-    /// The hosts that can send alerts: the manager hosts that are alive and have the current alert settings.
+    /// The hosts that can send alerts: the manager hosts that are alive and aren't in `behind`.
     package var senders: [String] = []
-    /// The manager hosts that are alive but don't have the current alert settings yet.
+    /// The manager hosts that are alive but don't have the current alert settings yet. Empty if this host isn't a manager.
     package var behind: [String] = []
     /// The current problems of all hosts, as far as this host knows.
     package var troubles: [AlertCondition] = []

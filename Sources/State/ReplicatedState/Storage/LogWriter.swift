@@ -19,7 +19,7 @@ struct LogWriter {
     /// Whether a write has failed for lack of space and is waiting to be retried.
     private(set) var isStuck = false
     private var isRetrying = false
-    /// Whether all appended records must be synced by the next job, regardless of the fsync policy.
+    /// Whether the next job must sync the log, regardless of the fsync policy.
     var isSyncWanted = false
 
     private var highestNumber: UInt64

@@ -17,7 +17,7 @@ package struct StateVerificationReport: Hashable, Sendable {
     /// The names of unrelated files, and of damaged files that are kept under another name.
     package var others: [String] = []
     package var wasClosedInOrder = false
-    /// The reason why the log doesn't open; nil if it opens.
+    /// The reason why the log doesn't open. Nil if it opens, or if no segment or snapshot has a valid header.
     package var refusal: StateLogError?
     package var opening: StateLogOpenResult?
 }

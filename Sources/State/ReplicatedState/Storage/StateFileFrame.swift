@@ -10,7 +10,7 @@
 //                        clean shutdown: the offset after the last frame; else 0
 //     16 16  group       the group of replicas to which the state belongs
 //     32  8  number      segment, clean shutdown: the segment's number, never reused; else 0
-//     40  8  sequence    segment: of its first record; else: of the last record that is included
+//     40  8  sequence    segment: of its first record; export: 0; else: of the last record that is included
 //     48 12  zero
 //     60  4  CRC32C of bytes 0 to 59
 //

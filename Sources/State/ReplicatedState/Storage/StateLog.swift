@@ -7,7 +7,7 @@
 //   records appended meanwhile go into the next job (group commit). Under `always`, the owner answers its clients once `durable`
 //   has reached their records.
 //
-//   Segments are files of a fixed size that are preallocated, so that a commit changes no metadata. One spare is held ready. It
+//   Segments are preallocated files, normally of a fixed size, so that a commit changes no metadata. One spare is held ready. It
 //   becomes the next segment by writing a header, syncing, renaming and syncing the directory. If no spare can be created, the
 //   disk counts as full: ordinary records are rejected, and the rest of the open segment is used for reserved records (see
 //   `appendRecord`). Allocation is retried every second, and the log resumes automatically.
@@ -15,7 +15,7 @@
 //   A snapshot begins at a sequence number S, and is supplied in chunks while records continue. It may include the effects of
 //   records after S, so replaying those must be idempotent, as CRDT merges are. An owner whose records aren't idempotent supplies
 //   chunks of a frozen copy. Once the snapshot is durable under its final name, older snapshots and the segments before S are
-//   removed, and one segment becomes the spare.
+//   removed. If there is no spare, one of those segments becomes the spare.
 //
 //   A failed sync of a segment terminates the process (Disk.swift). A write of records that fails for lack of space is retried. A
 //   snapshot that runs out of space is discarded.
@@ -124,7 +124,7 @@ package struct StateLog {
         submitPendingJobs(at: now, &effects)
     }
 
-    /// Makes the next `flush` sync all appended records, regardless of the fsync policy.
+    /// Makes the next job sync the log, regardless of the fsync policy. Does nothing if all records are already durable.
     package mutating func requestSync() { writer.isSyncWanted = writer.durable < writer.last }
 
     package mutating func handle(

@@ -233,7 +233,7 @@ enum StateFileName: Hashable {
         }
     }
 
-    /// Parses a file name. Returns nil if it isn't one of the state's files.
+    /// Parses a file name. Returns nil if it isn't one of the log's files.
     init?(name: String) {
         switch name {
         case "clean": self = .clean

@@ -175,5 +175,6 @@ extension StrongReplica {
 
 extension Limits {
     /// How long a problem must last before it is reported at the terminal and, if it is permanent, waiting clients get an error.
+    /// An outdated data directory is reported without this delay.
     static let groupTroubleTimeout = MonotonicTime.Duration.seconds(10)
 }

@@ -16,7 +16,7 @@ final class RaftGroupStatistics {
     var refused = 0
     /// The peers with a different consistency mode that have already been reported.
     var mismatchedPeers: Set<InstanceID> = []
-    /// Whether a client has requested a snapshot (BGSAVE) during this turn.
+    /// Whether a client has requested a snapshot during this turn, for example with BGSAVE.
     var wantsSnapshot = false
     var lastSnapshot: WallTime?
 
@@ -26,7 +26,7 @@ final class RaftGroupStatistics {
             (name: "raft", heading: "Raft", fields: { self.groupFields }),
             (name: "storage", heading: "Storage", fields: { self.log?.infoFields(fsync: "always") ?? [] }),
         ]
-        // An acknowledged write is on the disks of a majority of voters, so WAIT reports the size of a majority minus one.
+        // An acknowledged write is normally on the disks of a majority of voters, so WAIT reports the size of a majority minus one.
         hooks.acknowledgedReplicas = { self.members.voters.count / 2 }
         hooks.beginSnapshot = { self.wantsSnapshot = true }
         hooks.lastSnapshot = { self.lastSnapshot }

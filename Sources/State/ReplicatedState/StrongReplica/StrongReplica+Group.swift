@@ -4,8 +4,8 @@
 //
 //   Each session begins with a hello, which names the group and the replica. A replica that has no group yet joins the group
 //   named in a hello that it receives. The leader adds the new replica as a non-voting learner, which becomes a voter once it has
-//   caught up. A replica is notified and then ignored if it belongs to another group, or if its disk was rolled back to a state
-//   older than its earlier messages.
+//   caught up, if the group needs more voters. A replica is ignored if it belongs to another group. A replica is notified and
+//   then ignored if its disk was rolled back to a state older than its earlier messages.
 
 import Primitives
 
@@ -43,8 +43,8 @@ struct RaftHelloMessage: Hashable {
     var incarnation: UInt64
     /// The receiver's latest incarnation (a number that increases with each start), as far as the sender knows. 0 if unknown.
     var known: UInt64
-    /// Whether the sender may exit soon. Such a replica was started while others were already running, for example by a
-    /// short-lived command.
+    /// Whether the sender may exit soon. Such a replica isn't managed and was started with `--join`, for example by a short-lived
+    /// command.
     var isGuest = false
     /// Whether the sender is a witness, which votes but stores no data.
     var isWitness = false
@@ -253,7 +253,7 @@ extension StrongReplica {
 extension Limits {
     /// The delay before a possibly short-lived replica (`RaftHelloMessage.isGuest`) may become a voter.
     static let groupGuestTimeout = MonotonicTime.Duration.seconds(3)
-    /// The maximum size of the entries in one Raft message, and of a snapshot chunk.
+    /// The maximum size of the entries in one Raft message, and of a snapshot chunk. A larger entry is sent alone.
     static let groupBatchBytes = 256 << 10
     /// How long the Raft leader delays sending entries to the followers whose acknowledgements aren't needed for a quorum. The
     /// delay equals a few syncs on a fast disk.

@@ -7,8 +7,8 @@
 //
 //   If the remaining replicas are still a majority of the voters, the departing replica keeps its vote for its return. Otherwise
 //   it gives up its vote, and regains it as a new replica would. A killed replica sends no notice, and the others wait for it,
-//   because it may have entries that they lack. If the group has a witness (a voter that stores no data), a replica simply
-//   leaves.
+//   because it may have entries that they lack. If the group has a witness (a voter that stores no data), a departing replica
+//   always keeps its vote.
 
 import Primitives
 

@@ -40,7 +40,7 @@ package struct StrongReplica {
         /// A random seed for the keyspace's hashes and random choices, and for elections.
         package var seed: UInt64
         package var segmentBytes: Int
-        /// Whether this replica was started as an extra one beside the workload's existing replicas, and so may be short-lived.
+        /// Whether this replica may be short-lived, because it isn't managed and was started with `--join`.
         package var isGuest = false
         /// The ID that the file headers would contain if the workload used eventual consistency. Used to explain the error when
         /// the ID on disk isn't `files`.
@@ -104,7 +104,7 @@ package struct StrongReplica {
     var leavers: [RaftNodeID] = []
     /// The latest incarnation (start number) that each other replica has reported.
     var incarnations: [RaftNodeID: UInt64] = [:]
-    /// The replicas whose last hello came from release 0.1.0.
+    /// The replicas, other than witnesses, whose last hello came from release 0.1.0.
     var older: [RaftNodeID] = []
     /// The classes of keyspace events that this replica last announced to its peers.
     var announcedEvents: KeyspaceNotificationFlags = []
