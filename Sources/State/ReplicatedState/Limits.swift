@@ -12,13 +12,14 @@ extension Limits {
     package static let statePayloadBytesMaximum = 96 << 20
     /// The maximum bytes in one write to the log, unless a single record is larger.
     package static let stateBatchBytesMaximum = 1 << 20
-    /// The maximum total size of the log records waiting to be written to disk.
+    /// The maximum total size of the log records waiting to be written to disk. A record that is appended with `isReserved` may
+    /// exceed this limit.
     package static let stateUnwrittenBytesMaximum = 64 << 20
     /// The maximum size of a snapshot chunk. Each chunk has its own checksum.
     package static let stateChunkBytesMaximum = 65_536
     /// The maximum bytes of a snapshot that may be waiting to be written or synced.
     package static let stateSnapshotUnwrittenBytesMaximum = 1 << 20
-    /// The size of one read from a state's files.
+    /// The usual size of one read from a state's files. A larger record needs a larger read.
     package static let stateReadBytes = 131_072
     /// The delay before a write to a full disk is retried.
     package static let stateSpaceRetry = MonotonicTime.Duration.seconds(1)
@@ -27,7 +28,7 @@ extension Limits {
 
     /// The default maximum size of a request's argument, which is also the maximum length of a string.
     package static let stateBulkBytesMaximum = 512 << 20
-    /// The maximum total size of one request's arguments.
+    /// The default maximum total size of one request's arguments.
     package static let stateRequestBytesMaximum = 1 << 30
     /// The memory overhead of one argument, in bytes. The store's `memory` setting divided by this value is the maximum number of
     /// arguments in a request. That maximum is at least `stateArgumentsMinimum`.
@@ -39,8 +40,9 @@ extension Limits {
     package static let stateInlineBytesMaximum = 65_536
     package static let stateDatabases = 16
     package static let stateClientsMaximum = 10_000
-    /// The server stops reading from a connection that has this many bytes of unprocessed input. The limit doesn't apply while
-    /// all connections together are within a shared budget: the `memory` setting divided by `stateUnreadInputPart`.
+    /// The server stops reading from a connection that has this many bytes of unprocessed input, unless the connection needs more
+    /// input to complete its next request. The limit doesn't apply while all connections together are within a shared budget: the
+    /// `memory` setting divided by `stateUnreadInputPart`.
     package static let stateUnreadInputBytesMaximum = 1 << 20
     package static let stateUnreadInputPart = 4
     /// Once a connection has this many bytes of unsent replies, its further requests wait for the next event loop iteration.
@@ -53,8 +55,8 @@ extension Limits {
     /// The maximum size of the messages for one subscriber in one event loop turn. Beyond it, the connection is closed.
     package static let statePushBytesMaximum = 32 << 20
     /// The `memory` setting divided by this value is the budget for pub/sub messages that clients haven't read yet. Each client
-    /// gets an equal share of the budget, but at least `stateUnreadPushBytesMinimum`. A subscriber that stops reading is
-    /// disconnected once it exceeds its share.
+    /// gets an equal share of the budget, but at least `stateUnreadPushBytesMinimum` and at most `statePushBytesMaximum`. A
+    /// subscriber that stops reading is disconnected once it exceeds its share.
     package static let stateUnreadPushPart = 8
     package static let stateUnreadPushBytesMinimum = 1 << 16
     /// The minimum interval between log messages about clients that send HTTP requests.
@@ -84,7 +86,8 @@ extension Limits {
     /// The maximum total size of the values in one delta (a batch of replicated operations), unless a single operation is larger.
     /// The limit leaves room for the operations' overhead when the delta is written as one log record.
     package static let replicatedDeltaBytesMaximum = 80 << 20
-    /// While more than this many bytes are waiting to be written to disk, commands and other replicas' messages have to wait.
+    /// While more than this many bytes are waiting to be written to disk, commands normally have to wait, and other replicas'
+    /// messages are dropped.
     package static let replicatedBacklogBytesMaximum = 32 << 20
 
     /// The maximum number of replicas that a store tracks, including those that have left but aren't yet cleaned up.
@@ -123,8 +126,9 @@ extension Limits {
     package static let stateRecordBytesMaximum = 1 << 30
     /// The maximum size in bytes of a whole state that a replica fetches from another replica.
     package static let stateImportBytesMaximum = 4 << 30
-    /// Timestamps below this value, in milliseconds since 1970, mark the changes that `mesh state import --anew` wrote. Ordinary
-    /// changes can't be mistaken for those, because a clock that has been set never reports such an early time.
+    /// Timestamps below this value, in milliseconds since 1970, mark the changes that copied existing data into a new replica, as
+    /// `mesh state import --anew` does. Ordinary changes can't be mistaken for those, because a clock that has been set never
+    /// reports such an early time.
     package static let reimportMilliseconds: Int64 = 1 << 10
     /// The delay before a replica deletes an expired key whose expiry another replica set. The other replica normally deletes it first.
     package static let expiryGrace = MonotonicTime.Duration.seconds(60)

@@ -21,8 +21,8 @@ struct UserAndFunctionCatalog {
 
     static let database = Limits.stateDatabases - 1
     static let marker = Array("\0mesh-catalog:".utf8)
-    /// If a client's key begins with `marker`, this byte replaces the database number, so that the key isn't mistaken for a
-    /// catalog entry.
+    /// If a client's key in the last database begins with `marker`, this byte replaces the database number, so that the key isn't
+    /// mistaken for a catalog entry.
     static let escape: UInt8 = 0xFE
     private static let prefix = [0, UInt8(database)] + marker
 

@@ -6,7 +6,8 @@
 //   time. Parsing takes linear time: the search for a line's end resumes where it left off, and a long argument is copied straight
 //   into its own buffer. Memory grows with the bytes received, never with a declared length.
 //
-//   Errors and their order are those of Redis 7.0 (networking.c). After an error, the connection is closed.
+//   Errors and their order are those of Redis 7.0 (networking.c), apart from this parser's own limits on a request's size. After
+//   an error, the connection is closed.
 
 import Primitives
 
@@ -22,7 +23,7 @@ package struct RequestParser {
 
     /// The maximum size of one argument, in bytes.
     package var bulkBytesMaximum: Int = Limits.stateBulkBytesMaximum
-    /// The maximum total size of a request's arguments, in bytes.
+    /// The maximum total size of a request's arguments, in bytes. If `bulkBytesMaximum` is larger, that limit applies instead.
     package var requestBytesMaximum: Int = Limits.stateRequestBytesMaximum
     /// The maximum number of arguments in a request, which bounds their per-argument memory overhead.
     package var argumentsMaximum: Int = Limits.stateRequestBytesMaximum / Limits.stateArgumentBytes

@@ -1,8 +1,8 @@
 import Primitives
 
 extension ReplicatedStore {
-    /// Returns the highest `ReplicaID.epoch` that this store knows for `replica`, or 0 if it knows none. A replica increments
-    /// that number whenever it may have lost count of its own changes.
+    /// Returns the highest `ReplicaID.epoch` that this store knows for `replica`, or 0 if it knows none. A replica raises that
+    /// number at each start, because it may have lost count of its own changes.
     func highestKnownEpoch(of replica: ReplicaID) -> UInt32 {
         let known = replicas.names.lazy.filter { $0.hash == replica.hash }.map(\.epoch).max() ?? 0
         return max(known, forgotten[replica.hash] ?? 0)

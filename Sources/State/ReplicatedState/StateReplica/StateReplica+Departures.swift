@@ -34,7 +34,7 @@ extension StateReplica {
 
     // MARK: Announcing a clean shutdown
 
-    /// Begins a clean shutdown, because the workload's program has exited and this process will exit soon.
+    /// Begins a clean shutdown, because this process will exit soon. Normally the workload's program has already exited.
     package mutating func beginShutdown(at now: Now, effects: inout [Effect]) {
         guard isServing, !gossip.peers.isEmpty else { return effects.append(.leads(false)) }
         isLeaving = true

@@ -44,7 +44,7 @@ package struct StateReplica {
     }
 
     package struct Settings: Sendable {
-        /// This replica's permanent name, derived from its data directory and its workload identity.
+        /// This replica's permanent name. The name is chosen at random and stored in the replica's data directory.
         package var name: [UInt8]
         package var group: StateGroupID
         package var fsync: StateLogConfiguration.FsyncPolicy
@@ -108,7 +108,8 @@ package struct StateReplica {
     /// The backoff state for telling peers which replicas have shut down. `basis` lists the stopped replicas and the current
     /// peers. `rounds` counts the gossip rounds since that list last changed.
     var endsTold: (basis: [ReplicaID], rounds: Int) = ([], 0)
-    /// A replica without peers next collects garbage when its log of changes (deltas) reaches this size.
+    /// A replica without peers next collects garbage when its log of changes (deltas) reaches this size. A store that retains no
+    /// changes for absent replicas doesn't wait for this size.
     var loneWeight = Limits.loneLogBytes
     let facts = ReplicaStatistics()
     let published = PublishedMessageQueue()
@@ -245,7 +246,7 @@ package struct StateReplica {
         movePendingEffects(into: &effects)
     }
 
-    /// Whether the disk backlog exceeds its limit, in which case clients and other replicas must wait.
+    /// Whether the disk backlog exceeds its limit. If so, clients normally must wait, and other replicas' messages are dropped.
     var isDiskBacklogged: Bool { log.unwrittenBytes > Limits.replicatedBacklogBytesMaximum }
 
     package mutating func nextDeadline() -> MonotonicTime? {
@@ -288,7 +289,7 @@ extension StateReplica {
         applyToKeyspace(corrections, at: now)
     }
 
-    /// Makes other replicas' changes visible to the clients.
+    /// Makes other replicas' changes, or the store's corrections, visible to the clients.
     mutating func applyToKeyspace(_ mutations: [Mutation], at now: Now) {
         guard !mutations.isEmpty else { return }
         // Commit pending local changes first. Applying `mutations` may wake blocked clients, and the changes of those clients

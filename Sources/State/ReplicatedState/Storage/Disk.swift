@@ -36,8 +36,8 @@ package enum DiskOperation: Hashable, Sendable {
     case read(file: String, offset: Int, count: Int)
     /// Writes all the bytes or fails. Creates the file if necessary, and never truncates it.
     case write(file: String, offset: Int, [UInt8])
-    /// Creates the file if necessary and allocates at least `size` bytes, so that writes within them need no more space and syncs
-    /// need no metadata update.
+    /// Creates the file if necessary and allocates at least `size` bytes, so that writes within them need no more space and don't
+    /// change the file's size.
     case preallocate(file: String, size: Int)
     /// Makes all data written to the file durable (fdatasync). Fails if the file doesn't exist.
     case sync(file: String)

@@ -1,4 +1,4 @@
-/// The unsupported commands of Redis 7.0, by group. Calling one returns an error.
+/// The unsupported commands of Redis 7.0 that have no entry in the command table, by group. Calling one returns an error.
 enum UnsupportedRedisCommands {
     /// Returns whether `name`, such as `shutdown` or `script|debug`, is an unsupported Redis command.
     static func includes(_ name: String) -> Bool {

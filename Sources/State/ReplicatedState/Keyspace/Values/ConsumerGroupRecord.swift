@@ -15,7 +15,7 @@ enum ConsumerGroupRecord {
     /// The highest entry ID that the consumer group has delivered. The eventually consistent store needs this record, because its
     /// deliveries don't update the group's `start` record.
     case progress(StreamConsumerGroup.ReadPosition?)
-    /// The time at which the consumer last read or claimed entries.
+    /// The time at which the consumer was created, or last read or claimed entries.
     case consumer(ByteString, seen: Int64?)
     case delivery(EntryID, StreamConsumerGroup.Delivery?)
     /// Marks the stream entry with this ID and content fingerprint as needing no further delivery: the entry was acknowledged, or

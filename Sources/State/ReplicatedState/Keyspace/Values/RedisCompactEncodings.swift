@@ -143,7 +143,7 @@ enum RedisCompactEncodings {
 
     // MARK: LZF
 
-    /// Decompresses LZF data to `count` bytes. The data consists of literals and back-references of up to 8 KiB.
+    /// Decompresses LZF data to `count` bytes. The data consists of literals, and of references that reach up to 8 KiB back.
     static func decompressLZF(_ bytes: [UInt8], count: Int) throws(BadData) -> [UInt8] {
         var out: [UInt8] = []
         var position = 0

@@ -69,12 +69,13 @@ final class StreamObject {
     private var entries: ContiguousArray<Entry> = []
     /// The index of the first entry. Trimming advances it, and the slots of trimmed entries are removed later in bulk.
     private var start = 0
-    /// The stream's last ID. A newly added entry must have a higher one.
+    /// The stream's last ID. An entry that XADD adds must have a higher one.
     private(set) var last = EntryID.least
     /// The value that was explicitly set as the stream's last ID, regardless of the IDs of its entries.
     private var said = EntryID.least
     private(set) var footprint = 0
-    /// The number of entries deleted or trimmed, and the highest ID that XDEL has deleted. XADD changes neither.
+    /// The number of entries deleted or trimmed, and the highest ID that XDEL has deleted. Adding an entry changes neither.
+    /// XSETID can set both.
     var removed: Int64 = 0
     var highestDeleted = EntryID.least
     /// The consumer groups by name. Includes groups that have leftover data but no start position; clients don't see those groups.

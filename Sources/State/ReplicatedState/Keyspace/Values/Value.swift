@@ -318,7 +318,7 @@ final class SortedSetObject {
     func advanceRehash() { table.rehashStep(16) }
 }
 
-/// The settings of value encodings and limits that CONFIG SET can change.
+/// The settings of value encodings and limits. CONFIG SET can change most of them.
 package struct KeyspaceSettings: Sendable {
     var hashListpackEntries = 512
     var hashListpackValue = 64
