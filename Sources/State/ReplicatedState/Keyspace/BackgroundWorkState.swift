@@ -1,4 +1,4 @@
-// Work that is proportional to a collection's size runs on other threads, so that other clients are served meanwhile.
+// Some work that is proportional to a collection's size runs on other threads, so that other clients are served meanwhile.
 //
 // Theory of operation
 //
@@ -8,7 +8,7 @@
 //
 //   - A large removed value is freed by a job.
 //   - RENAME, COPY, MOVE and FLUSHDB can record one `LazyMutationBatch`, however much data they move.
-//   - A command that touches many elements runs in a job, on copies of its keys (StateServer+Background.swift).
+//   - A command that touches many elements may run in a job, on copies of its keys (StateServer+Background.swift).
 //   - An eventually consistent replica hands its store to a job temporarily (StateReplica+Background.swift).
 //
 //   Writes to a job's keys wait (`KeyLock`), and for some jobs reads do too, so that every command stays atomic.
@@ -100,7 +100,7 @@ struct BackgroundWorkState {
     /// An estimate of the elements that the recorded large changes affect, such as `LazyMutationBatch` mutations and removals of
     /// large values.
     var elements = 0
-    /// Whether a snapshot is sharing the store's collections, so that the first change to a collection copies it.
+    /// Whether a snapshot of a large store is sharing the store's collections, so that the first change to a collection copies it.
     var isSnapshotRunning = false
     /// Whether the last command returned without doing anything, and must be run again in a background job.
     var isDeferred = false

@@ -10,7 +10,7 @@
 //   immediately or when its dependencies have arrived, and returns the mutations that bring the keyspace up to date. Two stores
 //   with equal version vectors normally show the same data, and have equal state hashes.
 //
-//   For each replica the store also tracks its causal context: the changes that it had seen when it last wrote, and that its
+//   For each replica the store also tracks its causal context: the changes that it is known to have seen, and that its later
 //   removals have therefore observed. The minimum of all contexts is causally stable, so fully removed (hollow) sums and the
 //   expiries of deleted keys below it can be discarded.
 //
@@ -32,15 +32,16 @@ package struct ReplicatedStore: Sendable {
     package internal(set) var log = DeltaRetransmissionLog()
     var early = PendingDeltaBuffer()
     var unsettled = GarbageCollectionQueue()
-    /// The indices of the replicas from which this store has seen new changes since it last wrote a delta of its own.
+    /// The indices of the replicas from which this store has seen new changes since it last wrote a delta of its own. After a
+    /// restore from disk, all changes count as new.
     var advancedReplicas: [Int] = []
-    /// The keys that have expired here, but that another replica is expected to delete. This replica stops waiting at `due`.
-    /// Sorted by `due`.
+    /// The keys that have expired here, but that another replica is expected to delete. This replica stops waiting at `due`. The
+    /// keys are in the order in which they were added.
     var hidden: [(due: WallTime, key: ByteString)] = []
     /// Each replica's lifecycle, by replica index.
     var standings: [ReplicaLifecycle] = [.live]
     /// `closings[peer][departed]` is the highest change counter that the live replica `peer` last reported seeing from a replica
-    /// that it considers to have left. Both keys are replica indices.
+    /// that it considers to have left, or from which this store has no changes. Both keys are replica indices.
     var closings: [Int: [Int: UInt64]] = [:]
     var absences = AbsentReplicas()
     /// The maximum number of log bytes that are retained only for absent replicas.
@@ -60,6 +61,7 @@ package struct ReplicatedStore: Sendable {
     /// The number of retired (departed) replicas whose IDs the last scan of the store couldn't drop, because they were still needed.
     var retiredInUse = 0
     /// The time of this replica's first change, even if it has restarted under a new ID since; zero if it has made no change.
+    /// Values from `mesh state import --anew` don't count as changes here.
     package internal(set) var birth = HybridTimestamp(raw: 0)
     package internal(set) var statistics = Statistics()
     /// Mutations that correct the keyspace after a commit: for a floating-point sum that rounds differently here, or a sum that
@@ -72,16 +74,17 @@ package struct ReplicatedStore: Sendable {
     var open: DeltaBuilder?
     /// A reusable buffer for the string values of the next `DeltaBuilder`.
     var room = CompactWriter()
-    /// The encoded deltas that this store has merged, in order. They wait here until they are taken for the log on disk.
+    /// The encoded deltas that this store has merged, or has written itself while merging a whole state, in order. They wait here
+    /// until they are taken for the log on disk.
     package var joined: [[UInt8]] = []
     /// The changes that this replica still has to write to resolve conflicts between remote and local changes, by key; see
     /// `ConflictFollowUp`.
     var amendments: [ByteString: ConflictFollowUp] = [:]
-    /// Whether any list may contain elements that the command `mesh state import --anew` wrote. `HybridTimestamp.isReimported`
-    /// identifies them.
+    /// Whether any list may contain elements that the command `mesh state import --anew` wrote for this replica.
+    /// `HybridTimestamp.isReimported` identifies them.
     var hasReimportedLists = false
-    /// Whether the durable log is being replayed. Until `finishRestoring` is called, `mergeDelta` also applies this replica's own
-    /// deltas.
+    /// Whether the store is being restored from a snapshot and the durable log that follows it. Until `finishRestoring` is
+    /// called, `mergeDelta` then also applies deltas with this replica's own ID.
     var isRestoring = false
     @TestOnlyDefect package var mutant: InjectedDefect
 
@@ -118,7 +121,7 @@ package struct ReplicatedStore: Sendable {
     }
 
     /// - Parameters:
-    ///   - replica: this replica's id. After an unclean shutdown, the id must be a new one; see `ReplicaID.epoch`.
+    ///   - replica: this replica's id. After a restart, new changes must use a new id; see `ReplicaID.epoch`.
     ///   - hash: the hash function for keys, seeded with a secret that clients don't know.
     init(replica: ReplicaID, hash: SeededHash) {
         entries = HashTable(hash: hash)

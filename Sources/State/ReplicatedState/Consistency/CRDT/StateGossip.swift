@@ -267,8 +267,8 @@ extension StateGossip {
     }
 
     /// Returns whether an active peer has the same identity as `replica` but another restart counter (epoch). If so, `replica`
-    /// runs from a copy of that peer's disk, and admitting `replica` would evict the peer. A replica that has merely restarted is
-    /// admitted when it sends one of its next state summaries.
+    /// may run from a copy of that peer's disk, and admitting `replica` could evict the peer. A replica that has merely restarted
+    /// is admitted when it sends one of its next state summaries.
     private mutating func isOtherEpochOfReplicaActive(
         _ replica: ReplicaID, _ store: ReplicatedStore, _ now: Now, _ effects: inout [Effect]
     ) -> Bool {

@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   The stream consists of a version, a header (which replica has seen which changes) and one record per key, in key order. Each
-//   part is length-prefixed, and the stream may be split into chunks at any byte. The stream doesn't depend on the process's hash
-//   seed. An export holds a copy-on-write copy of the store.
+//   The stream consists of a header (the format's version, and which replica has seen which changes) and one record per key, in
+//   key order. Each part is length-prefixed, and the stream may be split into chunks at any byte. The stream doesn't depend on
+//   the process's hash seed. An export holds a copy-on-write copy of the store.
 //
 //   An import collects the whole stream and is merged in one step, because a partial state would look like a state whose missing
 //   keys were removed.

@@ -2,9 +2,9 @@
 
 import Primitives
 
-/// Identifies a replica until its next start. The ID consists of a hash of the replica's identity and data directory, and a
-/// restart counter (`epoch`). The restart counter increases at every start, because the replica may have lost the number of its
-/// latest change.
+/// Identifies a replica until its next start. The ID consists of a hash of the replica's random name, which is stored in its data
+/// directory, and a restart counter (`epoch`). The restart counter increases at every start, because the replica may have lost
+/// the number of its latest change.
 package struct ReplicaID: Hashable, Comparable, Sendable, CustomStringConvertible {
     package let hash: UInt64
     package let epoch: UInt32

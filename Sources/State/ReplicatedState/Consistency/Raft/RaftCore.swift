@@ -39,7 +39,7 @@ package struct RaftCore: Sendable {
     package internal(set) var commitIndex: UInt64
     var sessions: RaftClientSessions
     package internal(set) var leader: RaftNodeID?
-    /// When the last message from the leader arrived.
+    /// When the leader's last heartbeat, entries, commit index or snapshot chunk arrived. Reset to nil if the leader disconnects.
     var heardAt: MonotonicTime?
     var electionDeadline: MonotonicTime
     var candidacy: RaftCandidateState?
@@ -52,7 +52,8 @@ package struct RaftCore: Sendable {
     var learnersUntil: [RaftNodeID: MonotonicTime] = [:]
     /// Replicas whose link is down.
     var disconnected: [RaftNodeID] = []
-    /// The replicas whose connection the transport reports as congested. This replica sends them no log entries and no retries.
+    /// The replicas whose connection the transport reports as congested. This replica sends them no log entries, and postpones
+    /// resending requests to them.
     package var congested: [RaftNodeID] = []
     /// Whether no leader has been heard from yet, or the previous leader is known to be disconnected. Cleared when this replica
     /// starts a real election, unlike a pre-vote.
@@ -165,7 +166,8 @@ package struct RaftCore: Sendable {
         durableIndex = min(durableIndex, index - 1)
     }
 
-    /// Empties the log. The state up to `position` must already be on disk.
+    /// Empties the log. The state up to `position` counts as durable from now on, so the caller must have saved it or must save
+    /// it next.
     mutating func resetLog(after position: RaftLogPosition, _ members: RaftMembership) {
         log = RaftLog(base: position, members: members)
         storing = []

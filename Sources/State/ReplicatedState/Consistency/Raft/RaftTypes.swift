@@ -69,7 +69,7 @@ package struct RaftEntry: Hashable, Sendable {
     }
 }
 
-/// The persistent state besides the log. A change must be durable before any message reveals it.
+/// The persistent state besides the log. A change must be durable before a message that depends on it, such as a vote, is sent.
 package struct RaftHardState: Hashable, Sendable {
     package var currentTerm: UInt64 = 0
     /// The candidate that got this replica's vote in `currentTerm`.
@@ -95,7 +95,7 @@ package struct RaftConfiguration: Hashable, Sendable {
     package var votersMaximum: Int
     /// How long a voter may be unresponsive before a learner that has caught up replaces it.
     package var replacement: MonotonicTime.Duration
-    /// The number of compacted entries that stay in memory for lagging followers.
+    /// The maximum number of compacted entries that stay in memory for lagging followers.
     package var entriesKept: UInt64
     /// The maximum total size of the compacted entries that stay in memory.
     package var bytesKept = Limits.raftBytesKept

@@ -108,7 +108,8 @@ struct ACLSelector {
 
     /// Applies one command rule, such as `+get` or `-@admin`, to `allowed` and `firstArguments`.
     ///
-    /// - Returns: true if the rule could affect commands that a later mesh release adds, even if it changes nothing in this release.
+    /// - Returns: true if the rule should be stored even if it changes nothing in this release, because it could affect commands
+    ///   that a later mesh release adds.
     private mutating func applyCommandRule(_ rule: String) throws(ACLRuleError) -> Bool {
         let allows = rule.hasPrefix("+")
         let name = String(rule.dropFirst())

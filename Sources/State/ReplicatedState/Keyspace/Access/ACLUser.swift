@@ -16,7 +16,8 @@ struct ACLUser {
     /// The initial definition of the default user, which allows everything without a password.
     static let unrestricted = ACLUser(stored: ["on", "nopass", "~*", "&*", "+@all"])
 
-    /// Whether the user is enabled and needs no password. If this holds for the default user, connections need no AUTH.
+    /// Whether the user is enabled and needs no password. If this holds for the default user, connections need no AUTH unless
+    /// `requirepass` is set.
     var allowsPasswordlessLogin: Bool { isOn && needsNoPassword }
 
     var flags: [ByteString] {

@@ -126,7 +126,8 @@ struct BitFieldType {
     }
     var minimumValue: Int64 { isSigned ? -maximumValue - 1 : 0 }
 
-    /// Returns true if `base + added` exceeds the field's maximum, false if it is below the minimum, and nil if it fits.
+    /// Returns true if `base + added` exceeds the field's maximum, false if it is below the minimum, and nil if it fits. For an
+    /// unsigned field, a negative `base` counts as exceeding the maximum.
     func overflowIsAboveMaximum(base: Int64, adding added: Int64) -> Bool? {
         guard isSigned else {
             let value = UInt64(bitPattern: base)

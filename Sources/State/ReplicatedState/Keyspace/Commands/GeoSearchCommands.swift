@@ -64,7 +64,8 @@ extension Keyspace {
         for one in found { writeGeoResult(one, query) }
     }
 
-    /// Parses the centre and radius that precede the options of GEORADIUS and GEORADIUSBYMEMBER. For GEOSEARCH, returns an empty query.
+    /// Parses the centre and radius that precede the options of GEORADIUS and GEORADIUSBYMEMBER. Returns an empty query for
+    /// GEOSEARCH, and for GEORADIUSBYMEMBER if the key doesn't exist.
     private func parseCenterAndRadius(_ form: GeoCommandVariant, _ sorted: SortedSetObject?)
         throws(RedisError) -> GeoQuery
     {

@@ -1,4 +1,4 @@
-// List commands (Redis's t_list.c), except for the blocking ones.
+// List commands (Redis's t_list.c), except for those in ListMovesCommands.swift, such as LMOVE and the blocking commands.
 
 extension Keyspace {
     private mutating func findListForRead(_ key: ByteString) throws(RedisError) -> ListObject? {
