@@ -235,7 +235,7 @@ extension Keyspace {
         mutationBytesMaximum = max(Limits.replicatedTurnBytesMaximum, bytes * 2)
     }
 
-    /// Swaps the recorded mutations for an empty array, so that the same two buffers are reused in every event loop turn.
+    /// Swaps the recorded mutations for an empty array, so that the caller can reuse the same two buffers in every event loop turn.
     mutating func swapRecordedMutations(with empty: inout [Mutation]) {
         swap(&mutations, &empty)
         mutationPositions.removeAll(keepingCapacity: mutationPositions.capacity <= Limits.stateArgumentsKept)

@@ -11,7 +11,8 @@
 //   from them. A delta from another replica is merged into the store, which returns the mutations that bring the keyspace up to
 //   date. So the keyspace needn't know how replicas merge changes, and the store needn't run commands.
 //
-//   When a key's last element is removed, the key and its expiry are deleted without a separate mutation.
+//   When a key's last element is removed, the key and its expiry are deleted without a separate mutation. Streams are the
+//   exception: an empty stream keeps its key.
 
 import Primitives
 
@@ -89,7 +90,7 @@ extension Mutation {
         }
     }
 
-    /// The total size of the mutation's key and values, in bytes.
+    /// The approximate size of the mutation's key and values, in bytes. A `large` mutation counts as 0.
     var valueBytes: Int {
         switch self {
         case .delete(let key), .expire(let key), .setExpiry(let key, _), .addToString(let key, _),

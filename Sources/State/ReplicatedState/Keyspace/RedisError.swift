@@ -1,4 +1,4 @@
-/// The error reply of a failed command, worded as in Redis 7.0.
+/// The error reply of a failed command, normally worded as in Redis 7.0.
 struct RedisError: Error {
     let text: ByteString
 

@@ -239,8 +239,9 @@ extension Keyspace {
         object.removed &+= Int64(count)
         object.highestDeleted = max(object.highestDeleted, deleted)
         recordMutation(object.removalCountersMutation(of: databaseQualifiedKey(key)))
-        // Remove the acknowledgements of entries that no longer exist. They are left behind when one replica acknowledges an
-        // entry while another replica removes it.
+        // Remove the acknowledgements of entries that no longer exist, once a group has more than twice as many acknowledgements
+        // as the stream has entries. They are left behind when one replica acknowledges an entry while another replica removes
+        // it.
         for group in object.sortedGroups where group.done.count > 2 * object.count {
             for id in group.done.keys.sorted() where !object.contains(id) {
                 forgetAcknowledgement(

@@ -27,7 +27,7 @@ struct ClientTrackingOptions {
     var skipsOwn = false
     /// The client that receives this client's invalidations (REDIRECT).
     var redirection: ClientID?
-    /// Whether the REDIRECT target has disconnected.
+    /// Whether an invalidation couldn't be sent because the REDIRECT target had disconnected or was closing.
     var isBroken = false
     /// The key prefixes that are tracked in broadcasting mode. An empty prefix matches all keys.
     var prefixes: [ByteString] = []

@@ -46,7 +46,7 @@ final class StateClient {
 
     // MARK: Requests that need the Raft group; see StateServer+Group.swift
 
-    /// The requests, in order, that must go through the Raft group before they are answered.
+    /// The requests, in order, that must go through the Raft group before they are answered, and the requests queued behind them.
     var postponed: [PostponedCall] = []
     var asking = PostponedCallsProgress.nothing
     /// Whether reading further requests is suspended until the outstanding ones are answered.

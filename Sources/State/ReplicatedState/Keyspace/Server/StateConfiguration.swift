@@ -25,7 +25,7 @@ package struct StateConfiguration: Sendable {
     package var password: ByteString?
     /// The memory limit in bytes, or 0 for no limit.
     package var memoryMaximum = 0
-    /// Work on at least this many elements runs in a background job. `Int.max` disables background jobs.
+    /// Work on at least this many elements may run in a background job. `Int.max` disables background jobs.
     package var largeElements = Int.max
     package var clientsMaximum = Limits.stateClientsMaximum
     /// Whether commands with the `protected` flag may run. Only tests set this, to enable DEBUG. However, no command has the

@@ -3,8 +3,8 @@
 import Primitives
 
 extension StateConfiguration {
-    /// The default values of settings. Clients may read these settings with CONFIG GET, or set them to their current value. Only
-    /// the settings listed in `effective` have an effect.
+    /// The default values of settings. Clients may read these settings with CONFIG GET, and change those that aren't listed in
+    /// `fixed` or `immutable`. Only the settings listed in `effective` have an effect.
     static let defaults: [(name: String, value: ByteString)] = [
         ("acl-pubsub-default", "resetchannels"), ("acllog-max-len", "128"), ("bind", "state.mesh"),
         ("busy-reply-threshold", "5000"), ("daemonize", "no"), ("maxmemory-clients", "0"), ("replicaof", ""),

@@ -346,7 +346,7 @@ extension StateServer {
         return answer
     }
 
-    /// Whether an earlier request of this batch has changed one of the keys.
+    /// Whether an earlier call for the same Raft log entry may have changed one of the keys. Changes to consumer groups don't count.
     private func currentBatchHasChanged(anyOf keys: [ByteString]) -> Bool {
         keyspace.mutations.contains { !$0.changesConsumerGroup && $0.key.map(keys.contains) ?? true }
     }
@@ -368,8 +368,8 @@ extension StateServer {
         }
     }
 
-    /// Returns whether the command would change the client's connection. The leader can't run such a command, because the
-    /// connection may be on another replica.
+    /// Returns whether this is a connection or pub/sub command that the leader refuses to run, because the client's connection
+    /// may be on another replica. SELECT, PING, ECHO and publishing are allowed.
     private func changesConnectionState(_ command: RedisCommand) -> Bool {
         guard command.group == .connection || command.group == .pubsub else { return false }
         return !["select", "ping", "echo", "publish", "spublish"].contains(command.name)
@@ -410,6 +410,7 @@ extension StateServer {
 }
 
 extension Limits {
-    /// The maximum number of one client's requests in a batch for the Raft group.
+    /// The server stalls a client that has more than this many postponed requests, which limits the size of its batch for the
+    /// Raft group.
     static let groupCallsMaximum = 4_096
 }

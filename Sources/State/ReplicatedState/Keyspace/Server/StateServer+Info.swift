@@ -132,7 +132,8 @@ extension StateServer {
         [
             ("consistency", configuration.consistency.rawValue),
             ("conditional", configuration.conditional.rawValue),
-            // The number of conditional writes run under eventual consistency. Such a write is atomic on this replica only.
+            // The number of conditional writes requested under eventual consistency, including denied ones. Such a write is
+            // atomic on this replica only.
             ("unsafe_conditional_ops", String(statistics.conditionalCommands)),
         ]
     }

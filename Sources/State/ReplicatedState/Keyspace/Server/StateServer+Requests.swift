@@ -339,7 +339,7 @@ extension StateServer {
 }
 
 extension RedisCommand {
-    /// Returns whether this call's effect depends on the existing data, as with SET NX; see `Condition`.
+    /// Returns whether this call's effect depends on the existing data, as with SET NX; see `ConditionalWriteKind`.
     func isConditionalWrite(_ arguments: ContiguousArray<ByteString>) -> Bool {
         switch conditional {
         case .never: return false

@@ -14,8 +14,9 @@
 //   writes durable before answering collects the mutations first, and the output once they are on disk.
 //
 //   Memory: a connection's output is bounded, because its requests aren't run while the output exceeds its limit or the shell
-//   can't send it. Input is still read meanwhile, up to a fraction of `memory` for all connections, because clients send long
-//   pipelines before they read. The shell doesn't read while `wantsInput` is false.
+//   can't send it. Input is still read meanwhile, because clients send long pipelines before they read. Each connection may
+//   buffer a fixed amount of input, and more while all connections together stay within a fraction of `memory`. The shell
+//   doesn't read while `wantsInput` is false.
 
 import Primitives
 
@@ -89,8 +90,8 @@ package struct StateServer {
     let administration = AdminCommandState()
     /// Whether commands need extra checks, because there are monitors, a pause is active, or ACL users have ever been defined.
     var isGuarded = false
-    /// `tick` is the clock reading at the end of the last command. A command that runs for at least `observedDuration`
-    /// nanoseconds is passed to SLOWLOG, LATENCY and MONITOR.
+    /// `tick` is the latest clock reading, from which the next command is timed. A command that runs for at least
+    /// `observedDuration` nanoseconds is passed to SLOWLOG, LATENCY and MONITOR.
     var tick: UInt64 = 0
     var observedDuration = UInt64.max
     /// The time at which CLIENT PAUSE ends or idle connections are next checked, whichever is earlier.
@@ -98,7 +99,7 @@ package struct StateServer {
 
     var expiresActively = true
     var statistics = ServerStatistics()
-    /// Under `conditional: warn`, the commands that are atomic only on this replica: `warned` has those already reported, and
+    /// Under `conditional: warn`, the commands that are atomic only on this replica: `warned` has all those used so far, and
     /// `warnings` those still to report.
     var warned: Set<String> = []
     var warnings: [String] = []
@@ -334,7 +335,7 @@ package struct StateServerCallbacks {
     package var scriptEngine: (any ScriptEngine)?
     /// Implements DEBUG SLEEP for tests. The default does nothing.
     package var sleep: (MonotonicTime.Duration) -> Void = { _ in }
-    /// Called when a local client publishes a message, so that it is forwarded to the other replicas' subscribers.
+    /// Called when PUBLISH or SPUBLISH runs on this replica, so that the message is forwarded to the other replicas' subscribers.
     package var published: (_ channel: ByteString, _ message: ByteString) -> Void = { _, _ in }
 
     package init() {}

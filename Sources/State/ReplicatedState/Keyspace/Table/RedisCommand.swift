@@ -107,8 +107,8 @@ final class RedisCommand: Sendable {
         static let noMulti = Flags(rawValue: 1 << 17)
         static let movableKeys = Flags(rawValue: 1 << 18)
         static let allowBusy = Flags(rawValue: 1 << 19)
-        // The next three flags are used under strong consistency, and Redis's COMMAND doesn't show them. `needsLeader` marks a
-        // command that must run on the Raft leader, because it may write even though it lacks the `write` flag.
+        // The next three flags decide where a command runs under strong consistency, and COMMAND doesn't show them. `needsLeader`
+        // marks a command that must run on the Raft leader, because it may write even though it lacks the `write` flag.
         static let needsLeader = Flags(rawValue: 1 << 28)
         static let writesCatalog = Flags(rawValue: 1 << 29)
         static let readsCatalog = Flags(rawValue: 1 << 30)
@@ -131,8 +131,8 @@ final class RedisCommand: Sendable {
 /// Describes which of a command's arguments are keys.
 ///
 /// `begin` says where the search starts: at an index (`@2`), or at a keyword that is searched for from an index (`@WORD:1`).
-/// `find` says how the keys follow: `lastkey:step:limit`, where `lastkey` is relative to the first key, or
-/// `#keynumindex:firstkey:step`.
+/// `find` says how the keys follow: `lastkey:step:limit` or `#keynumindex:firstkey:step`. `lastkey` is relative to the first key,
+/// or counts from the end of the arguments if it is negative.
 struct KeySpec {
     var flags: [Substring] = []
     var begin: Substring = ""
