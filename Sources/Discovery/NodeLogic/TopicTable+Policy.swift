@@ -17,13 +17,14 @@ extension TopicTable {
     /// The newest valid signed policy that this node holds.
     package var signedPolicy: SignedPolicy? { policy?.store.highestValidPolicy }
 
-    /// A policy that was signed concurrently with `signedPolicy`, if there is one.
+    /// The second-newest policy that this node holds, if there is one. Several policies are held if, for example, they were
+    /// signed concurrently.
     package var concurrentPolicy: SignedPolicy? { policy?.store.firstConcurrentPolicy }
 
     /// All held policies, the newest first.
     package var signedPolicies: [SignedPolicy] { policy?.store.policies ?? [] }
 
-    /// The superseded policies, which apply again if their successor's signing key is revoked.
+    /// The superseded policies that this node retains. Such a policy may apply again if its successor's signing key is revoked.
     package var replacedPolicies: [SignedPolicy] { policy?.store.replaced ?? [] }
 
     package mutating func loadSavedSupersededPolicy(_ bytes: [UInt8]) {
@@ -119,7 +120,7 @@ extension TopicTable {
             case .send(.neighbour(let neighbour), let message):
                 effects.append(.tell(neighbour, .policy(message)))
             // `toBeRead` asks for a policy to be parsed off the event loop, and never occurs in a node. A node parses policies on
-            // its event loop, because it carries no workload traffic that parsing could delay.
+            // its event loop, because that loop carries no workload traffic that parsing could delay.
             case .toBeRead: break
             case .adopted(let signed):
                 effects.append(.log(.notice, "received policy \(signed.head)"))

@@ -3,9 +3,10 @@
 //
 // Theory of operation
 //
-//   A node sends a request to the neighbour from which the callee's announcement came, or to all neighbours if that neighbour has
-//   disconnected. Each node forwards a request once. The callee's node attaches the endpoints that it knows for the caller's
-//   host, and the callee compares them with the endpoints in the request.
+//   A node sends a request to the neighbour from which the callee's announcement came. If that neighbour is unknown, has
+//   disconnected or sent the request, the node sends the request to all other neighbours. Each node forwards a request once. The
+//   callee's node attaches the endpoints that it knows for the caller's host, and the callee compares them with the endpoints in
+//   the request.
 
 import Identity
 import Primitives

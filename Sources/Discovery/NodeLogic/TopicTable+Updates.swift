@@ -94,7 +94,8 @@ extension TopicTable {
         }
     }
 
-    /// Finds those of `topics` that had no subscriber on any host until now, and gossips their stored announcements again.
+    /// Records those of `topics` that had no subscriber on any host until now. In a large domain, also gossips their stored
+    /// announcements again.
     mutating func gossipNewlySubscribedTopics(
         _ topics: TopicBloomFilter, at now: Now, effects: inout [Effect]
     ) {

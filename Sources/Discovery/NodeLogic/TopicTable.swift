@@ -131,7 +131,7 @@ package struct TopicTable: Sendable {
         /// Notify the local client that an incoming connection is waiting for it at the node `from`, which acts as a relay.
         case fetch(ClientConnectionID, CallbackID, from: NeighbourConnectionID)
         /// A connection is waiting at the node `from`, which acts as a relay. Forward the connection to the instance `to`, which
-        /// runs on another connected host.
+        /// runs on another connected host or in a connected guest container.
         case passOn(CallbackID, to: InstanceID, from: NeighbourConnectionID)
         /// Read the config file, and then answer this client.
         case reload(ClientConnectionID)

@@ -189,6 +189,6 @@ extension Gossip {
 }
 
 extension Limits {
-    /// The maximum number of control messages that a neighbour may send per second.
+    /// The number of control messages within one second at which a fault is counted against the neighbour that sent them.
     package static let gossipWordsPerSecond: UInt16 = 128
 }

@@ -9,8 +9,10 @@
 //   then on. A node that had to request an update, or got only one copy, asks a neighbour that had it to push future ones. So the
 //   fast links carry the updates, and the others only a few bytes; when a node fails, its neighbours switch to others.
 //
-//   Every half minute a node compares all its stored updates with one neighbour (Inventory). That finds updates that both pushes
-//   and digests missed.
+//   Nodes set `hurries`, so only renewals of known data use the tree. Other updates are pushed to all interested neighbours.
+//
+//   Every half minute a node compares all its stored updates with one neighbour (`GossipUpdateInventory`). That finds updates
+//   that both pushes and digests missed.
 //
 //   A neighbour gets a fault for offering updates that it lacks, sending forged ones, or flooding this node with requests. After
 //   several faults it is replaced; an honest neighbour cancels its faults with good answers.
@@ -56,7 +58,8 @@ package struct Gossip: Sendable {
     }
 
     struct GossipUpdate: Sendable {
-        /// The neighbours that have this update or were told about it, as a bit mask with one bit per neighbour index.
+        /// The neighbours that have this update, were told about it, or aren't interested in it. The value is a bit mask with one
+        /// bit per neighbour index.
         var knownBy: UInt64
         var copies: UInt8
         let learned: MonotonicTime

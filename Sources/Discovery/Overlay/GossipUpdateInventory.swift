@@ -39,7 +39,8 @@ package struct GossipUpdateInventory: Sendable {
 
     /// Compares the other node's update ids (`held`) with this node's, in the buckets that the bit mask `parts` selects.
     ///
-    /// - Returns: the ids that only the other node has (`missing`), and those that only this node has (`surplus`).
+    /// - Returns: the ids that only the other node has (`missing`), and those that only this node has (`surplus`). `surplus` is
+    ///   empty if `held` fills a whole message, because `held` may then be incomplete.
     package func missingAndSurplusIDs(
         comparedWith held: [UpdateID], inPartsMask parts: UInt64
     ) -> (missing: [UpdateID], surplus: [UpdateID]) {

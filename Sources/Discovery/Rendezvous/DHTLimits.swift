@@ -18,7 +18,7 @@ package enum DHTLimits {
 
     /// Kademlia's k: the number of nodes closest to a key that store its announcements.
     static let nearest = 8
-    /// The maximum number of concurrent queries in one search.
+    /// The maximum number of concurrent queries in one search. Queries whose answers are overdue don't count.
     static let questionsAtOnce = 4
     /// How long a search waits for the answer to a query before the search sends its next query anyway.
     static let timeout = MonotonicTime.Duration.seconds(1)
@@ -33,7 +33,7 @@ package enum DHTLimits {
 
     // MARK: Answering queries
 
-    /// How long a node must have been silent before it can be replaced in the routing table.
+    /// How long after its last answer a node can be replaced in the routing table. A node that misses a query can be replaced sooner.
     static let nodeLife = MonotonicTime.Duration.seconds(15 * 60)
     static let questionsBurst = 200
     static let questionsPerSecond: UInt64 = 50

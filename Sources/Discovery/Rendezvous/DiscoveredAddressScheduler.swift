@@ -3,9 +3,9 @@
 // Theory of operation
 //
 //   Anybody may publish addresses in the DHT. So a few are tried immediately and then one every ten seconds, starting with those
-//   that the most nodes have returned: an honest host's announcement is normally stored on eight nodes or more, while a malicious
-//   node is a single source. An address that fails is retried after half a minute, with the delay doubling each time; it is
-//   forgotten if it fails after the DHT hasn't returned it for an hour.
+//   that nodes have returned most often: an honest host's announcement is normally stored on eight nodes or more, while a
+//   malicious node is a single source. An address that fails is retried after half a minute, with the delay doubling each time;
+//   it is forgotten if it fails after the DHT hasn't returned it for an hour.
 
 import Primitives
 
@@ -51,7 +51,7 @@ package struct DiscoveredAddressScheduler: Sendable {
         }
     }
 
-    /// Drops the unused address that the fewest nodes have returned; on a tie, the one returned longest ago.
+    /// Drops the unused address that DHT nodes have returned least often; on a tie, the one returned longest ago.
     ///
     /// - Returns: false if all addresses are connected or being dialled.
     private mutating func evictLeastReportedAddress() -> Bool {

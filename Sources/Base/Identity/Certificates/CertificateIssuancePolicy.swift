@@ -35,7 +35,7 @@ package struct CertificateIssuancePolicy: Sendable {
         var configurationHash: [UInt8] = []
         /// Whether peers may connect to the instance, because the instance offers a service or has replicated state.
         var isSought = false
-        /// Whether a user started the instance with `--join`.
+        /// Whether the instance is unmanaged, and asked to run alongside other configurations, normally because of `--join`.
         var hasJoined = false
         var isDraining = false
         var processes: Set<RequesterProcess> = []

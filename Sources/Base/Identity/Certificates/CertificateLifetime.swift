@@ -21,8 +21,8 @@ package struct CertificateLifetime: Hashable, Sendable {
     package var midpoint: WallTime { WallTime(milliseconds: begin.milliseconds + length / 2) }
 
     /// The time from which any manager may renew the certificate: 58 % of the certificate's lifetime. Each manager has its own
-    /// root key. Until this time, the renewal is left to the manager whose root signed the certificate, because hosts of earlier
-    /// releases are sure to know that root.
+    /// root key. Until this time, the renewal is normally left to the domain's first host, and to the manager whose root signed
+    /// the certificate. Hosts of earlier releases are sure to know that root.
     package var renewalByAnyManagerTime: WallTime {
         WallTime(milliseconds: begin.milliseconds + length / 100 * 58)
     }

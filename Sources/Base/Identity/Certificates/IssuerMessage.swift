@@ -20,7 +20,7 @@ package enum IssuerMessageError: Error, Equatable, Sendable, CustomStringConvert
 package struct IssuerRequest: Hashable, Sendable {
     /// The subject to certify: a workload's name, or the host's name for a node's own certificate.
     package var subject: SPIFFEIdentity.Subject
-    /// Whether the workload was named explicitly. A workload whose name the launcher generated may not accept connections.
+    /// Whether the workload was named explicitly. A workload whose name the launcher generated gets no right to announce itself.
     package var isNamed: Bool
     package var instance: InstanceID
     package var staticKey: X25519PublicKey
@@ -31,11 +31,11 @@ package struct IssuerRequest: Hashable, Sendable {
     package var configurationHash: [UInt8]
     /// Whether the instance may run alongside instances of the same name that have a different configuration (`--join`).
     package var joins: Bool
-    /// Whether the host's runner process keeps the workload running. If so, the request allows instances with different
-    /// configurations (`joins`) only during a rolling update to another version.
+    /// Whether the host's runner process keeps the workload running. If so, `joins` still admits the instance, as a rolling
+    /// update requires. But the instance then blocks later instances that have a different configuration and don't set `joins`.
     package var isKept = false
-    /// Whether the instance's program has exited. If so, the instance no longer prevents the same workload from running with a
-    /// different configuration.
+    /// Whether the sidecar is only finishing its open flows, normally because the program has exited. If so, the instance no
+    /// longer prevents the same workload from running with a different configuration.
     package var isDraining = false
     /// Whether the workload asks for the right to announce itself as a server, so that callers can discover it.
     package var serves: Bool
@@ -73,7 +73,7 @@ package struct IssuerRequest: Hashable, Sendable {
 /// The issuer's answer to a certificate request.
 package enum IssuerResponse: Hashable, Sendable {
     case issued(IssuedCertificate)
-    /// The request was refused. The reason appears in the log and in the launcher's error message.
+    /// The request was refused. The reason is meant for the user: for example, a sidecar that is starting fails with this reason.
     case refused(String)
 }
 

@@ -9,7 +9,8 @@ package struct IssuerKeyMaterial: Sendable {
     package var discoveryKey: DiscoveryKey
     package var issuerKey: SigningKeyPair
     package var issuerCertificate: Certificate
-    /// The key pair of the domain's first root. Set only on the host that created a local domain.
+    /// The key pair of the domain's first root, or of its successor after a root key rotation. Set only on the host that created
+    /// a local domain.
     package var rootKey: SigningKeyPair?
     /// This host's own root key pair, if the host has joined a domain and may run all workloads. The key may sign once the
     /// domain's list of trusted roots

@@ -231,8 +231,8 @@ extension ManagerRoster {
 }
 
 extension Limits {
-    /// An invited host becomes a manager, or a standby that may take over as one, while the domain has fewer managers and
-    /// standbys than this. The domain's first host is counted.
+    /// An invited host can become a manager while the domain has fewer managers than this. A host can become a standby, which may
+    /// take over as manager, while managers and standbys together are fewer than this. The domain's first host is counted.
     package static let managersByInvitation = 5
     /// The maximum number of managers that `mesh hosts promote` allows. Each manager has a root certificate. Earlier releases
     /// read at most eight root certificates, and one of the eight is reserved for a root key rotation.
@@ -242,6 +242,7 @@ extension Limits {
     package static let managerRootsMaximum = 14
     package static let managerRosterBytesMaximum = 5_800
     package static let managerForgottenMaximum = 64
-    /// The maximum number of signed changes to the set of managers that are read from one neighbouring node.
+    /// The maximum number of signed changes to the set of managers that are retained from one neighbouring node, or passed to the
+    /// issuer in one request.
     package static let managerStatementsMaximum = 64
 }

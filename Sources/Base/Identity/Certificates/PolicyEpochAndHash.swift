@@ -1,6 +1,6 @@
 import Primitives
 
-/// Identifies the newest signed policy that a sidecar has, by the policy's version number (epoch) and hash.
+/// Identifies a signed policy by its version number (epoch) and hash.
 package struct PolicyEpochAndHash: Hashable, Sendable, CustomStringConvertible {
     package let epoch: UInt64
     /// The policy's 32-byte hash.

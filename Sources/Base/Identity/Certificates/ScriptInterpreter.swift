@@ -2,9 +2,10 @@ import Primitives
 
 /// The interpreter of a script: the program on its `#!` line, or the program that runs a script without such a line.
 package struct ScriptInterpreter: Hashable, Sendable {
-    /// The interpreter's path as written in the script; at most `Limits.interpreterPathBytesMaximum` bytes.
+    /// The interpreter's path as written in the script, or `/bin/sh` if the script has no `#!` line. The path has at most
+    /// `Limits.interpreterPathBytesMaximum` bytes.
     package var path: String
-    /// The interpreter's SHA-256 digest; nil if its file couldn't be read.
+    /// The interpreter's SHA-256 digest; nil if its file couldn't be read or is too large.
     package var digest: [UInt8]?
 
     /// Returns nil if the path is empty or too long, or the digest doesn't have 32 bytes.

@@ -7,9 +7,9 @@
 //   domain.
 //
 //   A chain has two certificates: the leaf (or a node's own certificate), and its host's issuer, which a root has signed. An
-//   issuer may certify only the workloads that its certificate's patterns match, its own host, and the service topics of those
-//   workloads. Leaf, issuer and root must all be valid at the time of verification, and the identity expires when the first of
-//   them does.
+//   issuer may certify only its own host and the workloads that its certificate's patterns match. The issuer may grant service
+//   and state topics only for those workloads. Leaf, issuer and root must all be valid at the time of verification, and the
+//   identity expires when the first of them does.
 //
 //   A bundle isn't signed: it is trusted because of where it came from, such as the operator's directory, the local issuer's
 //   socket, or the connection that a join token authenticated. An operator changes it manually, or it changes through signed

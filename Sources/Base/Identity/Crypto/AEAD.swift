@@ -4,7 +4,8 @@
 //
 //   Two libraries produce identical output. libsodium has less overhead per call; libcrypto is 2 to 2.5 times faster on a large
 //   record, but costs 2 MB and a few milliseconds to load. So records smaller than `bulkByteCountMinimum` use libsodium, and the
-//   others use libcrypto, which is loaded for the first such record. If it can't be loaded, libsodium handles all records.
+//   others use libcrypto, which is loaded for the first such record at the latest. If it can't be loaded, libsodium handles all
+//   records.
 //
 //   The overloads that take arrays are mainly for handshakes and small control messages. They never load libcrypto.
 

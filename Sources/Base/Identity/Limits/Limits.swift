@@ -96,7 +96,7 @@ extension Limits {
     /// The maximum number of a sidecar's previous static keys that are still accepted in handshakes. A previous key is still
     /// needed, because its certificate is renewed when only half of its lifetime has passed.
     package static let replacedCredentialsMaximum = 8
-    /// After this time, the session's keys are replaced by a new handshake inside the session.
+    /// After this time, the session's keys are replaced by a new handshake inside the session. A session between nodes ends instead.
     package static let rekeyInterval = MonotonicTime.Duration.seconds(3_600)
     /// The number of records under one key, in either direction, that triggers a rekeying handshake. Noise's own limit is 2^64.
     package static let rekeyRecordsMaximum: UInt64 = 1 << 40
@@ -106,7 +106,8 @@ extension Limits {
     /// The hard limit on 16-byte blocks under one AES-GCM key. If rekeying hasn't finished by then, the key encrypts and decrypts
     /// nothing more.
     package static let aesBlocksMaximum: UInt64 = 1 << 34
-    /// The interval at which a session pings its peer if it has received nothing.
+    /// The interval at which a session pings its peer. A session without streams may skip a few pings if it has recently heard
+    /// from the peer.
     package static let pingDuration = MonotonicTime.Duration.seconds(15)
     /// The time without any input after which a session is considered lost.
     package static let silenceTimeout = MonotonicTime.Duration.seconds(45)

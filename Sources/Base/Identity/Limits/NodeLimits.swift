@@ -29,7 +29,7 @@ extension Limits {
     package static let nodeForgettingDuration = MonotonicTime.Duration.seconds(60)
     /// The idle time after which a node that is no longer needed exits.
     package static let nodeIdleDelay = MonotonicTime.Duration.seconds(10)
-    /// The node's file descriptor limit, which allows several descriptors per client, plus files.
+    /// The file descriptor limit that a node asks for, which allows several descriptors per client, plus files.
     package static let nodeOpenFiles = 16_384
     /// How long a command waits for a node to shut down.
     package static let nodeEndMilliseconds = 1_000

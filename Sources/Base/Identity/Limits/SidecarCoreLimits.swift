@@ -8,18 +8,19 @@ extension Limits {
     package static let queryHold = MonotonicTime.Duration.milliseconds(1_800)
     package static let queryPause = MonotonicTime.Duration.seconds(10)
     package static let heldQueriesMaximum = 256
-    /// How long an accepted connection waits for its callee.
+    /// How long an accepted connection waits for an instance of its callee. A TCP connection that has been assigned to an
+    /// instance gets `backlogTimeout` instead.
     package static let flowWait = MonotonicTime.Duration.seconds(30)
     package static let waitingFlowsMaximum = 256
     package static let flowsMaximum = 32_768
     /// The maximum number of instances of one callee that a sidecar tracks.
     package static let providersMaximum = 64
     /// The maximum number of connections from a sidecar to the instances of one workload. Instances that allow the sidecar no
-    /// ports don't count.
+    /// ports, or that don't respond, don't count.
     package static let calleeSessionsMaximum = 8
     /// How long a sidecar waits for a workload's other instances to say which ports they allow, once the first instance has done so.
     package static let instanceGrace = MonotonicTime.Duration.milliseconds(300)
-    /// The time after which a flow that an instance hasn't answered is moved to another instance.
+    /// The time after which a flow that an instance hasn't answered may be moved to another instance.
     package static let answerTimeout = MonotonicTime.Duration.seconds(1)
     /// How long after its start a workload may take to open a port. Incoming connections wait for the port during this time.
     package static let startTimeout = MonotonicTime.Duration.seconds(5)
@@ -39,7 +40,8 @@ extension Limits {
     package static let announcementLife = MonotonicTime.Duration.seconds(420)
     package static let announcementRenewal = announcementLife / 3 * 2
 
-    /// How long a stopping instance gives its callers to move away before the instance's program gets the stop signal.
+    /// How long at most a stopping instance gives its callers to move away before the instance's program gets the stop signal. An
+    /// instance that runs with `--beside` has its own timeout.
     package static let leavingDuration = MonotonicTime.Duration.seconds(1)
 
     /// The maximum number of voting replicas of a strongly consistent state.
