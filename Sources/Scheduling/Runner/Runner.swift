@@ -4,7 +4,7 @@
 //
 //   One thread polls the control socket, its clients, signals, and a pidfd for each launcher. Deployment orders go to a placer
 //   (`PlacementContext`), which assigns instances to this host. InstanceSupervisor decides when each is started, checked and
-//   stopped. Only the runner changes the supervisor; components normally get a copy, and report back through results or
+//   stopped. Normally only the runner changes the supervisor; components get a copy, and report back through results or
 //   callbacks.
 //
 //   Launchers run in their own sessions and survive the runner. The next runner adopts them from their records, but normally

@@ -151,8 +151,8 @@ package enum RunnerProgram {
         exit(byte == 1 ? 0 : failure)
     }
 
-    /// The resource limits and priority of a runner in the background. These are the values that a new login gets. A hard limit
-    /// inherited from the process that started the runner may keep a limit lower.
+    /// The resource limits and priority of a runner in the background. The values are meant to resemble those of a new login. A
+    /// hard limit inherited from the process that started the runner may keep a limit lower.
     private static let standing = mesh_standing(
         open_files: 1024, address_space: .max, data: .max, file_size: .max, processor_seconds: .max,
         processes: .max, nice: 0)

@@ -15,7 +15,7 @@ package struct CompiledConfiguration {
     package let notes: [ConfigurationProblem]
     /// The line number of each `egress` entry.
     package let egressLines: [Int]
-    /// The line number of the `schedule` key.
+    /// The line number of the `schedule` key's first entry, or 1 if there is none.
     package let scheduleLine: Int
 }
 

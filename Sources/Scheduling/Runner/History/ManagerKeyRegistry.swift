@@ -50,7 +50,8 @@ struct ManagerKeyRegistry {
         }
     }
 
-    /// Verifies the managers' records again if revocations or root certificates have changed, and reloads this host's manager key.
+    /// Verifies the managers' records again if revocations or root certificates have changed, or if a record's certificate has
+    /// expired. Also reloads this host's manager key.
     ///
     /// - Returns: whether the verified records or this host's key have changed.
     mutating func reverifyRecordsAndReloadOwnKey(_ placing: PlacementContext) -> Bool {

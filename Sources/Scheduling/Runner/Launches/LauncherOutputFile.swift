@@ -1,5 +1,5 @@
-// Locates the output of a managed workload. The program's output goes to the workload's log, and that of mesh-launch to a file
-// owned by the runner.
+// Locates the output of a managed workload. The program's output normally goes to the workload's log, and that of mesh-launch to
+// a file owned by the runner.
 
 import Glibc
 import Identity

@@ -100,7 +100,8 @@ struct LauncherSpawner {
     }
 
     /// Discards an instance's writable layer (its changes to the image's files). A `mesh` command (`OrphanedLayerCleanup`) then
-    /// cleans up the layer. The command renames and keeps the volumes that the image declares, and deletes the other files.
+    /// cleans up the layer. The command renames and keeps the volumes that the image declares. The command deletes the other
+    /// files, unless they appear to hold data and the workload is still deployed with the same image.
     func discardImageChanges(of name: WorkloadName) {
         let paths = files.paths
         let directory = "\(paths.managedWritableLayersDirectory(of: name))/\(instanceNumber(of: name))"

@@ -1,6 +1,6 @@
 // Tracks the container file system changes left on disk by instances that ran before a reboot. An instance that returns to this
-// host reuses its changes. If an instance doesn't return, its changes are discarded, but the volumes that its image declares are
-// kept under another name.
+// host reuses its changes. If an instance doesn't return, its changes are discarded. The volumes that its image declares are kept
+// under another name, and files that appear to hold data may be kept too (see `OrphanedLayerCleanup`).
 
 import Glibc
 import Identity

@@ -175,16 +175,16 @@ extension Runner {
     }
 
     /// Restarts a running instance regardless of its `restart` policy, and logs the reason. Does nothing if the instance is
-    /// stopped or stopping.
+    /// stopped or stopping. An extra instance (see `isExtraInstance`) isn't restarted.
     func restartInstance(_ slot: Slot, because reason: String, at now: MonotonicTime) {
         guard let entry = supervisor.kept[slot], entry.isWanted, entry.isRunning else { return }
         log("stopping \(slot): \(reason)")
         performSupervisorActions(supervisor.restart(slot, at: now))
     }
 
-    /// Restarts each instance with `restart: always` whose runtime directory was deleted and not recreated. A launcher can't
-    /// recreate the directory if it is from an earlier release or runs as another user. Without the directory, an instance gets
-    /// no health checks and isn't paused for snapshots.
+    /// Restarts each instance with `restart: always` and no schedule whose runtime directory was deleted and not recreated. A
+    /// launcher may be unable to recreate the directory, for example if it is from an earlier release or runs as another user.
+    /// Without the directory, an instance gets no health checks and isn't paused for snapshots.
     func restartUnreachableLaunchers(at now: MonotonicTime) {
         for entry in supervisor.kept.values where entry.spec.restart == .always && !entry.spec.schedule.isSet
         {

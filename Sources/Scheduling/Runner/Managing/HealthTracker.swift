@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   starting ── a check passes ───► healthy ── `retries` failures in a row ──► unhealthy ── a check passes ──► healthy
-//       └──────────── none has passed, and the start period is over ───────────────▲
+//       └──────────── a check fails after the start period plus `retries` intervals ──▲
 //
 //   A starting program is checked more often, so that waiters learn of its health soon, and failures aren't counted. A check
 //   that can't run, because the launcher lacks resources or is of another version, neither passes nor fails.

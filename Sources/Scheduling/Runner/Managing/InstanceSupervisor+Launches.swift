@@ -123,6 +123,7 @@ extension Limits {
     /// How long the program of a new version must run before the version counts as working. A health or readiness check can
     /// confirm the version earlier.
     package static let provingDuration = MonotonicTime.Duration.seconds(5)
-    /// The number of consecutive failures after which the instance moves to another host, if there is one.
+    /// The number of consecutive failures after which the instance may move to another host. The same limit applies to failed
+    /// image pulls.
     static let failuresBeforeMove = 3
 }

@@ -14,8 +14,8 @@ extension InstanceSupervisor {
         var tryEndsAt: MonotonicTime?
         /// Whether the launcher is being stopped because its deadline has passed.
         var isLate = false
-        /// Whether this host has yet to make an attempt to run the job. While true, the `JobRunRecord` that all hosts share
-        /// decides whether an attempt starts.
+        /// Whether this host has yet to make an attempt to run the job. A requested restart also clears the flag. While true, the
+        /// `JobRunRecord` that all hosts share decides whether an attempt starts.
         var followsDomain = true
         var wasEndedByShutdown = false
 

@@ -88,7 +88,8 @@ package struct InstanceSupervisor: Sendable {
     }
 
     package internal(set) var kept: [Slot: SupervisedInstance] = [:]
-    /// When each launcher's program was first seen running, by the launcher's process ID.
+    /// When each launcher's program was first seen running, by the launcher's process ID. The runner moves the time forward while
+    /// it can't confirm that the program has stayed up.
     package var begun: [Int32: MonotonicTime] = [:]
     /// The process IDs of the launchers whose programs have run for at least `Limits.startedDuration`.
     var lasting: Set<Int32> = []
@@ -239,7 +240,8 @@ package struct InstanceSupervisor: Sendable {
         }
     }
 
-    /// Stops all instances, but leaves them marked to run, so that the next runner process starts them again.
+    /// Stops all instances, but leaves them marked to run. The next runner process then starts the local instances again. The
+    /// domain's instances normally have to be assigned again first.
     ///
     /// - Parameter spared: a workload that keeps running until this method is called again.
     package mutating func stopAll(sparing spared: WorkloadName? = nil, at now: MonotonicTime) -> [Action] {

@@ -3,7 +3,7 @@ import Workloads
 
 /// How an instance's launcher exited, as far as is known.
 package enum LauncherExitResult: Hashable, Sendable {
-    /// The program exited with `code`. `said` is its last line of output, which may explain why.
+    /// The program exited with `code`. `said` is the last line of output of the program or its launcher, which may explain why.
     case exited(code: Int32, said: String)
     case killed(signal: Int32)
     /// The launcher's exit status is unknown, because an earlier runner process started the launcher.
@@ -18,7 +18,8 @@ package enum LauncherExitResult: Hashable, Sendable {
     /// The job started on `host`, but that host hasn't reported how the job ended.
     case lost(host: String)
 
-    /// Decodes a status from wait(2) by hand, because Swift can't import the C macros. `said` is the program's last line of output.
+    /// Decodes a status from wait(2) by hand, because Swift can't import the C macros. `said` is the last line of output of the
+    /// program or its launcher.
     package init(waitStatus: Int32, said: String) {
         let signal = waitStatus & 0x7F
         if signal == 9 || signal == 0 && waitStatus != 0,
@@ -49,7 +50,8 @@ package enum LauncherExitResult: Hashable, Sendable {
         }
     }
 
-    /// The exit code as a shell would report it; nil if it is unknown.
+    /// The exit code as a shell would report it; nil if it is unknown. The code is always 137 after a stop for bad health, a
+    /// resource limit or a deadline, and 125 after a failed start.
     var exitCode: Int32? {
         switch self {
         case .exited(let code, _): code

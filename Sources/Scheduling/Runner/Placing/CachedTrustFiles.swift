@@ -1,5 +1,5 @@
-// Loads the trusted root certificates and the revocations, against which signed deployments are verified. This host's node
-// process has already verified both and written them to disk.
+// Loads the trusted root certificates and the revocations, against which signed deployments are verified. Both must have been
+// verified before they were written to disk, normally by this host's node process.
 
 import CLinuxShims
 import Glibc

@@ -1,5 +1,5 @@
-// Detects two machines with the same host identity. The most recently restored machine stays; the other stops
-// its workloads.
+// Detects two machines with the same host identity. The most recently restored machine stays or, among clones, the one that
+// started first. The other stops its workloads.
 
 import Identity
 import Placement

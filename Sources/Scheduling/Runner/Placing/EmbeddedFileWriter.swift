@@ -12,7 +12,7 @@ import Workloads
 final class EmbeddedFileWriter {
     private let paths: MeshPaths
     private let log: (String) -> Void
-    /// The volumes that were created from files embedded in deployment orders, as `NAMESPACE/NAME`.
+    /// The volumes that mesh generated from secrets, configs and read-only files embedded in deployment orders, as `NAMESPACE/NAME`.
     private var volumes: Set<String> = []
 
     init(paths: MeshPaths, log: @escaping (String) -> Void) {
@@ -57,8 +57,8 @@ final class EmbeddedFileWriter {
         volumes = Set(left + specs.flatMap { $0.generatedVolumes.map($0.qualifiedName(ofVolume:)) })
     }
 
-    /// Deletes the unused volumes that were created from files embedded in deployment orders, so that old secrets don't stay on
-    /// disk. Applying such an order again recreates its files.
+    /// Deletes the unused volumes that mesh generated from secrets, configs and read-only files embedded in deployment orders, so
+    /// that old secrets don't stay on disk. Applying such an order again recreates its files.
     func removeUnusedGeneratedVolumes(
         _ supervisor: InstanceSupervisor, _ own: PlacementContext, _ placing: PlacementContext?
     ) {

@@ -23,8 +23,8 @@ struct FailoverLeaseSet {
     private(set) var needed: [WorkloadName: Set<WorkloadName>] = [:]
     /// Whether the deployments have changed since the failover leases were last renewed.
     var isOutdated = false
-    /// The volumes that programs may not use on this host. This host stays out of the failover leases of the services that use
-    /// these volumes, so that another host takes those services over.
+    /// The volumes that programs may not use on this host. If this host is the home of a service that uses these volumes, it
+    /// stays out of the service's failover lease, so that another host takes the service over.
     var heldVolumes: Set<String> = []
     /// When to retry after a lease record couldn't be written to disk.
     private var savesAt = MonotonicTime(nanoseconds: 0)

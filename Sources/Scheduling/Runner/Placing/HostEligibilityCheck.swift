@@ -99,8 +99,8 @@ struct HostEligibilityCheck {
     }
 
     /// Returns a reason not to start a workload that was deployed to a previous machine with this host's name, because the
-    /// workload would start with an empty volume here. This check is for deployments made by release 0.2.0, which don't identify
-    /// the machine. `VolumeDirectoryVerifier` handles those of later releases.
+    /// workload would start with an empty volume here. This check is for deployments that don't identify the machine, such as
+    /// those made by release 0.2.0. `VolumeDirectoryVerifier` handles the others.
     private func previousMachineVolumeProblem(for spec: WorkloadSpec) -> String? {
         guard spec.placement.home == host, spec.placement.data.homeMachine == 0,
             let volume = spec.volumes.first(where: { !placing.facts.volumes.contains($0) }),

@@ -10,8 +10,8 @@ struct HostZoneSender {
     /// The zone last sent to the node: `nil` if nothing was sent yet, `.some(nil)` if "no zone" was sent.
     private var told: Zone??
 
-    /// Sends the zone to the node unless it was already sent; the node retains it. If the node isn't running, the next call tries
-    /// again.
+    /// Sends the zone to the node unless it was already sent. The node retains the zone if the sender is the node's user or root.
+    /// If the node isn't running, the next call tries again.
     mutating func sendZone(_ zone: Zone?, _ paths: MeshPaths) {
         guard told != .some(zone) else { return }
         guard let socket = Socket.makeConnected(to: paths.topicsSocket, isBlocking: false) else { return }

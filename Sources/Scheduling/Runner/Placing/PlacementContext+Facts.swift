@@ -32,8 +32,8 @@ extension PlacementContext {
         let running = supervisor.kept.values.filter { $0.phase.process != nil }
         facts.details.volumeTimes = uses.lastUseTimes(
             of: facts.volumes, inUse: Set(running.flatMap(\.spec.volumes)))
-        // A new host reports its instances immediately, but doesn't decide where workloads run until it has received the other
-        // hosts' statuses.
+        // A host that has just connected reports its instances immediately, but doesn't decide where workloads run until it has
+        // received the other hosts' statuses.
         facts.isNewcomer = !hasSyncedDomainState(at: now)
         return facts
     }

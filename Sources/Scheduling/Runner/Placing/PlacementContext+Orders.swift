@@ -118,7 +118,7 @@ extension PlacementContext {
     func savePreviousDeploymentOrder(_ bytes: [UInt8], forKey key: String, at now: MonotonicTime) {
         formerOrders[key] = bytes
         recomputeFallbackOrder(forKey: key)
-        // Skip the fsync if this host is in a domain, because the store that the hosts share also gets the deployment order.
+        // Skip the fsync for an order of the domain, because the store that the hosts share also gets that order.
         files.saveOrScheduleRetry(
             bytes, as: PlacementOrder.formerPrefix + key, isSynced: store == nil, at: now)
         store?.enqueueWrite(PlacementOrder.formerPrefix + key, bytes)

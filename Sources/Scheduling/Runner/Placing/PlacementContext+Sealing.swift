@@ -24,8 +24,8 @@ struct DeploymentOrderEncryptionState {
 }
 
 extension PlacementContext {
-    /// Dequeues the pending writes to the domain's store, and encrypts those that are deployment orders. An order stays queued
-    /// until the store has been read and the order's recipients are known.
+    /// Dequeues the pending writes to the domain's store, and encrypts those that are deployment orders, where possible. An order
+    /// stays queued until the store has been read, so that the order's recipients are known.
     func dequeueWritesEncryptingOrders() -> [(key: String, value: [UInt8])] {
         let isReached = store?.isConnected == true
         let updates =

@@ -23,14 +23,15 @@ struct DomainStoreState {
     /// program that connects the runner to the shared store also sends this key, to announce that it supports such messages.
     static let routeKey = "route"
 
-    /// The CBOR tag of a message in which one host tells another: "this is the latest start time that I know for your runner".
+    /// The first field of a message in which one host tells another: "this is the latest start time that I know for your runner".
     fileprivate static let laterRunTag: CBOR = .unsigned(81)
 
     /// Returns whether values under this key are published as messages instead of being stored.
     static func isTransientMessageKey(_ key: String) -> Bool { key == beatKey || key == routeKey }
 
-    /// The time from which this host counts as in sync with the shared store; nil until the whole store has been read. This time
-    /// is set shortly after the end of the read, to give the store's replicas a moment to connect to each other.
+    /// The time from which this host counts as in sync with the shared store. Nil until the whole store has been read, and again
+    /// after a disconnection. This time is set shortly after the end of the read, to give the store's replicas a moment to
+    /// connect to each other.
     fileprivate(set) var syncedAt: MonotonicTime?
     /// The last status of each other host, including hosts that were removed from the domain.
     fileprivate(set) var statuses: [String: HostStatus] = [:]
@@ -39,7 +40,7 @@ struct DomainStoreState {
     fileprivate var hasRoutes = false
     /// The alert report that this host sent in its last heartbeat.
     fileprivate var sentReport: HostAlertReport?
-    /// The earliest time at which this host may write its status to the shared store again.
+    /// The earliest time at which this host may write its status to the shared store again, unless a deployment order is queued.
     fileprivate(set) var nextPublishAt = MonotonicTime(nanoseconds: 0)
     fileprivate(set) var otherHostHeardAt: MonotonicTime?
     fileprivate var shown: HostStatus?

@@ -198,7 +198,7 @@ final class PlacementContext {
         return orders
     }
 
-    /// Marks a workload as unable to run here until the next eligibility check. In a domain, another host then runs it.
+    /// Marks a workload as unable to run here until the next eligibility check. In a domain, another host may then run it.
     func markIneligible(_ workload: WorkloadName, because why: String) {
         guard facts.obstacles.updateValue(why, forKey: workload) != why else { return }
         isOutdated = true

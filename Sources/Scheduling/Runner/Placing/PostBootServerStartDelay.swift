@@ -1,6 +1,8 @@
-// After a boot, delays the first start of server workloads that are deployed to the domain, so that newer deployments can arrive
-// first. The disk may have been restored from an older backup, whose deployments would admit callers and requests that are no
-// longer allowed.
+// Aims to delay the first start of the domain's server workloads after a boot, so that newer deployments can arrive first. The
+// disk may have been restored from an older backup, whose deployments would admit callers and requests that are no longer
+// allowed.
+//
+// The delay covers only the instances that the runner adopted at startup. An instance that the scheduler assigns later isn't delayed.
 
 import Identity
 import Orders
@@ -15,7 +17,7 @@ struct PostBootServerStartDelay {
     /// When the start delay ends; nil once it has ended.
     private(set) var end: MonotonicTime?
 
-    /// The maximum delay. After this time, a host that can't reach the domain starts the instances with its stored deployment orders.
+    /// The maximum delay. After this time, the delay ends even if this host can't reach the domain.
     private static let waitMaximum: MonotonicTime.Duration = .seconds(10)
 
     mutating func updateDelayedInstances(

@@ -321,7 +321,8 @@ extension InstanceSupervisor.SupervisedInstance {
 }
 
 extension LauncherExitResult {
-    /// Describes the exit, without quoting any output of the program or of its health check.
+    /// Describes the exit, without quoting the output of the program or of its health check. Only the message about an exceeded
+    /// limit is kept.
     fileprivate var withoutOutput: String {
         switch self {
         case .exited(let code, _): LauncherExitResult.exited(code: code, said: "").text

@@ -89,8 +89,9 @@ extension Runner {
         placing.publishJobRunRecords()
     }
 
-    /// Marks a job's run as open (not yet begun) again, if a deployment order interrupted the run or its program never started.
-    /// Call this before the supervisor records the exit.
+    /// Marks a job's run as open (not yet begun) again, if its program never started or the runner interrupted the run, for
+    /// example for a deployment order. A stop at the deadline or during a shutdown doesn't count. Call this before the supervisor
+    /// records the exit.
     func reopenJobRunIfInterrupted(exitResult end: LauncherExitResult, of slot: Slot) {
         guard let placing, let entry = supervisor.kept[slot], entry.placement.scope == .domain,
             entry.spec.restart != .always

@@ -80,7 +80,8 @@ extension ManagedInstanceFiles {
 }
 
 extension WorkloadSpec {
-    /// Returns the schedule `times` with its time zone set to the program's `TZ` variable, unless the schedule already names a zone.
+    /// Returns the schedule `times` with its time zone set to the `TZ` variable that the program inherits from `mesh apply`,
+    /// unless the schedule already names a zone.
     func applyingProgramTimeZone(to times: Schedule) -> Schedule {
         guard times.isSet, times.zone == nil else { return times }
         var times = times
