@@ -6,7 +6,7 @@ import Workloads
 
 extension HostPlacer {
     /// Makes this host's status list every local instance, including instances that started before this scheduler did. Then
-    /// updates each entry from the state of its instance.
+    /// updates each entry from the state of its instance, unless the entry is marked as stopping or names another version.
     mutating func syncAssignments(with launches: [Slot: LocalInstance]) {
         for (slot, launch) in launches where hostStatus.assignments[slot] == nil {
             hostStatus.assignments[slot] = HostStatus.InstanceAssignment(
@@ -55,7 +55,8 @@ extension HostPlacer {
             let hasFailed = isUpdateBlockedByFailedVersion(launch, spec)
             let isNext = isSlotNextInRollingUpdate(slot, launch, spec)
             // If the disruption budget allows no instance to stop, start the replacement on another host before stopping this
-            // instance. A workload with a single instance is updated in the same way.
+            // instance. A workload with a single instance is updated in the same way. Both cases require that the instance can
+            // move to another host.
             let isNeeded = spec.mayMove && disruptionBudgetStatus(of: spec)?.spared == 0
             let mayOverlap: Bool = spec.mayOverlap && !facts.restartsInPlace.contains(slot.workload)
             isLeaving =
@@ -199,8 +200,9 @@ extension HostPlacer {
             ? hostStatus.assignments[slot] : knowledge.hosts[host]?.hostStatus.assignments[slot]
     }
 
-    /// Returns the other hosts that report having the instance `slot`. A host counts if it is presumed alive and isn't stopping
-    /// the instance, or if the instance is a job whose current version has finished there.
+    /// Returns the other hosts that report having the instance `slot`. A host counts if it isn't stopping the instance, and is
+    /// either alive or absent (silent, but allowed to keep its instances). A host also counts if the instance is a job whose
+    /// current version has finished there.
     private func otherAssignedHosts(of slot: Slot) -> [String] {
         (knowledge.claimants[slot] ?? []).filter { host in
             guard let claim = assignment(of: slot, onHost: host) else { return false }
@@ -210,7 +212,7 @@ extension HostPlacer {
         }
     }
 
-    /// Returns whether another live host has a ready instance of the workload.
+    /// Returns whether another live host has a ready or completed instance of the workload.
     package func hasReadyInstanceOnOtherHost(_ name: WorkloadName) -> Bool {
         (0..<max(1, specs[name]?.count ?? 1)).contains { number in
             let slot = Slot(name, number)

@@ -83,7 +83,8 @@ extension HostPlacer {
         }
     }
 
-    /// Describes why the instance's update or move is waiting for the disruption budget. Returns nil if it isn't.
+    /// Describes the disruption budget that applies to the instance's pending update or move. Returns nil if the workload has no
+    /// budget, the instance isn't ready, or no update or move is pending.
     func budgetBlockedDisruption(of slot: Slot, onHost host: String) -> BudgetBlockedDisruption? {
         guard let spec = specs[slot.workload], let rule = spec.placement.budget,
             let budget = disruptionBudgetStatus(of: spec),
@@ -106,7 +107,7 @@ package struct BudgetBlockedDisruption: Hashable, Sendable {
 }
 
 extension Limits {
-    /// The minimum wait before a ready instance with a disruption budget is stopped for an update or a move, so that all hosts
-    /// learn of the planned stop.
+    /// How long a ready instance with a disruption budget normally waits before it is stopped for an update or a move, so that
+    /// all hosts learn of the planned stop.
     static let disruptionDelay = MonotonicTime.Duration.seconds(1)
 }

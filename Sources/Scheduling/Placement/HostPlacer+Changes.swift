@@ -1,8 +1,8 @@
 // Rolling updates: decides which instance is updated next.
 //
-// Instances are updated one at a time, each after all updated instances have proved stable by being healthy
-// or running for a while. A crashing version therefore halts the rollout, and the remaining instances keep
-// serving. An instance that is already failing is updated immediately.
+// Instances are normally updated one at a time, each after all updated instances have proved stable by being healthy or running
+// for a while. A crashing version therefore halts the rollout, and the remaining instances keep serving. An instance that is
+// still starting or already failing doesn't wait for its turn.
 
 import Identity
 import Primitives

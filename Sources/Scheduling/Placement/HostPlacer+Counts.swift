@@ -57,7 +57,7 @@ extension HostPlacer {
     }
 
     /// Returns the resource usage of the instance `slot`, on whichever host it runs. Returns nil if no host reports usage for the
-    /// instance as ready or as gracefully stopping.
+    /// instance while it is ready or is waiting to be replaced on another host.
     private func resourceUsage(of slot: Slot) -> WorkloadAutoscaler.Usage? {
         for host in assignedHosts(of: slot) {
             guard let standing = assignment(of: slot, onHost: host)?.standing,

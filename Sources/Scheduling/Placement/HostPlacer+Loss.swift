@@ -5,7 +5,8 @@ import Workloads
 
 extension HostPlacer {
     /// Predicts where the instances on the host `lost` would move. This placer must already count `lost` as dead. Omits instances
-    /// that don't move: those that run once per host, and those tied to the host that stores their volumes.
+    /// that don't move, such as finished jobs, those that run once per host, and those tied to the host that stores their
+    /// volumes.
     ///
     /// - Returns: each instance's workload and number, with its next host. The host is nil if none would accept the instance.
     package func predictPlacements(afterLosing lost: HostStatus) -> [(slot: Slot, host: String?)] {

@@ -17,13 +17,12 @@ package enum WaitReason: Hashable, Sendable {
         case waits(isStuck: Bool)
         /// No live host runs the dependency or can accept it.
         case lost
-        /// The instance that is being waited for; nil until an instance of the dependency is assigned to a host.
+        /// The instance that is being waited for; nil until an instance of the dependency's newest version is assigned to a host.
         case instance(PlacedInstance?, isStuck: Bool)
     }
 
     case need(StartDependency, DependencyState)
-    /// The rollout waits until this instance of the new version is ready or has completed, and has run long enough to show that
-    /// it works.
+    /// The rollout waits until this instance of the new version has proved stable; see `InstanceAssignment.hasProvedStable`.
     case trial(PlacedInstance, hasFailed: Bool)
     case budget(BudgetBlockedDisruption)
 
@@ -44,7 +43,8 @@ package struct RolloutProgress: Sendable {
         case underWay
         /// An instance of the newest version has exited or is unhealthy.
         case failed(PlacedInstance)
-        /// No host accepts the remaining instances; `placementReports(for:)` returns the reasons.
+        /// No host accepts the remaining instances, or hosts report that they can't run the newest version.
+        /// `placementReports(for:)` returns the reasons.
         case refused
     }
 

@@ -60,7 +60,8 @@ extension HostPlacer {
 
     /// Returns the live host that checks for updates of the workload's image. That host must have a key that may deploy the workload.
     ///
-    /// - Parameter origin: the host on which `mesh apply` was run. This host is preferred, and has any registry credentials.
+    /// - Parameter origin: the host on which `mesh apply` was run. That host is preferred, because it is the most likely to have
+    ///   the registry credentials.
     package func hostResponsibleForImageUpdates(of name: WorkloadName, preferring origin: String?) -> String?
     {
         let able = livingHosts.filter { $0.details.ports != nil && $0.details.hasOperatorKey(for: name) }.map(

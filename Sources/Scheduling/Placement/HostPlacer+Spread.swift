@@ -1,9 +1,9 @@
 // Rebalancing after a host joins or returns.
 //
 // If a host has at least two more instances of a workload than another host, it hands one instance over. As in a drain, the old
-// instance stops once the new one is ready. Only one instance in the domain moves at a time, and only after the set of hosts has
-// been stable for a minute, so a flapping network connection moves nothing. Instances with volumes or state never move. Neither
-// does a workload's only instance, because it may have local data that mesh doesn't know about.
+// instance stops once the new one is ready. Normally only one instance in the domain moves at a time. A move begins only after
+// the set of hosts has been stable for a minute, so a flapping network connection causes no rebalancing. Instances with volumes
+// or state never move. Neither does a workload's only instance, because it may have local data that mesh doesn't know about.
 
 import Identity
 import Primitives

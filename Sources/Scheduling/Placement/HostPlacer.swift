@@ -41,7 +41,7 @@ package struct HostPlacer: Sendable {
         package var obstacles: [WorkloadName: String] = [:]
         /// The start dependencies that are already satisfied by workloads that this scheduler doesn't manage.
         package var metNeeds: Set<StartDependency> = []
-        /// Workloads whose newest images aren't here yet.
+        /// Workloads that run an older version on this host, and whose newest images aren't here yet.
         package var unprepared: Set<WorkloadName> = []
         /// Workloads whose local instances write to volumes or mounted directories on this host. Updates and resource pressure
         /// don't move them to other hosts.
@@ -110,7 +110,7 @@ package struct HostPlacer: Sendable {
     var ownReservations: [Slot: ReservationProgress] = [:]
     /// Workloads that were applied on this host and that it has yet to place.
     var appliedHere: Set<WorkloadName> = []
-    /// For each local instance that also runs on another host, when the duplicate was noticed.
+    /// For each local instance that must give way to a duplicate on another host, when `Limits.duplicateGracePeriod` began.
     var duplicatedSince: [Slot: MonotonicTime] = [:]
     /// For each instance that is assigned to this host but isn't running, when that was first noticed.
     var unstartedSince: [Slot: MonotonicTime] = [:]
@@ -126,7 +126,7 @@ package struct HostPlacer: Sendable {
     var failedVersions: [WorkloadName: UInt64] = [:]
     /// The scalers of workloads whose number of instances this host decides.
     var scalers: [WorkloadName: WorkloadAutoscaler] = [:]
-    /// The resource usage of this host's instances.
+    /// The resource usage of this host's autoscaled instances.
     package var usages: [Slot: WorkloadAutoscaler.Usage] = [:]
     /// Instances that must not start yet because their dependencies aren't satisfied.
     package internal(set) var held: Set<Slot> = []
@@ -181,7 +181,8 @@ package struct HostPlacer: Sendable {
     ///     earlier release.
     ///   - usages: the resource usage of the sender's autoscaled instances.
     ///   - requests: the heartbeats that the sender requests from other hosts. Nil if the sender runs an earlier release.
-    /// - Returns: whether the sender was considered dead or had sent no heartbeat before.
+    /// - Returns: whether the sender was considered dead or had sent no heartbeat before. False if the heartbeat isn't counted,
+    ///   for example because the sender's status hasn't arrived yet.
     @discardableResult
     package mutating func handleHeartbeat(
         _ host: String, beat: UInt64, of run: UInt64? = nil, _ usages: [Slot: WorkloadAutoscaler.Usage] = [:],
@@ -367,7 +368,8 @@ extension Limits {
     /// If the scheduler hasn't run for longer than this, it assumes that this host was suspended, rather than that the other
     /// hosts were silent.
     package static let placerSleepDuration = MonotonicTime.Duration.milliseconds(1_750)
-    /// How long a host has to accept a request to run an instance. After that, the next host is asked, and gets twice as long.
+    /// The base time that a host has to accept a request to run an instance. After a timeout, the next host is asked, and
+    /// normally gets longer; see `reservationAcceptTimeout`.
     package static let reservationTimeout = MonotonicTime.Duration.seconds(2)
     /// How long a request to run an instance stays published after a host has taken the instance. The delay lets all hosts see
     /// that the instance is taken before the request disappears.

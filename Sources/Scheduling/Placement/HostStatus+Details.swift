@@ -1,6 +1,6 @@
-// The details of a host status. Most details are for display, and for `mesh` to locate data. Other hosts use the details about
-// resource pressure, keys and volume copies. For example, no host starts a workload with an empty volume while a copy of that
-// volume exists.
+// The details of a host status. Many details are for display, and for `mesh` to locate data. Other hosts act on some details,
+// such as resource pressure, leases, job runs, keys and volume copies. For example, a host normally doesn't start a workload with
+// an empty volume while a copy of that volume exists.
 
 import Identity
 import Primitives
@@ -32,8 +32,9 @@ extension HostStatus {
         package var machine: UInt64 = 0
         /// Whether the host can send and store copies of volumes. Hosts of earlier releases can't.
         package var copiesVolumes = false
-        /// The status of the host's instances, sorted by workload and instance number. Nil if the host runs an earlier release;
-        /// such a host also doesn't answer other hosts' queries.
+        /// The status of the host's instances, sorted by workload and instance number. The list omits mesh's own workloads, and
+        /// has at most `Limits.shownInstancesMaximum` entries. Nil if the host runs an earlier release; such a host also doesn't
+        /// answer other hosts' queries.
         package var instances: [InstanceStatus]?
         /// For each workload that fails over automatically (`takeover`), the host's state of the expiring permission to run the
         /// workload, such as whether the host holds it.
@@ -102,7 +103,8 @@ extension HostStatus {
             static let ports: UInt64 = 142
         }
 
-        /// The CBOR map keys under which these details are encoded. A host ignores any key that it doesn't know.
+        /// The CBOR map keys under which these details are encoded. The keys are even and above 63, so a host ignores those that
+        /// it doesn't know.
         static let keys: Set<UInt64> = [
             FieldKey.volumeTimes, FieldKey.operates, FieldKey.own, FieldKey.volumeRecords, FieldKey.pressure,
             FieldKey.ports, FieldKey.leases,

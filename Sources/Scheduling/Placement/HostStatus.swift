@@ -50,7 +50,8 @@ package struct HostStatus: Hashable, Sendable {
         package var hasFinishedRun: Bool { standing == .completed || flags.contains(.failed) }
         /// Whether the instance is ready or has completed.
         var isServing: Bool { standing != .starting && standing != .ending }
-        /// Whether the instance is ready or has completed, and has run long enough to show that its version works.
+        /// Whether the instance is ready or has completed, and has shown that its version works. A running instance shows that by
+        /// passing its checks or, if it has none, normally by staying up for a while.
         var hasProvedStable: Bool { isServing && !isOnTrial }
     }
 
@@ -69,7 +70,7 @@ package struct HostStatus: Hashable, Sendable {
             case obstacle = 0
             /// The workload failed on this host, and the host has given up the instance.
             case failed = 1
-            /// The workload keeps exiting on the host, but the host hasn't given it up.
+            /// The workload keeps exiting on the host, or has failed and won't be restarted. The host hasn't given the instance up.
             case failing = 2
 
             /// Infers why a host refused a workload from its explanation text. Hosts of earlier releases send only that text.
@@ -105,8 +106,9 @@ package struct HostStatus: Hashable, Sendable {
     }
 
     package var host: String
-    /// `begun` is the wall clock time at which the host's runner started. `number` counts the status changes since that start.
-    /// The pair determines which of a host's statuses is newer.
+    /// `begun` is the wall clock time at which the host's runner started. The host may advance that time, for example after its
+    /// clock was set back. `number` counts the status changes since the start. The pair determines which of a host's statuses is
+    /// newer.
     package var begun: UInt64
     package var number: UInt64 = 0
     package var duty = SchedulingStatus.open

@@ -14,7 +14,7 @@ package struct InstanceStateFlags: OptionSet, Hashable, Sendable {
     package static let healthy = InstanceStateFlags(rawValue: 2)
     /// The instance's last run ended with exit code 0.
     package static let succeeded = InstanceStateFlags(rawValue: 4)
-    /// The instance's program didn't fail immediately after starting. A ready or completed instance also has this flag.
+    /// The instance's program didn't fail immediately after starting. A ready or completed instance normally has this flag too.
     package static let settled = InstanceStateFlags(rawValue: 8)
     /// The instance has exited unexpectedly.
     package static let ended = InstanceStateFlags(rawValue: 16)

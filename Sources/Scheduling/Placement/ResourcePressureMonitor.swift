@@ -5,7 +5,7 @@
 //   calm ── readings are bad for a while ──► acute ── a good reading ──► cooling down ── cooldown is over ──► calm
 //
 //   Instances leave a host while its pressure is acute, and avoid it during the cooldown. The cooldown doubles each time the
-//   pressure returns, so a program that causes pressure wherever it runs moves less and less often.
+//   pressure returns soon after a cooldown, so a program that causes pressure wherever it runs moves less and less often.
 
 import Primitives
 

@@ -3,8 +3,8 @@
 // Theory of operation
 //
 //   Every 15 s the instance count is multiplied by the ratio of average usage to target usage. Within a tenth of the target
-//   nothing changes. Scaling down uses the highest result of the last minutes, and scaling up the lowest, so that a short lull
-//   stops no instance. This is Kubernetes' rule.
+//   nothing changes. Scaling down uses the highest result of the last minutes, so that a short lull stops no instance. Scaling
+//   up is immediate by default, and uses the lowest recent result if a delay is configured. This is Kubernetes' rule.
 //
 //   An instance that has just started has no measurement yet. It counts as idle when scaling up, and as busy when scaling down,
 //   so a missing measurement never makes a change larger.

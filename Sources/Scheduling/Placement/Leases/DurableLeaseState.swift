@@ -70,8 +70,8 @@ package struct LeaseStatus: Hashable, Sendable {
 package struct LeaseMessage: Hashable, Sendable {
     package enum Kind: UInt64, Sendable {
         case request = 0
-        /// A lease request from the host that stores the volumes, after that host has been without its lease for a while. Unlike
-        /// `request`, this request doesn't postpone a failover to another host.
+        /// A lease request from the host that stores the volumes, while that host doesn't hold the lease. A newly assigned host
+        /// sends `request` instead for a while. Unlike `request`, this request doesn't postpone a failover to another host.
         case lateRequest = 1
         case grant = 2
         case refusal = 3

@@ -29,7 +29,7 @@ package struct FailoverLease: Sendable {
         package var living: Set<String> = []
         /// The live hosts that may be added to those that vote on the lease. Each has stored the current term's list of voting hosts.
         package var ready: Set<String> = []
-        /// The hosts that an operator has declared powered off. Their votes are never needed.
+        /// The hosts whose votes are never needed, for example because an operator has declared them powered off or removed them.
         package var off: Set<String> = []
         /// The hosts that may vote on the lease but may not run the service. At most one of them votes, to break a tie.
         package var witnesses: Set<String> = []

@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   The scheduler doesn't consult this ledger, and assigns a job's instance to another host whenever the previous host has left.
+//   The scheduler doesn't consult this ledger, and may assign a job's instance to another host after the previous host has left.
 //   The new host checks its ledger first. If the run is recorded there, the host shows the run as finished and doesn't start it.
 //
 //   Each host takes the latest record of each instance from all host statuses, and republishes that record in its own status. So
@@ -21,7 +21,7 @@ package struct JobRunLedger: Sendable {
     package init(_ records: [Slot: JobRunRecord] = [:]) { self.records = records }
 
     /// Sets the ID of the job run that the deployment of `name` asks for, and drops the records of that job's other runs. `run`
-    /// is nil if the workload was removed or isn't a job.
+    /// is nil if the workload's runs aren't tracked, for example because it was removed, isn't a job, or runs on every host.
     package mutating func setRunIDAndDropOtherRuns(_ run: UInt64?, of name: WorkloadName) {
         guard runs[name] != run || run == nil else { return }
         runs[name] = run

@@ -25,7 +25,8 @@ package struct JobRunRecord: Hashable, Sendable {
     package let state: State
     /// The number of failed attempts.
     package let failures: UInt32
-    /// When the first attempt of this run began. For a job with a schedule, this is instead the latest due time that was handled.
+    /// When this run was first recorded. For a workload that is declared as a job, that is when the first attempt began. For a
+    /// job with a schedule, this is instead the time up to which the schedule was handled.
     package let time: WallTime
 
     /// Returns whether this record replaces `other`. A finished record beats an unfinished one, because a finished state is

@@ -1,6 +1,6 @@
 // Encrypts the private texts in a host's status, because all other hosts store that status too. A text is private if it may quote
 // a program's output or a password. A private text about a workload is encrypted for the hosts that may read that workload's
-// deployment orders.
+// deployment orders. If those orders must be written unencrypted, the text stays unencrypted too.
 
 import Identity
 import Primitives

@@ -7,9 +7,12 @@ package struct VolumeIdentityRecord: Hashable, Sendable {
     /// The reason why no program may start on the volume.
     package struct StartBlocker: Hashable, Sendable {
         package enum Reason: String, Sendable {
-            /// The volume's directory doesn't exist.
+            /// The volume's directory doesn't exist. Also used if the host has no history for the volume, and the directory is
+            /// empty although data is expected.
             case missing
-            /// The extended attribute that identifies the volume is missing from the directory, or names another volume.
+            /// The directory may hold other data than the volume's. For example, the extended attribute that identifies the
+            /// volume is missing from the directory or names another volume, or another host has a current copy with a different
+            /// ID.
             case foreign
             /// The volume version in the directory's extended attribute is older than the version that the host has recorded.
             case older
@@ -61,7 +64,7 @@ package struct VolumeIdentityRecord: Hashable, Sendable {
     package init() {}
 
     /// The value of `chosenOver` if the data starts a new version history; otherwise nil. The data then supersedes other copies
-    /// up to that value. Restored, imported and accepted data starts a new history, at version number 0.
+    /// up to that value. Data that was accepted, imported or restored from a backup starts a new history, at version number 0.
     package var epochSupersededByRestore: UInt64? { lineage?.point.number == 0 ? chosenOver : nil }
 
     package var item: CBOR {

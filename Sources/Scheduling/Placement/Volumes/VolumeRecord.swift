@@ -7,27 +7,28 @@ package struct VolumeRecord: Hashable, Sendable {
     /// The status of a volume's backups. Times are in seconds since 1970, and 0 means never.
     package struct BackupStatus: Hashable, Sendable {
         package var time: UInt64 = 0
-        /// The time of the last backup that a previous home host made. The backup schedule ignores this time, so a new home host
-        /// makes a backup immediately.
+        /// The time of the last backup that was made before the volume moved to this host or was restored. This time shows that a
+        /// backup can be restored, but the backup schedule ignores it.
         package var formerTime: UInt64 = 0
         /// Set if the last backup combined several of a project's services that share no volume: a short hash of the names of the
         /// volumes in that backup. Empty otherwise.
         package var jointKey: String = ""
         /// When a backup was last restored as a test.
         package var trialTime: UInt64 = 0
-        /// The time at which this host discovered backups that an earlier volume of the same name had left. The next backup is
-        /// scheduled from this time.
+        /// The time at which this host discovered existing backups of the volume's name, made for example by a previous home host
+        /// or for an earlier volume. The next backup is scheduled from this time.
         package var foundTime: UInt64 = 0
         /// When the service was last started on a restored backup, and passed its checks.
         package var startTime: UInt64 = 0
         /// A hash of the backups' location and key.
         package var location = ""
-        /// The ID of the backup repository at that location. Empty until it is found, and in records of earlier releases.
+        /// The ID of the backup repository at that location. Empty until it is found, and in records of earlier releases. A
+        /// volume that has moved may have the placeholder `unknownRepository` instead.
         package var repository = ""
         /// Whether the last backup was made, and the error in `trouble` occurred only afterwards. If so, repeating the backup
         /// wouldn't help.
         package var isMade = false
-        /// The reason why the last backup failed, or empty if it succeeded.
+        /// The reason why the last backup, or the restore test or cleanup after it, failed. Empty if all succeeded.
         package var trouble = ""
 
         package init() {}
@@ -53,7 +54,8 @@ package struct VolumeRecord: Hashable, Sendable {
     package var bytes: UInt64 = 0
     /// For a copy, the workloads that write to the original volumes, as `NAMESPACE/NAME`.
     package var workloads: [String] = []
-    /// The reason why a volume lacks copies, or empty if it has all of them.
+    /// For a volume, the reason why it lacks copies. For a copy, the reason why this host can't unpack it. Empty if there is no
+    /// problem.
     package var trouble = ""
     package var backups = BackupStatus()
     /// The clocks of the sending host (`sourceClock`) and of the receiving host (`ownClock`) when the copy was offered, in

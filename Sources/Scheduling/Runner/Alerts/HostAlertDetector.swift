@@ -113,8 +113,8 @@ struct HostAlertDetector {
     {
         var (found, now) = ([AlertCondition](), WallTime.current())
         guard let issuer = PlacementContext.issuerCertificate(paths) else { return [] }
-        // Raise the alert only if instances are assigned to this host. If the host's node process has just been started, that
-        // process first renews the certificate of the host's certificate authority.
+        // Raise the alert only if instances are assigned to this host. Otherwise the host's node process may not be running, and
+        // that process is the one that gets the certificate of the host's certificate authority renewed.
         if CertificateLifetime(of: issuer).isRenewalOverdue(at: now),
             placings.contains(where: { !$0.placer.hostStatus.assignments.isEmpty })
         {

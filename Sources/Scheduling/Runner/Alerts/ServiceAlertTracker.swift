@@ -3,8 +3,9 @@
 // Theory of operation
 //
 //   A problem begins with an unrequested exit or a failed health check. The problem is resolved once all instances have stayed
-//   healthy for a while. If the program ran only briefly before it failed, or had failed before, that wait is twice as long as
-//   the program's last run. A crash loop therefore raises a single alert.
+//   healthy for a while. If a restarting program ran only briefly, or had failed before, that wait is twice as long as the
+//   program's last run, within the bounds `Limits.calmDuration` and `Limits.calmMaximum`. A crash loop therefore normally
+//   raises a single alert.
 
 import Identity
 import Orders
@@ -117,7 +118,8 @@ struct ServiceAlertTracker {
 }
 
 extension InstanceSupervisor.SupervisedInstance {
-    /// Whether the instance is waiting to be retried, or its last run failed and no later run has succeeded.
+    /// Whether the instance is waiting to be retried, or has failed and hasn't been started again. An instance with a schedule
+    /// also counts while its next run is in progress.
     fileprivate var isFailing: Bool {
         let hasFailed = lastEnd?.isClean == false
         guard case .idle(let due) = phase else { return spec.schedule.isSet && hasFailed }

@@ -66,7 +66,8 @@ struct RunningHealthCheck {
             _ = readOutput()
             return .ill(
                 lastOutput ?? "the check ended with \(LauncherExitResult(waitStatus: status, said: "").text)")
-        // A missing command fails the check. Code 125 means that the launcher lacked resources, which isn't the program's fault.
+        // A missing command fails the check. Code 125 means that the launcher itself failed, for example for lack of resources,
+        // which isn't the program's fault.
         case .notStarted(let what, _, let code)?: return code == 125 ? .notAsked(what) : .ill(what)
         case nil: return .notAsked("the launcher is from a different mesh version")
         }

@@ -15,7 +15,8 @@ final class PendingProgramStop {
     /// When the program is sent SIGKILL; nil once the signal was sent.
     fileprivate var killAt: MonotonicTime?
 
-    /// Connects to the workload's init process and sends the program SIGTERM. Returns nil if the connection fails.
+    /// Connects to the workload's init process and sends the program its stop signal, which is SIGTERM by default. Returns nil if
+    /// the connection fails.
     init?(_ program: String, _ process: pid_t, at path: String, killAt: MonotonicTime) {
         connection = Socket.makeConnected(to: path, .packets, isBlocking: false) ?? -1
         self.program = program

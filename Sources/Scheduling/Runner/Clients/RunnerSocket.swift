@@ -29,7 +29,7 @@ enum RunnerSocket {
     }
 }
 
-/// A client's connection to the runner. Requests may arrive in fragments; responses are small compared with the socket buffer.
+/// A client's connection to the runner. Requests may arrive in fragments. Each response is sent whole before the runner continues.
 struct RunnerClientConnection {
     let socket: Int32
     /// The deployment requests that the client has sent, which take effect when it sends `commit`.
@@ -68,7 +68,8 @@ struct RunnerClientConnection {
         return requests
     }
 
-    /// Sends a response, and returns false if the client doesn't accept it. A stalled client blocks the runner for at most a second.
+    /// Sends a response, and returns false if the client doesn't accept it. The runner gives up once the client has stalled for a
+    /// second.
     func send(_ answer: RunnerResponse) -> Bool { send([answer], waiting: 1_000) }
 
     func send(_ answers: [RunnerResponse], waiting milliseconds: Int) -> Bool {

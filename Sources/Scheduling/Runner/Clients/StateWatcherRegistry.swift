@@ -1,7 +1,7 @@
 // The clients that wait for a change of the runner's state (`RunnerRequest.watch`).
 //
-// The runner compares its state with the previous snapshot, so code that changes the state needn't report the change. A heartbeat
-// leaves the state equal, and wakes no watcher.
+// The runner compares its state with the previous snapshot, so code that changes the state needn't report the change. A routine
+// heartbeat leaves the state equal, and wakes no watcher.
 
 import Identity
 import Primitives

@@ -82,7 +82,7 @@ struct ManagedInstanceFiles {
             unlink(path)
             return
         }
-        // Ignore errors such as a full disk. If the exit status isn't saved, the next runner process starts the instance again.
+        // Ignore errors such as a full disk. If the exit status isn't saved, the next runner process may start the instance again.
         try? FileBytes.replace(path, with: Array("\(waitStatus) \(boot)".utf8))
     }
 

@@ -4,8 +4,8 @@
 // Theory of operation
 //
 //   The session's node is stopped, and its directory is replaced by a symlink to the next node's directory, so that the session's
-//   sidecars find the new node. The session's instances appear in the new directory as symlinks, which are removed when the
-//   instances exit.
+//   sidecars find the new node. The session's instances appear in the new directory as symlinks. After such an instance has
+//   exited, a launcher that cleans up the new directory removes the symlink.
 
 import CLinuxShims
 import Glibc
@@ -19,7 +19,7 @@ enum RuntimeDirectoryMigration {
         guard session.runtime != lasting.runtime, isDirectory(session.nodeDirectory) else { return }
         try makePrivateDirectory(lasting.nodeDirectory)
         try makePrivateDirectory(lasting.instancesDirectory)
-        // Retry, because a sidecar that loses its node starts another within 100 ms, which may recreate the directory.
+        // Retry, because a sidecar that loses its node soon has another one started, which may recreate the directory.
         for _ in 0..<50 where isDirectory(session.nodeDirectory) {
             stopNode(session)
             if let rights = FileBytes.read(session.issuerRightsFile, limit: 1 << 20, followsLink: false) {

@@ -12,7 +12,8 @@ final class RuntimeDirectoryRecovery {
     private var notice = DirectoryChangeNotifier(signal: SIGIO)
     /// When to check the socket and the lock.
     private var checkAt: MonotonicTime? = MonotonicTime(nanoseconds: 0)
-    /// The deadline for launchers to recreate their runtime directories. Launchers that haven't done so by then are restarted.
+    /// The deadline for launchers to recreate their runtime directories. A launcher that hasn't done so by then is restarted, if
+    /// its workload is one that always restarts and has no schedule.
     private var restartAt: MonotonicTime?
 
     init(launch: LauncherSpawner, log: @escaping (String) -> Void) {

@@ -29,7 +29,8 @@ struct VolumeLastUseTracker {
             FileTimestamps.changeTime(directoryPath(ofVolume: $0.key)) != nil || volumes.contains($0.key)
         }
         let bytes = CBOR.textKeyedMap(noted, as: CBOR.unsigned).encoded()
-        // Errors such as a full disk are ignored, because the change time of the volume's directory gives nearly the same information.
+        // Errors such as a full disk are ignored. The times stay in memory, and `lastUseTimes` also considers the change time of
+        // the volume's directory.
         try? FileBytes.replace(paths.volumeUsesFile, with: bytes, isDurable: false)
     }
 
@@ -80,7 +81,7 @@ struct VolumeLastUseTracker {
     static func readLineageRecords(_ paths: MeshPaths) -> [String: VolumeIdentityRecord] {
         var records: [String: VolumeIdentityRecord] = [:]
         for namespace in FileBytes.entryNames(inDirectory: paths.lineageDirectory) {
-            // Skip temporary files in the namespace's directory. Such files have names that begin with a dot.
+            // Skip names that begin with a dot, such as those of temporary files. Such entries aren't records.
             for name in FileBytes.entryNames(inDirectory: "\(paths.lineageDirectory)/\(namespace)")
             where !name.hasPrefix(".") {
                 records["\(namespace)/\(name)"] = FileBytes.read(
@@ -99,7 +100,7 @@ struct VolumeLastUseTracker {
         return (try? FileBytes.replace(paths.machineIDFile, with: Array("\(drawn)".utf8))) == nil ? 0 : drawn
     }
 
-    /// Returns the directories to watch for changes. They change when a volume is created or removed, or is filled with new content.
+    /// Returns the directories to watch for changes. They change when a volume's directory is created, removed or replaced.
     static func watchedPaths(_ paths: MeshPaths) -> [String] {
         let directory = paths.volumesDirectory
         return FileBytes.entryNames(inDirectory: directory).map { "\(directory)/\($0)" } + [

@@ -101,8 +101,8 @@ final class HistoryPageStore {
             sealedFor[number] = page.readers
             unshared.remove(number)
         } else if page.writer != writer {
-            // The shared store has history entries that the local disk lacks, because this host was reinstalled or restored from
-            // a copy.
+            // An earlier runner wrote a version of this page that differs from the local one. That version may have entries that
+            // the local disk lacks, for example if this host was reinstalled or restored from a copy.
             page.decryptEntryOutputs(with: reader)
             if now < absorbsUntil { journal.importEntries(page.entries, fromPage: number) }
             unshared.insert(number)

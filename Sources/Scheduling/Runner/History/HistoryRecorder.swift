@@ -130,7 +130,8 @@ final class HistoryRecorder {
         reasons[process] = reason
     }
 
-    /// Records in the history that the instance has moved here, if another host still lists the instance as its own.
+    /// Records in the history that the instance has moved here, if another host still lists the instance as its own. Skips mesh's
+    /// own workloads, those that run on every host, and those tied to the host that stores their volumes.
     func recordIfMovedFromAnotherHost(
         _ slot: Slot, placement placing: PlacementContext, at now: MonotonicTime
     ) {
