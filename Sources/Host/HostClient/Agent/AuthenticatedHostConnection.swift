@@ -168,7 +168,8 @@ package final class AuthenticatedHostConnection {
         peer = other
     }
 
-    /// Stops this connection from checking the other host's heartbeats. For callers that detect a dead host themselves.
+    /// Stops this connection from checking the other host's heartbeats. For callers that detect a dead host themselves, or that
+    /// expect the heartbeats to pause.
     package func disablePeerHeartbeatCheck() { stream.isPeerAlive = nil }
 
     /// Returns the certificates in `proofs` that come with a valid signature of exactly `body`. Only the first two entries are

@@ -1,4 +1,4 @@
-// The messages between hosts on an `AuthenticatedHostConnection`. A request that names one volume also applies to all volumes
+// The messages between hosts on an `AuthenticatedHostConnection`. Most requests that name one volume also apply to all volumes
 // that share a service with that volume.
 
 import HostSupport
@@ -11,7 +11,7 @@ package enum HostMessage: Equatable {
         case held = 0
         /// Accept the current content of all volumes. Used on a host to which the volumes are about to move.
         case all = 1
-        /// Accept all volumes, like `all`, but don't fill a missing volume from the user's bind-mounted directory.
+        /// Accept all volumes, like `all`, but don't link a missing volume to the user's bind-mounted directory.
         case empty = 2
     }
 
@@ -67,7 +67,7 @@ package enum HostMessage: Equatable {
     case repository(volume: String, keyID: String)
     /// Carries a `SiteCredentialExchange.Message`. The response is `bytes` with another such message.
     case sites([UInt8])
-    /// Requests an archive of project files. The response is `bytes`.
+    /// Requests an archive of project files. The response is `bytes`, or `done` if the receiver can't provide the archive.
     case projectFiles(digest: String)
     /// Offers an archive of the project files that `workloads` use. The peer responds with `done` if it already has the archive.
     /// Otherwise the peer responds with `more`, and is sent the archive as `bytes`.

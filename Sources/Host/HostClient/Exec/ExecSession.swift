@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   If this process's standard output is a file or a pipe, the program writes to it directly, bypassing this process.
-//   Any other stream is replaced by a pipe, or with -t by a dedicated pseudo-terminal, and this process forwards the
-//   data. So a workload gets neither a socket of the host nor the user's terminal.
+//   With -t, the program gets a dedicated pseudo-terminal. Otherwise, if this process's standard output or error is a file or a
+//   pipe, the program writes to it directly, and any other output stream is replaced by a pipe. This process forwards the data of
+//   that pipe or pseudo-terminal. So a workload gets neither a socket of the host nor the user's terminal.
 
 import CLinuxShims
 import Glibc

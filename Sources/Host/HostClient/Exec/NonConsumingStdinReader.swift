@@ -13,8 +13,8 @@ import HostSupport
 import SystemIO
 
 package final class NonConsumingStdinReader {
-    /// The environment variable that is set when `mesh` runs through ssh. The remote `mesh` writes the variable's value before
-    /// each `StatusByte` on standard error, so that the local `mesh` can recognize these bytes.
+    /// The environment variable that is set when `mesh exec` runs through ssh and peeks at its input. The remote `mesh` writes
+    /// the variable's value before each `StatusByte` on standard error, so that the local `mesh` can recognize these bytes.
     package static let markerVariable: String = "MESH_INPUT_MARKER"
 
     /// A report from a remote `mesh` about standard input. The byte is sent on standard error, after the value of `markerVariable`.

@@ -12,15 +12,15 @@ import Workloads
 package struct ChildLauncherProcess {
     /// The process id of `mesh-launch`.
     package let process: pid_t
-    /// The socket over which listening sockets are passed to the launcher. The launcher sends one byte when it is ready, and one
-    /// for each client that it couldn't serve.
+    /// The socket that is the launcher's standard input. If ports are forwarded, the listening sockets are passed over it. The
+    /// launcher then sends one byte when it is ready, and one for each client that it couldn't serve.
     package let channel: Int32
     /// The standard error of `mesh-launch`.
     package let errorOutput: Int32
     private let lines: [(port: ForwardedPort, line: PortPublication)]
 
-    /// Starts the launcher in a separate process group. The terminal's signals then reach only `mesh forward`, which stops the
-    /// launcher itself.
+    /// Starts the launcher in a separate process group. The terminal's signals then reach only the calling command, such as `mesh
+    /// forward`, which stops the launcher itself.
     package init(as name: WorkloadName, calling ports: [ForwardedPort], in paths: MeshPaths)
         throws(CommandError)
     {

@@ -66,7 +66,8 @@ package struct RunningNodeClient {
         }
     }
 
-    /// Returns the environment that mesh-launch gives a node: variables that locate directories and programs, and mesh's own.
+    /// Returns the environment for a node, much as mesh-launch chooses it: variables that locate directories and programs, and
+    /// mesh's own.
     private static func nodeEnvironment() -> [String] {
         let kept = [
             "HOME", "PATH", "LANG", "XDG_RUNTIME_DIR", "XDG_STATE_HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME",
@@ -136,7 +137,8 @@ package struct RunningNodeClient {
         }
     }
 
-    /// Returns whether the inviting host could connect back to this host, or nil if it hasn't reported that in time.
+    /// Returns whether the other hosts that tried, normally just the inviting host, could connect back to this host. Returns nil
+    /// if none has reported that in time.
     package func waitForInviterToConnectBack(within seconds: Int) throws(CommandError) -> Bool? {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
         while MonotonicTime.millisecondsExcludingSuspend() < deadline {

@@ -14,7 +14,7 @@ package enum StoredPolicyReader {
         try allPolicies(paths).validPolicies.first
     }
 
-    /// Returns all stored policies, including concurrent ones that were signed on hosts that hadn't heard of each other.
+    /// Returns the stored policies, including concurrent ones that were signed on hosts that hadn't heard of each other.
     package static func allPolicies(_ paths: MeshPaths) throws(CommandError) -> [SignedPolicy] {
         guard let files = try StoredTrustState(paths) else { return [] }
         var policies: [SignedPolicy] = []
@@ -22,7 +22,7 @@ package enum StoredPolicyReader {
             let bytes = try FileContent.read(path, atMost: Limits.policyBytesMaximum + 1)
             do throws(PolicyError) {
                 let policy = try SignedPolicy(canonical: bytes)
-                // Skip a policy signed by a removed manager. The newer policy that removes that manager hasn't arrived yet.
+                // Skip a policy signed by a removed manager. The trust bundle may record the removal before a newer policy arrives.
                 if files.bundle.isVoidedByRootRemoval(policy.certificate) { continue }
                 try files.bundle.verify(policy)
                 if !policies.contains(where: { $0.head == policy.head }) { policies.append(policy) }
@@ -38,7 +38,7 @@ package enum StoredPolicyReader {
         return policies
     }
 
-    /// Returns all stored policies, merged and compiled for authorization decisions.
+    /// Returns the valid stored policies, merged and compiled for authorization decisions.
     package static func compiledPolicy(_ paths: MeshPaths) throws(CommandError) -> CompiledPolicy? {
         let policies = try allPolicies(paths)
         guard let first = policies.first, let document = PolicyDocument.mergeConcurrentPolicies(policies)
@@ -46,9 +46,9 @@ package enum StoredPolicyReader {
         return CompiledPolicy(document, head: first.head)
     }
 
-    /// Returns the IDs of the revoked keys of hosts' certificate authorities, policy signers and operators. An unreadable policy
-    /// file is skipped, so its revocations are missing from the result. Anything signed on this host is also checked against its
-    /// receiver's own policy.
+    /// Returns the IDs of the revoked keys of hosts' certificate authorities, policy signers and operators. A policy in audit
+    /// mode revokes nothing. An unreadable policy file is skipped, so its revocations are missing from the result. Anything
+    /// signed on this host is also checked against its receiver's own policy.
     package static func revokedKeyIDs(_ paths: MeshPaths) -> Set<[UInt8]> {
         paths.policyFiles.compactMap { path -> SignedPolicy? in
             guard FileStatus(path) != nil,

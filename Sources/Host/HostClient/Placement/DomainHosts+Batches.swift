@@ -1,5 +1,6 @@
-// Sends batches of deployment orders. The runner applies a batch atomically, and only if each workload's current order is still
-// the one that the batch expects to replace. A runner of an earlier release gets the orders one at a time instead.
+// Sends batches of deployment orders. The runner accepts or refuses a batch as a whole, and accepts it only if each workload's
+// current order is still the one that the batch expects to replace. A runner of an earlier release gets the orders one at a time
+// instead.
 
 import HostSupport
 import Identity

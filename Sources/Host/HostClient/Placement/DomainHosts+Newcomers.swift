@@ -48,8 +48,8 @@ extension DomainHosts {
         let givenUp = try placedWorkloads().formerStatuses.map(\.host)
         let known = KnownHosts.savedHostsOrEmpty(runner.paths)
         return silent.filter { host in
-            // `names` are the workload names that the host may run, from the host's first announcement. For the host that created
-            // the domain, the only entry is `*/*`.
+            // `names` are the workload names that the host may run, and are empty until the host's first announcement. For the
+            // host that created the domain, the only entry is `*/*`.
             let names = known[host]?.names ?? []
             return !givenUp.contains(host)
                 && (names.allSatisfy { $0 == .everything }

@@ -83,7 +83,8 @@ package struct DomainHosts {
 
     // MARK: Deployment orders
 
-    /// Returns a workload's current order, or its previous order if `former` is set. Returns nil if there is none.
+    /// Returns a workload's current order, or its previous order if `former` is set. Returns nil if there is none, or if the
+    /// order fails verification.
     package func deploymentOrder(of name: WorkloadName, previous former: Bool = false) throws(CommandError)
         -> PlacementOrder?
     {

@@ -33,8 +33,8 @@ package enum HostStatusLookup {
         try hosts.allHosts().contains { $0.hostStatus.host == name && $0.isAlive }
     }
 
-    /// Returns the workloads that still run on a host. For an unresponsive host, omits mesh's own workloads and workloads that
-    /// also run on a live host.
+    /// Returns the workloads that still run on a host. Omits mesh's own workloads if the host is standalone or unresponsive. For
+    /// an unresponsive host, also omits workloads that run on a live host too.
     package static func workloadsStillRunning(on host: String, _ hosts: DomainHosts) throws -> [WorkloadName]
     {
         // Skip job instances that have finished. The status of the host on which they ran still lists them as assigned.

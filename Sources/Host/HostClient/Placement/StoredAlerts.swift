@@ -1,4 +1,4 @@
-// Reads the alert settings and the alert status that this host's runner has stored, and checks them for problems.
+// Reads the alert settings and the alert status that are stored on this host, and checks them for problems.
 
 import AgentLogic
 import Glibc

@@ -54,7 +54,7 @@ package final class RunnerClient {
         }
         let hadNode = try NodeQueryConnection(directories.paths) != nil
         let client = try startAndConnect(directories)
-        // When a runner first starts, the node process that belongs to the login session is stopped. Restart the node in that
+        // When a runner first starts, it may stop the node process that belongs to the login session. Restart the node in that
         // case, because other hosts may be waiting for it.
         if hadNode, try NodeQueryConnection(directories.paths) == nil {
             _ = try RunningNodeClient(directories)

@@ -8,9 +8,10 @@ import Workloads
 
 package struct StoredTrustState {
     package let bundle: TrustBundle
-    /// This host's issuer certificate; nil if it has none yet, or if this user may not read it.
+    /// This host's issuer certificate; nil if it has none yet, or if the file is damaged or this user may not read it.
     package let issuer: Certificate?
-    /// Whether the root key is stored on this host, as it is on the host that created a local domain.
+    /// Whether the root key is stored on this host, as it is on the host that created a local domain. The key of a manager that
+    /// joined later (`manager.key`) doesn't count.
     package let hasRootKey: Bool
 
     /// Reads the trust files. Fails if there is no trust domain yet.

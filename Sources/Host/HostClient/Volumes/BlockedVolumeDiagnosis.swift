@@ -14,7 +14,7 @@ package struct BlockedVolumeDiagnosis {
     /// The user's directory if the volume is a bind mount; otherwise empty.
     package let location: String
     private let disks: [String]
-    /// The host that stores the volume; empty if this host isn't in a domain.
+    /// The host that stores the volume; empty if the volume's service is deployed on this host alone.
     private let home: String
     private let copies: VolumeDataRanking
     private let copy: VolumeDataRanking.DataLocation?
@@ -23,7 +23,7 @@ package struct BlockedVolumeDiagnosis {
     private let hasLaterHome: Bool
 
     /// Describes the first of `volumes` that is blocked on the host `home`. A volume is blocked if it lacks the data that its
-    /// service last had. Returns nil if none is blocked.
+    /// service last had. Returns nil if none is blocked, or if `home` isn't responding.
     package init?(among volumes: [String], home: String, _ hosts: DomainHosts) throws(CommandError) {
         guard !volumes.isEmpty else { return nil }
         let own: String = try hosts.placedWorkloads().host
@@ -82,8 +82,8 @@ package struct BlockedVolumeDiagnosis {
     }
 
     package var advice: [String] {
-        // If the directory merely lacks recent writes (`behind`) or was emptied, it still has mesh's marker. The marker shows
-        // that the right disk is mounted.
+        // If the directory merely lacks recent writes (`behind`) or was emptied, it normally still has mesh's marker. The marker
+        // shows that the right disk is mounted.
         let mayLackDisk: Bool = ![.behind, .emptied].contains(hold.reason)
         let mount: [String] =
             mayLackDisk ? ["if a disk isn't mounted, mount it, and the service resumes automatically"] : []

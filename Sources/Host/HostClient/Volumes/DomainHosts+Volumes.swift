@@ -26,7 +26,7 @@ extension VolumeGroup {
     }
 
     /// Makes `host` the home of the group's workloads, which is the host that stores their volumes. Also raises the volumes'
-    /// epoch (a counter of home changes) above any value that a host has seen.
+    /// epoch (a counter of home changes) above any value that this host knows of.
     ///
     /// Preserves changes that other commands have made to a workload since this group was read, but throws if they concern its
     /// home or volumes. A paused workload resumes if it was running when the group was read.

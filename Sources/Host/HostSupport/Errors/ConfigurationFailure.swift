@@ -2,7 +2,7 @@ import Workloads
 
 /// A single error in a config file.
 package struct ConfigurationProblem: Error, Hashable, Sendable {
-    /// The file with the problem, if it isn't the one that the user named.
+    /// The file with the problem; nil to use the `file` of the enclosing `ConfigurationFailure`.
     package let file: String?
     /// The line number, starting at 1.
     package let line: Int
@@ -19,7 +19,7 @@ package struct ConfigurationProblem: Error, Hashable, Sendable {
     }
 }
 
-/// All errors in a config file, printed one per line as `FILE:LINE: problem; fix`.
+/// The errors found in a config file, printed one per line as `FILE:LINE: problem; fix`.
 package struct ConfigurationFailure: Error, Sendable, CustomStringConvertible {
     package let file: String
     package let problems: [ConfigurationProblem]
