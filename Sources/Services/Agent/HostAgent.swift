@@ -5,7 +5,7 @@
 //
 //   The agent listens as the workload `mesh/agent-HOST`. When the runner's state changes, or a job finishes or is due, the agent
 //   reconciles this host's volumes with the deployment orders. Each connection and job runs in a separate process, so that a slow
-//   disk or host blocks nothing else. All state is on disk.
+//   disk or host blocks nothing else. All lasting state is on disk.
 
 import AgentLogic
 import CLinuxShims

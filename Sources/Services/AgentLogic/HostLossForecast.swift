@@ -62,7 +62,8 @@ package struct HostLossForecast {
         /// The project's other services that were backed up separately from this service. After a restore, their data and this
         /// service's data may be from different points in time.
         package fileprivate(set) var apart: [String] = []
-        /// The workload's volume group (the services that share data or snapshots), or nil if the workload has no home host.
+        /// The workload's volume group (the services that share data or snapshots). Nil if the workload has no home host, or if
+        /// the outcome is `needs` or `endsRun`.
         package fileprivate(set) var group: VolumeGroup?
     }
 

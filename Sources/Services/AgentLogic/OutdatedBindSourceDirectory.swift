@@ -1,4 +1,4 @@
-// Detects that a user's bind-mounted directory is outdated, because its data has moved elsewhere and has changed there. The
+// Detects that a user's bind-mounted directory is outdated, because its data has moved elsewhere and may have changed there. The
 // result is the same whatever volume name the directory has now, and however its mount is classified.
 
 import Identity
@@ -29,8 +29,8 @@ package struct OutdatedBindSourceDirectory {
     package let host: String
     private let view: VolumePlacementView
 
-    /// Returns nil unless the directory's data has since moved and been used in its new location. If the user has merely copied a
-    /// directory that is still in use, the copy doesn't count as outdated.
+    /// Returns nil unless the directory's data has since moved elsewhere. If the user has merely copied a directory that is still
+    /// in use, the copy doesn't count as outdated.
     package init?(_ marks: [PastVolumeUseEvidence], _ view: VolumePlacementView) {
         var found: [(epoch: UInt64, host: String, volume: String, directory: String)] = []
         for status in marks.isEmpty ? [] : view.hosts.map(\.hostStatus) + view.list.formerStatuses {
@@ -75,14 +75,14 @@ package struct BindMountWithDataElsewhere: Hashable, Sendable {
         /// The files that both the user and the service have changed.
         package var conflicts: [String] = []
         /// Files whose edits were sent earlier to the host that stores the volume, but that have since gone back to an older
-        /// version there. Sending these files is blocked.
+        /// version there. These files are sent again only if the user passes `--deliver`.
         package var reverted: [String] = []
         /// The files that the user hasn't edited, but that are different or missing on the host that stores the volume. These
         /// files aren't included in `files`.
         package var differing: [String] = []
         /// The files that are part of a database on the host that stores the volume.
         package var databases: [String] = []
-        /// The files that a running service has open for writing, or has mapped.
+        /// The files that a running service has open for writing, or has mapped or mounted.
         package var openFiles: [String] = []
         /// Whether this host has no earlier listing of the directory in which to look for edits. In that case, `files` lists the
         /// files that differ from the service's copies.
@@ -106,7 +106,7 @@ package struct BindMountWithDataElsewhere: Hashable, Sendable {
     package let directory: String
     /// The host that stores the volume; empty on a standalone host.
     package let home: String
-    /// A workload that mounts the volume, and that this host is authorized to operate.
+    /// A workload that mounts the volume. To send edits to another host, this host must be authorized to operate that workload.
     package let workload: WorkloadName
 
     package init(volume: String, directory: String, home: String, workload: WorkloadName) {

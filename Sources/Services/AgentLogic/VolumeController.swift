@@ -93,7 +93,8 @@ package struct VolumeController {
         /// host that they move to. `staleSnapshots` has the groups whose last snapshot is ten minutes old.
         package var moved: Set<[String]> = []
         package var staleSnapshots: Set<[String]> = []
-        /// The process ID of the PostgreSQL server that writes to each group's volumes, keyed by those volumes.
+        /// The process ID of the PostgreSQL server that writes to a group's volumes, keyed by those volumes. Covers only the
+        /// groups that this host stores and that request copies.
         package var servers: [[String]: Int32] = [:]
         /// The backups that are due, keyed by the list of volumes to back up. Each value is a string that changes when the backup
         /// settings change.
@@ -124,7 +125,7 @@ package struct VolumeController {
     /// Whether an automatic failover may be imminent. If so, the agent process should call `jobsToRunNow` more often.
     package private(set) var isTakeoverPending = false
 
-    /// Whether any job is due, but is still waiting for its delay to end.
+    /// Whether any delayed job is due, whether or not its delay has ended.
     package var isWaiting: Bool { !dueSince.isEmpty }
 
     package init() {}
@@ -337,8 +338,8 @@ package struct VolumeController {
         // Retain the volumes until the hosts that vote on failover accept the new deployment. Until then, the deployment may be
         // rewritten to move the services back to this host.
         guard HomeConflictResolver.areLeasesConsistent(of: [group], view) else { return [] }
-        // After the services move away, retain this host's old volumes as the second copy of the data, until some host has a copy
-        // that was made since the move.
+        // After a completed move of services that request copies, retain this host's old volumes as the second copy of the data,
+        // until some host has a copy that was made since the move.
         let isCopied: Bool = view.hosts.contains {
             $0.hostStatus.details.volumeCopies(containingAnyOf: volumes).contains { $0.epoch >= group.epoch }
         }

@@ -4,8 +4,8 @@
 // Theory of operation
 //
 //   Each header is parsed and rewritten in GNU format, so the next reader sees exactly the names that were checked here. An
-//   entry's parent must be a directory from the same stream, and a name may not reappear with a different file type. So no entry
-//   is ever written through a link.
+//   entry's parent must be a directory from the same stream. A link's name may not reappear, and a directory's name may reappear
+//   only as a directory. So no entry is ever written through a link.
 
 import Workloads
 
@@ -28,7 +28,7 @@ package struct TarFilter {
         /// Returns whether the receiver has a file at this path. A directory entry there is rejected, because tar would delete
         /// the file.
         package var hasFile: (Path) -> Bool = { _ in false }
-        /// Whether names are written without `./`, as docker writes them.
+        /// Whether names are written without `./`, as docker writes them. Ignored if `name` is nil.
         package var hasBareNames: Bool = false
         /// Returns whether the top-level entry may be a symlink with this target.
         package var allowsTopLink: ([UInt8]) -> Bool = { _ in true }

@@ -27,7 +27,7 @@ package struct HTTPServer {
         self.idleSeconds = idleSeconds
     }
 
-    /// How long a client may take to send its request.
+    /// How long a client of `serveRequests` may take to send the head of its request.
     private static let timeoutSeconds: Int = 5
     /// The limit on extra processes that only send a refusal.
     private static let refusalsMaximum = 8

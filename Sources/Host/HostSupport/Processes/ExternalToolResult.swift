@@ -28,7 +28,7 @@ package struct ExternalToolResult {
     /// - Parameters:
     ///   - words: the program's name, which is searched on the PATH, and its arguments.
     ///   - isShown: whether the program's standard output goes to this process's standard error, so that it can show progress there.
-    ///   - hasStalled: called every second; the program is killed if it returns true.
+    ///   - hasStalled: called every second, but not while `pipe` is being served. The program is killed if it returns true.
     package static func run(
         _ words: [String], isShown: Bool = false, through pipe: Pipe? = nil, hasStalled: (() -> Bool)? = nil
     ) throws(CommandError) -> ExternalToolResult {

@@ -1,8 +1,8 @@
 import Glibc
 import SystemIO
 
-/// Starts the child processes for operations on volume data. The simulator replaces `start`: it can intercept the other system
-/// calls of those operations, but not fork(2), which returns twice.
+/// Forks the child processes of some volume operations, such as pausing a volume's writers. The simulator replaces `start`: it
+/// can intercept the other system calls of those operations, but not fork(2), which returns twice.
 package enum VolumeWorkerSpawner {
     /// Forks a child. The arguments are the signal that the child gets when its parent exits, and a body that returns the exit code.
     nonisolated(unsafe) package static var start: (Int32?, @escaping () -> Int32) -> pid_t? = {

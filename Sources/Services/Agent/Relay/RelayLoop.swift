@@ -22,7 +22,7 @@ final class RelayLoop {
     private var connections: [Int32: RelayConnection] = [:]
     /// The connections to close at the end of this iteration.
     private var over: [(connection: RelayConnection, isReset: Bool)] = []
-    /// Whether accepting is paused until a connection closes.
+    /// Whether accepting is paused. Accepting resumes after the next event, or after a second.
     private var isFull = false
     private let scratch = UnsafeMutableRawBufferPointer.allocate(byteCount: scratchBytes, alignment: 16)
 
@@ -112,7 +112,7 @@ final class RelayLoop {
             let callee = Socket.make(address.socketFamily, isBlocking: false)
         else { return false }
         Socket.set(.noDelay, on: callee)
-        // The result is ignored, because an immediate failure is detected the same way as a later one.
+        // The result is ignored, because the event loop detects an immediate failure too.
         _ = Socket.connect(callee, to: address)
         let connection = RelayConnection(client: client, callee: callee)
         (connections[client], connections[callee]) = (connection, connection)

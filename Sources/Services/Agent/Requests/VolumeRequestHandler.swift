@@ -1,5 +1,5 @@
-// Answers another host's requests about volumes. Each request is authorized against this host's deployment orders and the peer's
-// certificates.
+// Answers another host's requests about volumes. Requests are authorized against the peer's certificates, and most of them also
+// against this host's deployment orders.
 
 import AgentLogic
 import ConfigFiles
@@ -211,7 +211,8 @@ final class VolumeRequestHandler {
             home = try? hosts.allHosts().first { $0.hostStatus.host == record.source }
             return home?.isAlive == true && !group.members.contains(where: \.spec.isOutline)
         }
-        // Skip the fetch if the host that stores the volumes is shutting down, because it has time only to send the volumes' data.
+        // Skip the fetch if the host that stores the volumes is drained. That host may be shutting down, and then has time only
+        // to send the volumes' data.
         guard let group, home?.hostStatus.duty != .drained else { return }
         do {
             _ = try ProjectArchiveTransfer(paths).fetchArchives(
@@ -312,7 +313,8 @@ final class VolumeRequestHandler {
 
     /// Deletes this host's copies of a volume, or keeps their data under another name.
     ///
-    /// - Parameter lineages: the version history of each original volume; empty if a user requested the deletion.
+    /// - Parameter lineages: the version history of each original volume. If it is empty, as when a user requested the deletion,
+    ///   the copies are always deleted.
     func removeOrSetAsideCopies(of volume: String, homeLineages lineages: [String: VolumeLineage]) throws {
         let peer: AuthenticatedHost = link.peer
         let home = (try? hosts.volumeGroup(withVolume: volume))?.home

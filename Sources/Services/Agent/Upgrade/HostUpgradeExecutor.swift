@@ -154,8 +154,8 @@ package final class HostUpgradeExecutor {
 
     // MARK: Files
 
-    /// Saves the current release for a rollback. A later attempt at the same upgrade retains the release that the first attempt
-    /// saved. Such an attempt repeats the upgrade, or resumes it to replace the sidecars of Raft leaders.
+    /// Saves the current release for a rollback. A later attempt at the same upgrade retains the saved release if no files are
+    /// left to install. Such an attempt repeats the upgrade, or resumes it to replace the sidecars of Raft leaders.
     private func savePreviousRelease() throws {
         let directory = paths.formerReleaseDirectory
         let mark = Array(ReleaseFile.executables.compactMap { request.digests[$0] }.joined().utf8)

@@ -6,7 +6,7 @@ import HostSupport
 import SystemIO
 
 package struct ReleaseArchive {
-    /// The packages that an installation from source needs, as listed in `Deploy/deb`.
+    /// The packages that are installed along with an installation from source. Compare the Debian package's lists in `Deploy/deb`.
     static let dependencies =
         "libsodium23 libnl-route-3-200 libslirp0 curl uidmap skopeo umoci liblua5.1-0 lua-cjson"
 
