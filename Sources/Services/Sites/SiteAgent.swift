@@ -105,7 +105,7 @@ package final class SiteAgent {
     }
 
     /// The paths to check for changes: the order directories, and the order files that have sites. Those files are listed because
-    /// stopping a workload modifies its file in place, which doesn't change the directory.
+    /// stopping a workload may modify its file in place, which doesn't change the directory.
     private var orderPaths: [String] {
         DeploymentOrderScope.allCases.map(paths.deploymentOrdersDirectory) + orderFiles
     }

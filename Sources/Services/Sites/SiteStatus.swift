@@ -22,7 +22,7 @@ package struct SiteStatus: Equatable {
     /// Whether the site records (certificates and keys) have been exchanged with all other hosts, except hosts that are
     /// unreachable, failing or too slow.
     var isShared = false
-    /// The error that prevents all sites from being served.
+    /// An error that concerns all sites, for example that Caddy failed to start or rejected its config.
     var problem: CommandError?
     /// `orderProblem` is the reason why a due key or certificate can't be created, for example because no host can order
     /// certificates. `signingProblem` is the reason why this host can't sign certificates with the domain's private authority.

@@ -40,7 +40,8 @@ package struct SiteStatusReport {
         package let name: String
         package let route: SiteServingPlan.Route
         package var state = State.served
-        /// The certificate's expiry, in seconds since 1970. Nil for plain HTTP and for the domain's private authority.
+        /// The certificate's expiry, in seconds since 1970. Nil if there is no certificate, as for plain HTTP, and for the
+        /// domain's private authority.
         package var end: Int?
         /// The host that obtained the certificate.
         package var host: String?

@@ -15,7 +15,8 @@ enum PortProbe {
 
     /// Returns the endpoints of each group in which every endpoint refuses the connection or doesn't respond.
     ///
-    /// - Parameter groups: one group per port, listing that port's addresses. A group that can't be probed counts as having responded.
+    /// - Parameter groups: one group per port, listing that port's addresses. If no probe socket can be set up for an IPv4
+    ///   address, its group counts as having responded.
     static func unresponsiveEndpoints(in groups: [[Endpoint]]) -> Set<Endpoint> {
         var unanswered: Set<Endpoint> = []
         for start in stride(from: 0, to: groups.count, by: groupsMaximum) {

@@ -88,7 +88,7 @@ package struct PsRow {
     }
 
     /// Whether the instance is waiting to start or is unhealthy. False if the instance's host is unreachable. In that case,
-    /// `WaitingWorkload` reports the workload if no reachable host runs it.
+    /// `WaitingWorkload` reports the workload if it was deployed to the whole domain and no reachable host runs it.
     var hasProblem: Bool { !isLost && (kept.state == .waiting || kept.health?.state == .unhealthy) }
 
     var stateAndDuration: [String] {

@@ -11,7 +11,8 @@
 //   first remaining line, so that a line removed there is detected too. Earlier releases didn't write that line.
 //
 //   The chain alone can't detect lines cut off at the very end, or a completely rewritten file. The
-//   signatures detect these; see `RecordSignatureVerifier`.
+//   signatures can reveal these; see `RecordSignatureVerifier`. A missing final signature fails the
+//   verification only with `--strict`.
 
 import Glibc
 import Identity

@@ -195,7 +195,7 @@ package struct RecordSignatureVerifier {
                 CertificateChain(
                     leaf: try Certificate(canonical: leaf), issuer: try Certificate(canonical: issuer)))
         } catch { made = .failure(error) }
-        // Bound the cache. A sidecar renews its certificate twice an hour, so real records don't reach this limit.
+        // Bound the cache. A sidecar normally renews its certificate twice an hour, so this limit covers about 85 days of records.
         if certificates.count < 4096 { certificates[texts] = made }
         return made
     }

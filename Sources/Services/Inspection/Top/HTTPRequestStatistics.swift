@@ -11,7 +11,7 @@ struct HTTPRequestStatistics: Equatable {
     private(set) var requests: Double = 0
     /// Requests with a 5xx response, or with none.
     private(set) var errors: Double = 0
-    /// Requests that mesh has answered with a 4xx itself.
+    /// Requests that mesh itself has rejected as denied or invalid, normally with a 4xx response.
     private(set) var refused: Double = 0
     /// The cumulative latency histogram: maps a bound in seconds to the number of responses that took at most that long.
     private var buckets: [Double: Double] = [:]

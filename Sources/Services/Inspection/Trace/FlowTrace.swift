@@ -46,8 +46,8 @@ package struct FlowTrace {
     /// The number of per-minute records dropped because of `entriesMaximum`.
     private(set) var omitted = 0
 
-    /// The maximum number of entries in a timeline. This is enough for the records that both sidecars write at a flow's start, at
-    /// its end, and once a minute for a day.
+    /// The number of entries in a timeline at which further per-minute records are dropped. This is enough for the records that
+    /// both sidecars write at a flow's start, at its end, and once a minute for a day.
     static let entriesMaximum = 4_096
 
     init(id: String) { self.id = id }

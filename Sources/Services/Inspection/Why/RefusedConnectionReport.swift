@@ -18,8 +18,8 @@ package struct RefusedConnectionReport {
     @Boxed package var callee: WorkloadConfiguration?
     /// Whether the destination workload was deployed with `mesh apply`, and so isn't started manually.
     var isCalleeManaged = false
-    /// Whether no program has attempted the connection. The sidecars found the refusal in advance, by checking a `calls` entry in
-    /// the config.
+    /// Whether the sidecars found the refusal themselves, for example by checking a `calls` entry in the config in advance. The
+    /// records then show no attempt by a program to connect.
     var isForeseen = false
     /// The host that reported the refusal, or nil for the local host.
     var host: String?

@@ -41,7 +41,7 @@ package struct CertificateRenewalScheduler {
     /// The reason why a due task can't be performed.
     private(set) var problem: CommandError?
     /// The last time that a host was removed from the domain. An ACME account key from before that time is replaced, because the
-    /// removed host knows the key.
+    /// removed host may know the key.
     var lastRemoval = 0
 
     var isBusy: Bool { !jobs.isEmpty }

@@ -42,7 +42,8 @@ package enum PrivateSiteAuthority {
         return record
     }
 
-    /// Returns certificates that cover `names`. They are cached on this host until they are due for renewal or their names change.
+    /// Returns certificates that cover `names`. They are cached on this host until they are due for renewal, or until their names
+    /// or the root change.
     static func cachedOrNewCertificates(
         for names: [String], by root: SharedSiteCredentialRecord, _ paths: MeshPaths
     ) throws

@@ -23,8 +23,8 @@ package struct SiteCredentialExchange {
         /// Used in requests: a hash of the HTTPS sites that both hosts may serve. Before responding, the receiver waits up to 8 s
         /// for its web server (Caddy) to serve these sites with all stored keys and certificates.
         var awaited = ""
-        /// Used in responses: `hasLego` says whether the responding host has the ACME client `lego` installed, and `problem` says
-        /// why that host isn't serving its HTTPS sites.
+        /// Used in responses: `hasLego` says whether the responding host has the ACME client `lego` installed, and `problem`
+        /// describes any problem that the host has with serving its HTTPS sites.
         var hasLego = false
         var problem = ""
     }

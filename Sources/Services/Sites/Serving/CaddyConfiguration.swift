@@ -8,7 +8,8 @@ import Workloads
 struct CaddyConfiguration {
     /// The name of Caddy's admin socket, relative to its working directory.
     static let socket = "admin.sock"
-    /// The name of a marker file. While it exists, Caddy adds `Connection: close` to its responses.
+    /// The name of a marker file. While it exists, Caddy adds `Connection: close` to its responses on plain HTTP ports, and on
+    /// the HTTPS ports that also offer HTTP/3.
     static let closingFile = "closing"
 
     let plan: SiteServingPlan

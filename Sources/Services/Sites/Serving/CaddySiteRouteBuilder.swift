@@ -97,8 +97,8 @@ struct CaddySiteRouteBuilder {
                     "retries": .number(2), "try_duration": .text("10s"), "try_interval": .text("250ms"),
                 ]),
             ])
-        // Keeping streams open across Caddy's config reloads is safe, because `SiteController` closes the streams of clients that
-        // have lost their permission.
+        // Keeping streams open across Caddy's config reloads is safe. After a reload, `CaddySupervisor` has the sidecar close the
+        // connections to backends whose clients may have lost their permission.
         return keepsStreams ? proxy.addingMembers(["stream_close_delay": .text("720h")]) : proxy
     }
 

@@ -16,7 +16,7 @@ import Workloads
 
 struct CaddySupervisor {
     let paths: MeshPaths
-    /// Whether Caddy is still starting or hasn't loaded the current config yet.
+    /// Whether Caddy is still starting or hasn't loaded the current config yet. Becomes false if the start times out.
     private(set) var isStarting = false
     private(set) var problem: CommandError?
     private(set) var signingProblem: CommandError?
@@ -88,7 +88,8 @@ struct CaddySupervisor {
         guard let caddy else { return }
         do {
             let configuration = cachedOrNewConfiguration(plan, store)
-            // If release 0.2.0 started the running Caddy, don't restart Caddy until its set of ports changes.
+            // If release 0.2.0 started the running Caddy, don't restart Caddy just to add `livePortsMark` until its set of ports
+            // changes.
             let staysEarlier: Bool =
                 standing?.environment.contains(CaddySupervisor.livePortsMark) == false && held == ports
             let spec = caddySpec(plan, ports, caddy, configuration, hasLivePorts: !staysEarlier)

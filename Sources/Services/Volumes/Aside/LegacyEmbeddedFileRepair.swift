@@ -5,8 +5,8 @@
 //
 //   Runners of those releases overwrite the volume with the embedded files, even for an order that restarts nothing. A host that
 //   may sign orders therefore has its agent sign the order again without those files. If the workload runs on the host that
-//   stores the volume, the new order also pins the workload to that host. Any other workload fails `mesh check` until its next
-//   start or `mesh apply` moves it to that host.
+//   stores the volume, the new order normally also pins the workload to that host. Any other workload fails `mesh check` until
+//   it is pinned to that host, for example by `mesh apply`.
 
 import AgentLogic
 import Glibc

@@ -34,7 +34,8 @@ extension ManagedVolume {
     /// Moves the directory `source` into place as this volume, superseding all other versions. The previous directory is kept
     /// under another name.
     ///
-    /// - Parameter lineage: the version history of the copy that `source` came from. Nil for restored data, which starts a new history.
+    /// - Parameter lineage: the version history of the copy that `source` came from. Nil for restored or imported data, which
+    ///   starts a new history.
     package func replaceContent(with source: String, lineage: VolumeLineage? = nil, _ paths: MeshPaths) throws
     {
         let highest: UInt64 = VolumeDataVerifier.highestKnownEpoch(ofVolume: qualifiedName, paths: paths)
@@ -50,8 +51,7 @@ extension ManagedVolume {
                 record.marked = marker.point
             }
             try setAsideAndRemoveRecords(paths)
-            // Save the volume's metadata before moving the directory, because the metadata tells other hosts that the replacement
-            // is unfinished.
+            // Save the volume's metadata before moving the directory, so that the new content is never in place without its metadata.
             try records.write(record, of: qualifiedName)
             try moveContent(source, to: directory, paths)
         }

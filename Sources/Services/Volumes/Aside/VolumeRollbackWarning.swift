@@ -29,8 +29,8 @@ package struct VolumeRollbackWarning {
         if !others.isEmpty {
             text += "; \(others.joined(separator: ", ")) stays as it is, so records and files may not match"
         }
-        // Suggest the old versions on a host that used to store the volumes. Those versions match each other, because they all
-        // date from the moment when that host became unreachable.
+        // Suggest the newest old versions on a host that used to store the volumes. Those versions normally match each other,
+        // because they date from the moment when that host became unreachable.
         for status in statuses where !others.isEmpty && status.host != group.home {
             let versions: [String] = group.dataVolumes.compactMap { name in
                 status.volumes.filter { $0.hasPrefix("\(name)@\(status.host)-") }.max()

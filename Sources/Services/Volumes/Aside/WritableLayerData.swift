@@ -54,6 +54,7 @@ package struct WritableLayerData: Equatable {
     }
 
     /// Queries the hosts that run containers for data outside volumes. Skips hosts that are down or run an earlier release.
+    /// Without an operator key, checks only this host.
     ///
     /// - Parameter chosen: the host to query, or nil for all hosts.
     /// - Returns: the files, and the queried hosts that didn't respond.

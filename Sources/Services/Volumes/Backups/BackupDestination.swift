@@ -8,8 +8,8 @@ import Placement
 import Workloads
 
 struct BackupDestination {
-    /// Hosts that share a backup destination take turns at creating its repository. Each host gets this many seconds before the
-    /// next host tries. Creation takes a few seconds.
+    /// Hosts that share a remote backup destination take turns at creating its repository. Each host gets this many seconds
+    /// before the next host tries. Creation takes a few seconds.
     private static let secondsPerTurn = 20
 
     private let group: VolumeGroup
@@ -44,8 +44,8 @@ struct BackupDestination {
     /// necessary, repaired.
     var wasOpened: Bool { backedUpVolumeRecords.contains(where: \.backups.hasRepositoryID) }
 
-    /// How many seconds this host waits before creating the repository, so that other hosts that back up to the same destination
-    /// can create it first.
+    /// How many seconds this host waits before creating a remote repository, so that other hosts that back up to the same
+    /// destination can create it first.
     var creationDelaySeconds: Int {
         Set(users.map(\.home).prefix { $0 != group.home }).count * BackupDestination.secondsPerTurn
     }
