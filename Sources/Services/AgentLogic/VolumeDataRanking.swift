@@ -2,7 +2,8 @@
 //
 // Data is ranked first by its epoch, a counter that increases whenever the volumes get a new host. Within an epoch, data is
 // ranked by the time of its last use. For a volume that a program is using, that time is the last contact with the volume's host.
-// A copy is never newer than its source volume. Hosts of earlier releases don't report times of use, so their data ranks oldest.
+// A copy is never newer than its source volume. Hosts of earlier releases don't report times of use, so their idle volumes rank
+// oldest within the epoch.
 
 import Identity
 import Placement
@@ -36,7 +37,8 @@ package struct VolumeDataRanking {
         /// The volumes that are missing from this copy, because the services gained them after the copy was made. If the services
         /// started from this copy, these volumes would be empty.
         package var lacking: [String] = []
-        /// When the source copy was made, in seconds since 1970. Set if a failover created this location's volumes from a copy.
+        /// When the source copy was made, in seconds since 1970. Set if a failover created this location's volumes from a copy,
+        /// and they haven't been used since.
         var copiedAt: Int?
     }
 

@@ -28,7 +28,8 @@ package struct VolumeDirectoryVerifier {
     /// Whether a program is using the directory, or has just exited. If so, the directory passes verification even if it is
     /// empty, or lacks writes that other hosts have.
     package var isInUse = false
-    /// Whether anything other than the volume's stored version history shows that this host has had the volume before.
+    /// Whether anything other than the volume's stored version history suggests that the volume's data existed before, normally
+    /// on this host.
     package var wasHere = false
     /// Whether the service was deployed to a different machine that has the same host name as this one.
     package var isOtherMachine = false

@@ -21,7 +21,7 @@ package struct VolumeHomeAssignments {
     /// The number of new workloads assigned to each host.
     var chosen: [String: Int] = [:]
 
-    /// - Parameter applied: the workloads that are about to be deployed. Their specs omit the volumes whose files mesh generates.
+    /// - Parameter applied: the workloads that are about to be deployed. Their specs may omit the volumes whose files mesh generates.
     package init(standing works: [DeployedWorkloadList.PlacedWorkload], applied: [WorkloadSpec]) {
         for work in works where !work.homeHost.isEmpty {
             ordered[work.workload] = work

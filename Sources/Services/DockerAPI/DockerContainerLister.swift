@@ -154,7 +154,7 @@ struct DockerContainerLister {
     {
         var container = bare
         let name = container.slot.workload
-        // A service that the requesting workload may not call has no address.
+        // A service that isn't in the requesting workload's address table has no address.
         container.address = addresses?.address(of: name).map { "\(IPAddress(v4: $0))" } ?? ""
         let order = DeploymentOrderScope.allCases.lazy.compactMap {
             DeploymentOrderDiskReader.readDeploymentOrder(

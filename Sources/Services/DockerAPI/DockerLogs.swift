@@ -41,7 +41,7 @@ struct DockerLogs {
             patterns: ["\(container.slot.workload)\(number)"], last: tail,
             since: since.map { String(WallTime.rfc3339(seconds: $0 / 1_000).dropLast()) },
             only: streams.count == 1 ? OutputLine.Stream(rawValue: streams[0]) : nil, follows: follows)
-        // Search all hosts for a stopped container, because it may have run anywhere.
+        // Search all hosts for a stopped container unless it is known to be on another host, because it may have run anywhere.
         let hosts = HostQueryScope(
             local: container.host == nil && container.state != .exited, host: container.host)
         return LogsReport(selection, hosts: hosts, as: .json)

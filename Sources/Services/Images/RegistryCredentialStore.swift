@@ -81,8 +81,8 @@ package struct RegistryCredentialStore {
         }
     }
 
-    /// Stops other processes from removing unused logins until this process exits. `mesh apply` needs this, because it stores a
-    /// login before deploying the workload that uses the login.
+    /// Stops other processes from removing unused logins until this process exits, except the logins of workloads that they
+    /// remove. `mesh apply` needs this, because it stores a login before deploying the workload that uses the login.
     package func blockEntryRemovalUntilExit() {
         try? paths.makeImageDirectories()
         flock(open(paths.registryAccessLockFile, O_RDONLY | O_CREAT | O_CLOEXEC, 0o600), LOCK_SH)

@@ -43,8 +43,8 @@ package struct ConnectionEdge {
     package var open: Int { maximumOfCallerAndCallee(\.live) }
     /// The number of flows that were allowed but couldn't be opened.
     package var refused: Int { maximumOfCallerAndCallee(\.refused) }
-    /// The number of times that a rule denied a connection. Within the mesh, each decision counts once per session between two
-    /// sidecars. For destinations outside the mesh, each attempt counts.
+    /// The number of `denied` records, for example of connections or HTTP requests that a rule denied. Repeated attempts may
+    /// count only once.
     package var denied: Int { maximumOfCallerAndCallee(\.denied) }
     package var bytesToCallee: Int { maximumOfCallerAndCallee(\.toCallee) }
     package var bytesToCaller: Int { maximumOfCallerAndCallee(\.toCaller) }

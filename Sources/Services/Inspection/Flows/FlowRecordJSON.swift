@@ -30,7 +30,7 @@ package struct FlowRecordJSON {
     /// The port and protocol, such as `8080/tcp`.
     var service: String { "\(json["port"].integer ?? 0)/\(json["protocol"].text ?? "?")" }
 
-    /// The name or port that was refused, if the record is about a refusal.
+    /// The name, port or HTTP request that was refused, if the record is about a refusal.
     var refusedTarget: String? { json["tried"].text }
 
     /// Returns the workload at one end of the flow, omitting the namespace `default`. Returns the address for an end outside the mesh.

@@ -83,7 +83,7 @@ package struct LogSourceDirectory: Equatable {
     /// The zero-based number of the instance that writes the log, or 0 if no managed instance writes it.
     var number: UInt32 = 0
     var program: String?
-    /// The host that has the log; nil outside a domain.
+    /// The host that has the log; nil outside a domain, or if no other host is known.
     var host: String?
     var isHere = true
 

@@ -34,7 +34,7 @@ package struct LogsReport {
 
     /// Writes the logs to `output`.
     ///
-    /// - Returns: the exit code, which is 1 if a host's lines are missing.
+    /// - Returns: the exit code, which is 1 if, for example, a host doesn't answer.
     package func writeLogs(paths: MeshPaths, to output: Output) throws -> Int32 {
         var view = try DomainQuerySession(knowing: hosts, paths)
         let running = Instance.allInstanceDirectories(in: paths).map {
