@@ -1,4 +1,4 @@
-// The findings of `mesh check` about the copies and backups that services have configured.
+// The findings of `mesh check` about volumes, including the copies and backups that services have configured.
 
 import AgentLogic
 import HostClient
@@ -181,8 +181,9 @@ package enum VolumeChecks {
         if !trouble.isEmpty { return .error("copies", text, fix: trouble) }
         let usable: [VolumeRecord] = held.filter { $0.host.isAlive && $0.record.trouble.isEmpty }.map(
             \.record)
-        // A copy is stale once it is five times as old as the interval between copies. That interval is at least a minute. It
-        // grows with the `pause:` setting, because a service runs ten times as long between snapshots as it pauses for one.
+        // A copy is stale once it is five times as old as the interval between copies. That interval is normally about a minute.
+        // It grows with the `pause:` setting, because a service runs at least ten times as long between snapshots as it pauses
+        // for one.
         let pause: UInt64 = group.members.map(\.spec.placement.data.pauseSeconds).max() ?? 1
         let oldest: Int = WallTime.currentSeconds() - 5 * Int(max(60, pause * 11))
         if usable.count(where: { Int($0.time / 1_000) >= oldest }) + 1 >= group.copies {

@@ -6,8 +6,8 @@ import Workloads
 package final class VolumeSnapshotView {
     /// The directory that contains each volume under its name.
     package private(set) var directory: String
-    /// The paths to pass to tar, one per volume, relative to `directory`. If a volume is a symbolic link, its path ends in `/.`
-    /// so that tar follows the link.
+    /// The paths to pass to tar, one per volume, relative to `directory`. If no snapshot was taken and a volume is a symbolic
+    /// link, its path ends in `/.` so that tar follows the link.
     package private(set) var members: [String]
     package private(set) var pauseMilliseconds = 0
     /// The reason why the snapshot failed, or nil if it didn't. After a failure, `directory` has the live files, which may change

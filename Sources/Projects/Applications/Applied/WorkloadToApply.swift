@@ -10,7 +10,7 @@ package struct WorkloadToApply {
     @Boxed package var configuration: WorkloadConfiguration
     /// Notes on settings that can't be applied as written, a line each.
     package var notes: [FileLineDiagnostic] = []
-    /// For a service from a compose file, the prerequisites for starting it.
+    /// For a workload from a compose file or a Kubernetes manifest, the prerequisites for starting it.
     @Boxed package var compose: ComposeWorkload?
     /// Whether health checks are disabled, including the image's own.
     package var isUnchecked = false

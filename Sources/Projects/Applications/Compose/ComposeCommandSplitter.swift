@@ -12,7 +12,7 @@ package struct ComposeCommandSplitter {
     package init?(_ text: String) {
         var word: String?
         var quote: Unicode.Scalar?
-        // The character that closes the current `$(…)` or backtick expression, which stays verbatim within one word.
+        // The character that closes the current `$(…)` or backtick expression, which stays within one word.
         var closing: Unicode.Scalar?
         var isEscaped = false
         func appendToWord(_ letter: Unicode.Scalar) {

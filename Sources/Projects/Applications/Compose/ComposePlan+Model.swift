@@ -89,7 +89,7 @@ extension ComposeProject {
 private struct ComposeServiceNormalizer {
     private let value: ComposeValue
     private let project: ComposeProject
-    /// The service's workload, or nil if the service was rejected.
+    /// The service's workload, or nil if the service has none, for example because it was rejected.
     private let workload: ComposeWorkload?
 
     init(_ value: ComposeValue, _ project: ComposeProject, _ workload: ComposeWorkload?) {

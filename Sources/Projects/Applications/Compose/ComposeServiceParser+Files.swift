@@ -111,8 +111,8 @@ extension ComposeServiceParser {
         }
     }
 
-    /// Returns whether both the source and the target look like file names. A missing source is then not created as a directory,
-    /// because that would hide the mistake.
+    /// Returns whether both the source and the target look like file names. By default, a missing source is then not created as a
+    /// directory, because that would hide the mistake.
     private static func bothLookLikeFileNames(source: String, target: String) -> Bool {
         [source, target].allSatisfy { path in
             let name = (path.split(separator: "/", omittingEmptySubsequences: false).last ?? "")
@@ -171,7 +171,7 @@ extension ComposeServiceParser {
         return source
     }
 
-    /// Returns the reason why a host path is left unmounted: the path is a container engine's socket, or is in a masked
+    /// Returns the reason why a host path is left unmounted: the path is containerd's or CRI-O's socket, or is in a masked
     /// directory. Returns nil for any other path.
     private static func unmountableReason(forHostPath path: String) -> String? {
         if engineSockets.contains(where: { path.hasSuffix("/" + $0) }),
@@ -338,7 +338,8 @@ extension ComposeServiceParser {
         }
     }
 
-    /// Parses a file mode such as `0440`, which YAML may already have converted to the decimal 288.
+    /// Parses an octal file mode such as `0440`. A number that isn't valid octal is read as decimal, because a YAML tool may have
+    /// converted `0440` to 288.
     private static func parseFileMode(_ value: ComposeValue) throws(FileLineDiagnostic) -> UInt32 {
         let text = try value.requireString("mode")
         let digits = text.hasPrefix("0o") ? String(text.dropFirst(2)) : text

@@ -99,7 +99,7 @@ extension ComposeServiceParser {
     // MARK: Restarting and stopping
 
     mutating func readRestart(_ value: ComposeValue) throws(FileLineDiagnostic) {
-        // Read the value as text, because some YAML writers treat an unquoted `no` as a boolean.
+        // The policy may also be `false`, because some YAML writers treat an unquoted `no` as a boolean.
         var text = try value.requireString("restart")
         if text.lowercased().hasPrefix("on-failure:") {
             addFinding(.otherwise("the program is restarted indefinitely, with backoff"))

@@ -183,7 +183,8 @@ extension ComposeServiceParser {
 /// An entry of `ports:`.
 struct PortEntry: Hashable {
     var address: IPAddress?
-    /// The host ports to publish on, or nil for any free port.
+    /// The host ports to publish on, or nil for any free port. If this range and `targets` differ in size, free ports are chosen
+    /// from this range.
     var published: ClosedRange<UInt16>?
     var targets: ClosedRange<UInt16>
     var flowProtocol = FlowProtocol.tcp

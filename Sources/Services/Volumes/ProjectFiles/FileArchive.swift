@@ -12,9 +12,9 @@ package struct FileArchive: Equatable {
         package var path: String
         package var kind: Kind
         package var mode: UInt32
-        /// The user id of the file's owner. `user` and `group` are normally 0. Both hold the real owner if the file was read with
-        /// the option `isExact`. The same applies if the file isn't world-readable and doesn't belong to the user who runs `mesh
-        /// apply`.
+        /// The user id of the file's owner. `user` and `group` are normally 0. Both hold the real ids if the file was read with
+        /// the option `isExact`. In the archives of `mesh apply`, a file that isn't world-readable keeps each id that differs
+        /// from the command's own.
         package var user: UInt32 = 0
         package var group: UInt32 = 0
         /// The file's contents, or the target of a symbolic link.
@@ -34,7 +34,7 @@ package struct FileArchive: Equatable {
         package var workloads: [String] = []
         /// The project's directory relative to the archive's root, or empty for the root itself.
         package var directory = ""
-        /// The command-line arguments of `mesh apply`.
+        /// The arguments with which `mesh apply` applies the exported files again.
         package var arguments: [String] = []
         /// The absolute paths that the project's files refer to. Each is either the project's own directory or a file outside
         /// that directory.
@@ -98,6 +98,6 @@ extension Limits {
     /// The maximum total size of a directory that is distributed to other hosts, and of the files of one `mesh apply`.
     package static let projectBytesMaximum = 64 << 20
     package static let projectFilesMaximum = 10_000
-    /// The maximum size of an encoded archive: the contents, plus room for a maximum-length path for each file.
+    /// The maximum size of an encoded archive: the contents, plus room for two maximum-length paths for each file.
     static let projectArchiveBytesMaximum = projectBytesMaximum + projectFilesMaximum * 2 * 4_200
 }

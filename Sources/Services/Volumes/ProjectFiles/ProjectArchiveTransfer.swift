@@ -100,7 +100,7 @@ package struct ProjectArchiveTransfer {
         }
     }
 
-    /// Fetches the missing archives of all deployment orders, except the archives that this host isn't authorized to have.
+    /// Fetches the missing archives of all deployment orders. Skips the applied files of workloads that this host may not deploy.
     package func fetchMissingArchives() throws {
         let standing = Set(DeploymentOrderDiskReader.specs(in: paths).values.flatMap(\.archiveDigests))
         let specs: [WorkloadSpec] = store.specs

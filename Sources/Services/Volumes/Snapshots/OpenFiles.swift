@@ -5,7 +5,8 @@ import Glibc
 import HostSupport
 
 enum OpenFiles {
-    /// Returns the inodes that `processes` have open for writing, or nil if the kernel doesn't report them, as before Linux 5.14.
+    /// Returns the inodes that `processes` have open for writing. Returns nil if their open files can't be read, or if the kernel
+    /// doesn't report the inodes, as before Linux 5.14.
     ///
     /// - Parameter mounts: the ids of the mounts to consider, or nil for all.
     static func inodesOpenForWriting(by processes: [pid_t], onMounts mounts: Set<UInt64>? = nil) -> Set<

@@ -29,7 +29,7 @@ package final class SnapshotStore {
         /// The PostgreSQL write-ahead log that this host has received since the snapshot in its copy of a volume; see
         /// `StoredPostgresLog`.
         case log
-        /// A store that serves as a lock, so that a backup destination is accessed by one process at a time; see `Restic`.
+        /// A store that serves as a lock, so that only one process on this host uses a backup destination at a time; see `Restic`.
         case repository
     }
 

@@ -2,8 +2,8 @@
 //
 // Theory of operation
 //
-// A move begins with ordinary snapshots. After a snapshot fails, each later snapshot consists only of an index, stored outside
-// the volumes' disk, and the blocks are sent directly from the volumes. While the service runs, such snapshots are inconsistent
+// A move begins with ordinary snapshots. After a snapshot fails, each later snapshot consists only of an index, stored in the
+// runtime directory, and the blocks are sent directly from the volumes. While the service runs, such snapshots are inconsistent
 // drafts. The receiving host retains a draft's new files for the move's last pass, but leaves its copy of the volumes unchanged.
 
 import Workloads

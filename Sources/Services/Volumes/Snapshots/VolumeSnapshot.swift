@@ -30,7 +30,7 @@ struct VolumeSnapshot {
     private(set) var isUnchanged = true
 
     /// Takes a snapshot, pausing the volumes' programs if necessary. Returns nil if every attempt needed a longer pause than
-    /// allowed. Throws instead if the reason for that is known.
+    /// allowed, or saw a new process start during the pause. Throws instead if a reason for a long pause is known.
     ///
     /// - Parameters:
     ///   - volumes: the volumes' names, as `NAMESPACE/NAME`.

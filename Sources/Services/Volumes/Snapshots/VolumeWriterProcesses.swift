@@ -60,7 +60,7 @@ package struct VolumeWriterProcesses: Equatable {
         }
     }
 
-    /// Returns a value that changes whenever an instance starts or exits.
+    /// Returns a value that changes whenever an instance's directory is created or removed, as when the instance starts or exits.
     static func instanceListChangeStamp(_ paths: MeshPaths) -> [Int] {
         var status = stat()
         return stat(paths.instancesDirectory, &status) == 0

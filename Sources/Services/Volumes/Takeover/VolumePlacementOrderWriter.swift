@@ -1,6 +1,6 @@
 // Writes the changes to deployments that the `VolumeController` decides on. A change does one of the following:
 // - fails a service over after its lease expires;
-// - moves a service back to its newest data after an outdated deployment;
+// - moves a service to its newest data after an outdated deployment or an interrupted move;
 // - moves a service to the host that `HomeConflictResolver` chose;
 // - sets which services are snapshotted together, as `SharedSnapshotGroupPlanner` computed.
 

@@ -23,16 +23,16 @@ final class ScannedVolumeTree {
 
     private(set) var index: PagedIndex
     private(set) var directories: [UInt64: ScannedDirectory] = [:]
-    /// Whether the next `save` writes any new change times to the `stamps` file. An outdated `stamps` file is harmless as long as
-    /// every write to a file in a volume updates that file's change time.
+    /// The change time of each node (inode) that is known to be up to date. For a volume's root directory, the value is normally
+    /// the modification time instead.
     private(set) var stamps: [UInt64: UInt64] = [:]
     /// The nodes (inodes) that aren't known to be up to date. These nodes have no change time in `stamps`.
     private(set) var unsettled: Set<UInt64> = []
-    /// The nodes (inodes) that may have changed, although the directory watch reported no event for any of their names.
+    /// The nodes (inodes) that may have changed, and so must be visited even if the directory watch reported no event for their names.
     var suspects: Set<UInt64> = []
     var watch: DirectoryWatch?
-    /// Whether the next `save` writes the `stamps` file, which holds the change times. An outdated `stamps` file is harmless as
-    /// long as every write to a file in a volume updates that file's change time.
+    /// Whether the next `save` writes any new change times to the `stamps` file. An outdated `stamps` file is harmless as long as
+    /// every write to a file in a volume updates that file's change time.
     var areStampsDue = false
     /// The inodes that have lost a directory entry, and so may have no name left.
     private var unnamed: Set<UInt64> = []
@@ -120,7 +120,7 @@ final class ScannedVolumeTree {
     /// - Parameters:
     ///   - parent: the directory's node, or nil for a volume's root.
     ///   - id: the node, or nil to remove the entry.
-    /// - Returns: whether the entry changed.
+    /// - Returns: true if the entry changed, or if the tree has no directory `parent`.
     func setDirectoryEntry(named name: [UInt8], in parent: UInt64?, toNode id: UInt64?) throws -> Bool {
         let former: UInt64?
         if let parent {

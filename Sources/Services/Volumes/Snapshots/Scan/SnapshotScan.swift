@@ -41,7 +41,7 @@ final class SnapshotScan {
         /// is fast enough.
         var watchedNodesMinimum = 20_000
         var watchesMaximum = DirectoryWatch.watchBudget
-        /// The maximum time between full passes, which find the changes that no event reports.
+        /// The time after a full pass at which the next one is due. Full passes find the changes that no event reports.
         var trustMilliseconds = 3_600_000
         /// How old a file's ctime must be before an unchanged ctime proves that the file is unchanged. A more recent ctime may
         /// belong to a write that is still in progress.
@@ -133,8 +133,8 @@ final class SnapshotScan {
         try tree.save()
     }
 
-    /// Resolves the volumes' root paths, and sets up the directory watches. Returns whether the watches have seen all changes
-    /// since the last scan.
+    /// Resolves the volumes' root paths, and sets up the directory watches. Returns whether an incremental pass suffices: the
+    /// watches have been in place since the last scan, and no full pass is required.
     private func prepareRootsAndWatches() throws -> Bool {
         let former = (places, mounts)
         for root in roots {

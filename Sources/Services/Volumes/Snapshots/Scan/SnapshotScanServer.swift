@@ -24,7 +24,7 @@ struct SnapshotScanServer {
         case live
     }
 
-    /// The idle time after which the worker exits. This is several times the interval between copies.
+    /// The idle time after which the worker exits. This is several times the usual interval between copies.
     private static let idleMilliseconds = 300_000
 
     private let mode: WorkerMode

@@ -33,8 +33,8 @@ final class VolumeScanSession {
             if (try? beginSession(roots, workerSocket: socket)) != nil { return }
         }
         unlink(socketPath)
-        // Tie the worker's lifetime to this process's parent, the agent. This process is too short-lived, because each round of
-        // volume copies runs as a separate job.
+        // Tie the worker's lifetime to this process's parent, normally the agent. This process is too short-lived, because each
+        // round of volume copies runs as a separate job.
         let agent = mode == .stay ? mesh_pidfd_open(getppid()) : -1
         defer { if agent >= 0 { close(agent) } }
         let lasting = agent < 0 ? nil : makeSocketsForPersistentWorker()
