@@ -116,8 +116,8 @@ enum DirectoryChecks {
         }
     }
 
-    /// Checks the expiry of the trust domain's certificates. The issuer renews itself at half its lifetime if this host has the
-    /// root key. Otherwise the renewal has to be requested.
+    /// Checks the expiry of the trust domain's certificates. On a manager, the issuer renews itself after about half its
+    /// lifetime. Other hosts have to request the renewal.
     private static func checkTrustDomain(_ paths: MeshPaths) -> CheckFinding {
         do throws(CommandError) {
             guard let files = try StoredTrustState(paths) else {

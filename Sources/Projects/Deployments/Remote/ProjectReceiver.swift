@@ -26,7 +26,8 @@ package final class ProjectReceiver {
     package let top: String
     private let coming: String
     private var kept: [String: (hash: String, isDirectory: Bool)] = [:]
-    /// The entries of writable bind mounts whose owner is not the sending user.
+    /// The initial entries of writable bind mounts that keep their owners. Omits the entries that belong to root or to
+    /// `project.ownUser`.
     private var owners: [(path: String, owner: String)] = []
     /// The writable bind mounts that get their initial files from the sender.
     private var newBinds: [String] = []
@@ -215,8 +216,8 @@ package final class ProjectReceiver {
     }
 
     /// Returns the read-only bind mounts that deployed workloads use, but whose files the other machine didn't send this time.
-    /// This happens if a mount belongs to another compose profile or file, or if the sender runs release 0.3.0 and omitted the
-    /// mount.
+    /// This happens, for example, if a mount belongs to another compose profile or file, or if the sender runs release 0.3.0 and
+    /// omitted the mount.
     private func unsentReadOnlyBindMounts(of specs: [WorkloadSpec]) -> [String] {
         specs.flatMap { spec -> [String] in
             (spec.configurationWithoutPeers?.images.flatMap(\.volumes) ?? []).compactMap { volume in

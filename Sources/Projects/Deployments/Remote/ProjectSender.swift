@@ -14,7 +14,7 @@ import Workloads
 
 package struct ProjectSender {
     package private(set) var notes: [String] = []
-    /// The read-only bind mounts and secrets that aren't sent, because they are missing here or too large.
+    /// The read-only bind mounts and secrets that aren't sent, for example because they are missing here, unreadable or too large.
     package private(set) var unsent: [String] = []
     package private(set) var project: SentProjectMetadata
     /// The files and directories to send, each with its ignore patterns.
@@ -27,7 +27,7 @@ package struct ProjectSender {
     ///
     /// - Parameters:
     ///   - named: the absolute paths of the files on the command line or, if none were given, of the files found by default.
-    ///   - runs: whether the command runs the project, and therefore needs its secrets and build contexts.
+    ///   - runs: whether the command runs or builds the project, and therefore needs its secrets and build contexts.
     package init(
         _ workloads: [WorkloadToApply], compose: LoadedComposeProject?, otherFiles: [String],
         named: SentProjectMetadata.CommandLineFilePaths,

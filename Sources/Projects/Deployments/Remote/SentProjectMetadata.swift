@@ -14,7 +14,7 @@ import Primitives
 import Workloads
 
 package struct SentProjectMetadata: Sendable {
-    /// The files specified on the command line, grouped by the option that named them.
+    /// The files specified on the command line or found by default, grouped by the option that names them.
     package struct CommandLineFilePaths: Sendable, Equatable {
         package var files: [String]
         package var composeFiles: [String]
@@ -25,7 +25,8 @@ package struct SentProjectMetadata: Sendable {
         }
     }
 
-    /// The type tag in the first byte of each frame that follows the metadata. The rest of the frame is a `FileArchive`.
+    /// The type tag in the first byte of each frame that follows the metadata. Except for `end`, the rest of the frame is a
+    /// `FileArchive`.
     enum ArchiveFrameKind: UInt8 {
         /// Files that mesh itself reads, and files that are mounted read-only.
         case kept = 1
@@ -40,7 +41,7 @@ package struct SentProjectMetadata: Sendable {
     var namespace: String
     /// The arguments of the user's command, which `receive-project` gets on the remote host.
     package var words: [String]
-    /// The files specified on the command line, relative to the project's directory.
+    /// The files specified on the command line or found by default, relative to the project's directory.
     package var named = CommandLineFilePaths(files: [], composeFiles: [], envFiles: [])
     /// The project's directory on the sending machine.
     var origin: String

@@ -13,7 +13,7 @@ import Workloads
 
 package enum RemovedHostSecretsReport {
     /// Returns a message that lists the names (never the values) of the secrets that `host` may have read, or an empty string if
-    /// there are none. Call this while the node still knows the host.
+    /// there is nothing to report. Call this while the node still knows the host.
     package static func exposureWarning(for host: KnownHost, in paths: MeshPaths) -> String {
         // If the host has a key for signing deployments, assume that it could read the secrets of all workloads. Such a key may
         // cover more workloads than the host is allowed to run.
@@ -31,7 +31,7 @@ package enum RemovedHostSecretsReport {
                     !IdentityPattern.meshOwn.matches(spec.workload)
                 else { return nil }
                 let found = secretLocations(in: spec)
-                // A spec whose config doesn't end with a salt line was written before deployments were encrypted, so any host
+                // A spec whose config doesn't end with a salt line dates from before deployments were encrypted, so any host
                 // could read it.
                 guard
                     names.isEmpty || names.contains(where: { $0.matches(spec.workload) })
@@ -61,7 +61,7 @@ package enum RemovedHostSecretsReport {
             + others
     }
 
-    /// Returns the domain's secrets that appear in no project file, each with instructions for replacing it.
+    /// Returns the domain's secrets that aren't part of a workload's settings, each with instructions for replacing it.
     ///
     /// - Parameter names: the workloads that the host may run, or empty for all.
     private static func describeExposedDomainSecrets(hostMayRun names: [IdentityPattern], _ paths: MeshPaths)

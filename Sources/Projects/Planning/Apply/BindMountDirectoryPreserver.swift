@@ -1,5 +1,5 @@
 // Keeps a writable bind mount pointing at its previous directory when the project is applied from another checkout, if that
-// checkout has none of the mount's files.
+// checkout has none of the mount's files. This applies only if the mount is still deployed, or if the project arrived over ssh.
 
 import Applications
 import Identity

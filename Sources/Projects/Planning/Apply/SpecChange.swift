@@ -53,7 +53,7 @@ package enum SpecChange: Equatable {
         }
     }
 
-    /// A short description of the change, which is recorded as the reason for the deployment.
+    /// A short description of the change. The JSON output of `mesh apply --diff` shows it as the cause of the deployment.
     var cause: String {
         switch self {
         case .new: "new"

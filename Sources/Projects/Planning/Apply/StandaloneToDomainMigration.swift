@@ -75,7 +75,7 @@ struct StandaloneToDomainMigration {
     }
 
     /// Transfers to the domain the settings that this host had while it was standalone: its labels, and whether it is cordoned or
-    /// drained.
+    /// drained. Does nothing unless this host's operator key covers all workloads.
     private func transferLabelsAndSchedulingStatus() {
         guard let domain = draft.facts.domain, let status = draft.facts.own.view.hosts.first?.hostStatus,
             status.duty != .open || !status.labels.isEmpty,

@@ -27,7 +27,7 @@ package struct ComposeProjectToImport {
     package var namedVolumes: [String: String] = [:]
     /// The docker names of the volumes that `driver_opts` places in a host directory or in memory.
     package var redirectedVolumes: Set<String> = []
-    /// All volumes that docker compose has created for the project.
+    /// The named volumes that docker compose has created for the project.
     package var labelledVolumes: [String] = []
     package var containers: [DockerComposeContainer] = []
     /// The volumes that mesh already has on some host, and that the import must not replace with copies of docker's volumes.

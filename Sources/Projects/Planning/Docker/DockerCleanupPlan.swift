@@ -84,7 +84,7 @@ package struct DockerCleanupPlan {
         }
         for container in containers {
             // Keep the container of a retained volume, because `docker volume prune` deletes an anonymous volume once its
-            // container has been removed.
+            // container has been removed. A named volume that was never imported doesn't keep its container.
             let held: String? = container.mounts.filter(\.isVolume).map(\.source).first { name in
                 keptVolumes.contains {
                     $0.name == name && ($0.reason != .notImported || DockerCleanupPlan.isAnonymous(name))

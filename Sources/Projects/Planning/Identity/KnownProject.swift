@@ -16,12 +16,13 @@ package struct KnownProject: Hashable {
 
     package var identity: ComposeProjectIdentity
     package var evidence: IdentitySource
-    /// The directories of the files that the project was deployed from. Empty if the project has no deployment orders, or is on
-    /// another machine.
+    /// The directories of the files that the project was deployed from. Empty if the project has no deployment orders, if those
+    /// orders weren't read, or if the project is on another machine.
     package var directories: [String] = []
     /// The project's directory as this host last recorded it, normally when applying the project. Symbolic links are unresolved.
     package var typedDirectory: String?
-    /// Whether the project still has deployments or data. If it has neither, a project with another name may reuse its namespace.
+    /// Whether the project still has deployments or data, or true if that wasn't checked. If it has neither, a project with
+    /// another name may reuse its namespace.
     package var isInUse: Bool = true
     /// Whether the project was left in docker after it was last applied, either by `mesh eject` or by a failed import from docker.
     package var isEjected: Bool = false
@@ -31,7 +32,7 @@ package struct KnownProject: Hashable {
         self.evidence = evidence
     }
 
-    /// - Parameter specs: the namespace's compose services, or empty if only its data is left.
+    /// - Parameter specs: the namespace's compose services, or empty if none is deployed.
     package init(namespace: String, specs: [WorkloadSpec], recorded: ComposeProjectIdentity?) {
         let newest: ComposeProjectIdentity? = specs.filter {
             $0.composeOrigin?.project.namespace == namespace

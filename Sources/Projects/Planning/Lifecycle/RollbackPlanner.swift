@@ -8,7 +8,8 @@ import Primitives
 import Workloads
 
 struct RollbackPlanner {
-    /// Two deployment orders count as part of the same `mesh apply` if they were issued within this time of each other.
+    /// A port relay's deployment order counts as part of its workload's last change unless it is older than the workload's order
+    /// by at least this duration.
     private static let togetherDuration: MonotonicTime.Duration = .seconds(5)
 
     private let draft: ChangePlanBuilder

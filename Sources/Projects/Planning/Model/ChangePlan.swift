@@ -40,7 +40,8 @@ package indirect enum PlannedOperation {
     case offerFiles([String: [WorkloadName]], isForManagers: Bool)
     /// Copies the user's edits in a bind-mounted directory to the volume that now holds that directory's data.
     case deliverEdits(BindMountWithDataElsewhere)
-    /// Submits a batch of deployment changes to this host's runner process, which accepts all of them or none.
+    /// Submits a batch of deployment changes to this host's runner process, which accepts all of them or none. A runner of an
+    /// earlier release gets the changes one at a time.
     case place([PlannedDeploymentOrder], DeploymentOrderScope)
     /// Sets a host's scheduling status (`duty`) and labels.
     case placeHost(String, duty: String, labels: [String: String], DeploymentOrderScope)
@@ -57,7 +58,7 @@ package indirect enum PlannedOperation {
     case awaitNeed(StartDependency, DeploymentOrderScope)
     /// Discards data on `host`, or on this host if `host` is nil.
     case discardData(ServiceDataDiscardRequest, host: String?)
-    /// Waits until no host's status lists these volumes.
+    /// Waits for a few seconds at most, until no live host's status lists these volumes.
     case awaitDiscard([String])
     /// Removes the file archives that these replaced workload configs used, except the archives that another config still refers to.
     case sweepArchives([WorkloadSpec])

@@ -112,7 +112,7 @@ final class ChangePlanBuilder {
         }
     }
 
-    /// Returns the dependencies that can be met, omitting those on workloads that are neither running nor about to start.
+    /// Returns the dependencies that can be met: those that are met already, and those on workloads that are about to start.
     func dependenciesMetOrStarting(_ needs: [StartDependency], starting: Set<WorkloadName>)
         -> [StartDependency]
     {

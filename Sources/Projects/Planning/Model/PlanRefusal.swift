@@ -6,7 +6,7 @@ import Workloads
 package indirect enum PlanRefusal: Error {
     case invalid(String, fix: String, exitCode: Int32 = 1)
     case noHome(HomeHostSelector.SelectionError, WorkloadSpec)
-    /// This host has no key that may sign the change (an operator key). The string names the workload or describes the change.
+    /// This host has no key that may sign the change (an operator key). The string names the workload.
     case noOperatorKey(for: String)
     case blockedEdits(BindMountWithDataElsewhere.LocalEdits, of: BindMountWithDataElsewhere, Mount)
     case alertsNeedManager

@@ -15,7 +15,8 @@ package struct PlannerInputFacts {
     package var domain: DeploymentScopeFacts?
     /// Whether this host has admitted other hosts or was admitted by one, but doesn't yet take part in running a domain's workloads.
     package var couldJoin: Bool = false
-    /// The workload names that this host's operator key may deploy, or nil if the host has no operator key.
+    /// The workload names that this host's operator key may deploy. Nil if the host has no operator key, or doesn't participate
+    /// in a domain.
     package var operatorNames: [IdentityPattern]?
     /// The name patterns of the workloads that this host may run, as set by the invitation with which it joined. Nil if the names
     /// aren't checked, for example because this host has the domain's root key.

@@ -1,5 +1,5 @@
-// Queries with which the deployment planner asks for facts that are too expensive to gather in advance. Answering a query has no
-// side effects.
+// Queries with which the deployment planner asks for facts that are too expensive to gather in advance. Answering a query must
+// not change any deployment or volume.
 
 import AgentLogic
 import Identity

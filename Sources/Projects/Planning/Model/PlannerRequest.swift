@@ -101,7 +101,7 @@ package struct ApplyOptions {
     package var keepsExisting: Bool = false
     /// If false, new and changed workloads stay stopped.
     package var starts: Bool = true
-    /// Whether a workload may start without dependencies that are neither selected nor running.
+    /// Whether a workload may start without dependencies that are neither selected nor already met.
     package var ignoresMissingNeeds: Bool = false
     /// For each workload, the dependencies whose replacement also restarts that workload.
     package var follows: [WorkloadName: [WorkloadName]] = [:]
