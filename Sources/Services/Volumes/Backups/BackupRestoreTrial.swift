@@ -81,8 +81,8 @@ struct BackupRestoreTrial {
         }
         for (volume, place) in zip(volumes, places) {
             try PrivateDirectory.createWithParents(FilePath.directory(of: place), inStateDirectoryOf: paths)
-            // Move a restored volume into place. Any other volume holds small files that were sent with the deployment, so copy
-            // it instead.
+            // Move a restored volume into place. Copy any other volume instead, such as one with small files that were sent with
+            // the deployment.
             let isRestored = spec.volumes.contains("\(spec.workload.namespace)/\(volume)")
             let source =
                 isRestored ? "\(tree)/\(volume)" : paths.volumeDirectory(volume, of: spec.workload.namespace)

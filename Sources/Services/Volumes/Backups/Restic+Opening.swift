@@ -124,7 +124,8 @@ extension Restic {
     /// Among the key files that `key` opens, separates the file that matches the repository's config from the files that don't.
     /// Each file is tested in a scratch repository, to avoid parsing restic's error messages.
     ///
-    /// - Returns: nil if there are fewer than two key files, or if no key file matches.
+    /// - Returns: nil if only restic can reach the repository's files, if there are fewer than two key files, or if no key file
+    ///   matches.
     private func partitionKeyFilesByConfigMatch(for key: BackupKey, scratch: SnapshotStore) throws -> (
         fitting: String, unfit: [String]
     )? {

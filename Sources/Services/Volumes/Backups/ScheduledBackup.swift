@@ -44,7 +44,7 @@ package struct ScheduledBackup {
     }
 
     /// The name of the backup job. The name changes when the settings or volumes change, or when the backup's key or destination
-    /// host becomes available or unavailable. A new name makes the job run immediately.
+    /// host becomes available or unavailable. If the job is due, a new name makes it run immediately.
     package var name: String {
         var hasher = Hasher()
         hasher.combine(group.backups)
@@ -148,8 +148,8 @@ package struct ScheduledBackup {
         throws -> Bool
     {
         for volume in volumes { try ManagedVolume(volume, in: paths).requireSymlinkNotBroken() }
-        // Don't back up if the repository has a backup that this host didn't make. The service may have been redeployed after
-        // data loss, and a new backup must not supersede the one that is about to be restored.
+        // Skip this host's first backup of a volume if the repository already has a backup of that volume. The service may have
+        // been redeployed after data loss, and a new backup must not supersede the one that is about to be restored.
         if !new.isEmpty,
             let found = try new.compactMap(restic.listBackups().mostRecentlyCreatedBackup(of:)).first
         {

@@ -81,9 +81,9 @@ package struct StoredVolumeCopy {
         return failure
     }
 
-    /// Saves `offered` as the copy's metadata without a transfer, if the copy already matches `digest` and is usable. Returns
-    /// whether it was saved. `offered` may name an old version of the data, which is harmless because the copy's content doesn't
-    /// change.
+    /// Saves `offered` as the copy's metadata without a transfer, if the copy already matches `digest`, has the same version as
+    /// `offered`, and is usable. Returns whether it was saved. `offered` may name an old version of the data, which is harmless
+    /// because the copy's content doesn't change.
     package func storeRecordIfContentUnchanged(_ offered: VolumeRecord, digest: [UInt8]) throws -> Bool {
         try finishTransfer()
         guard let held = record, VolumeCopyRetentionRules.isSameDataVersion(offered, asStoredCopy: held),

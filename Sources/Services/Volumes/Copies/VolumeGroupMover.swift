@@ -221,9 +221,10 @@ package struct VolumeGroupMover {
         }
     }
 
-    /// Moves each service with volumes from `host` to the best host that accepts it, for `mesh hosts drain`.
+    /// Moves the services with volumes from `host` to the best host that accepts them, for `mesh hosts drain`. Skips the services
+    /// in `namespaces`, and the groups in which a service's budget allows no downtime.
     ///
-    /// - Returns: an error message for each service that didn't move, or doesn't run on its new host.
+    /// - Returns: error messages for the other services that didn't move, or don't run on their new host.
     static func moveVolumeGroups(
         offHost host: String, excludingNamespaces namespaces: Set<String>, hosts: DomainHosts
     )

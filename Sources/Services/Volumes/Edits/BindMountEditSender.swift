@@ -253,7 +253,7 @@ package struct BindMountEditSender {
             answer = try VolumeEditWriter.applyEditsInWorker(
                 edits.encoded(), on: ManagedVolume(bind.volume, in: paths), paths)
         } else {
-            // Check the host's status first, because connecting to a lost host takes more than a minute to fail.
+            // Check the host's status first, because a connection to a lost host is slow to fail.
             guard
                 try DomainHosts.connectIfDomainStateReceived(paths).map({
                     try HostStatusLookup.isAlive(bind.home, $0)

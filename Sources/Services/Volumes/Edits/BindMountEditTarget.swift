@@ -9,7 +9,7 @@ import Workloads
 
 package struct BindMountEditTarget {
     private let volume: String
-    /// The host that stores the volume, or an empty string on a standalone host.
+    /// The host that stores the volume. Empty on a standalone host, or if no host is known to store the volume.
     package let home: String
     private let workload: WorkloadName
     /// The service's mount of this volume. Nil if no service mounts the volume, such as after `mesh down`, or between a restore

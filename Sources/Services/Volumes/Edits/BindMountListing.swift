@@ -28,8 +28,8 @@ struct BindMountListing: Equatable {
     var edited: Set<String> = []
     /// For each file, when an edit was last delivered from this directory to the volume's home host, in nanoseconds since 1970.
     var deliveries: [String: Int] = [:]
-    /// The files for which the user has chosen the service's version over the local one. mesh doesn't compare such a file again
-    /// until it has sent a later edit of the file to the host that stores the volume.
+    /// The files for which the user has chosen the service's version over the local one. mesh normally doesn't compare such a
+    /// file again until it has sent a later edit of the file to the host that stores the volume.
     var discarded: Set<String> = []
 
     private static func originalDirectoryListingPath(for volume: String, paths: MeshPaths) -> String {
@@ -128,7 +128,8 @@ extension BindMountListing {
     }
 
     /// Loads the saved list of the files in the bind mount's directory, or scans the directory if no list is saved. Returns nil
-    /// if the directory isn't known to have ever held the volume's data.
+    /// if the directory isn't known to have ever held the volume's data. If no list is saved, also returns nil unless it is known
+    /// when a program last wrote to the directory.
     init?(of bind: BindMountWithDataElsewhere, _ paths: MeshPaths) {
         let id: UInt64? = VolumeMarkerAttribute.readVolumeMarker(at: bind.directory)?.id
         if let stored = BindMountListing.loadSavedListing(for: bind.volume, paths: paths) {

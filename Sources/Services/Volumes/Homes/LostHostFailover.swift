@@ -1,6 +1,6 @@
 // Implements `mesh hosts drain HOST --off` and `mesh hosts remove HOST`. Restarts those of the lost host's workloads that must
-// never run twice (exclusive workloads). Such a workload starts on another host if that host has its data, or if the operator
-// accepts losing the data.
+// never run twice (exclusive workloads). Such a workload normally starts on another host if that host has its data, or if the
+// operator accepts losing the data.
 
 import AgentLogic
 import Glibc

@@ -54,7 +54,9 @@ package enum VolumeRecovery {
         return (group, hosts)
     }
 
-    /// Throws if a running service uses `volume`, because its content must not be replaced while in use.
+    /// Throws if a running service uses `volume`, because its content must not be replaced while in use. Skips the check if a
+    /// volume of the service's group is blocked, if the host that stores the volume is unreachable, or if the state that the
+    /// hosts share isn't available.
     package static func requireNotRunning(_ volume: String, _ paths: MeshPaths) throws {
         guard let (group, hosts) = try volumeGroupWithReachableHome(containing: volume, paths) else { return }
         // Check only the services that use this volume. The project's other services may still be running, because the restore

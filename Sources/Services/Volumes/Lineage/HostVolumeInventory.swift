@@ -11,7 +11,7 @@ import SystemIO
 import Workloads
 
 package enum HostVolumeInventory {
-    /// How long a host that has just booted waits for the other hosts' inventories.
+    /// How long to wait for the other hosts' inventories when a service first starts after a boot or a restart of the runner.
     private static let timeoutMilliseconds = 10_000
     /// How long an inventory is cached, so that all services that start after a boot share one round of queries.
     private static let freshSeconds = 15

@@ -24,7 +24,7 @@ package enum LegacyServiceHostPinning {
         imageVolumePaths declared: (String) -> [String]?
     ) -> WorkloadSpec {
         // Skip a deployment from which an earlier release has stripped `spec.mounts`. Such a deployment still lists the volumes
-        // of the stripped mounts, and the runner rejects it.
+        // of the stripped mounts, and the runner normally refuses to run it.
         guard spec.mounts.isEmpty, !IdentityPattern.meshOwn.matches(spec.workload),
             let configuration = spec.decodedConfiguration,
             spec.volumes.allSatisfy(configuration.namedVolumes().contains),

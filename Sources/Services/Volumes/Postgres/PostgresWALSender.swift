@@ -54,8 +54,8 @@ package struct PostgresWALSender {
         return ["postgres\n", "postmaster\n"].contains { name.elementsEqual($0.utf8) }
     }
 
-    /// Streams the write-ahead log to `host`. A failure is noted in each volume's `VolumeRecord`, and stays there until the next
-    /// snapshot is copied.
+    /// Streams the write-ahead log to `host`. If the PostgreSQL server is still running, a failure is noted in each volume's
+    /// `VolumeRecord`. The note stays there until `VolumeCopySender` next updates the copies.
     package func run() throws {
         do { try CommandError.withHostPrefix(host, streamWALToHost) } catch {
             guard PostgresWALSender.isPostgresProcess(server) else { return }

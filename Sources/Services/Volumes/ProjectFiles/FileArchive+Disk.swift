@@ -7,11 +7,11 @@ import SystemIO
 import Workloads
 
 extension FileArchive {
-    /// The name of the file with an exported project's variables. It is excluded from archives, so that applying an export yields
-    /// the same archive.
+    /// The name of the file with an exported project's variables. The file is skipped when a directory is archived, so that
+    /// applying an export yields the same archive.
     package static let exportedVariablesName = "mesh-applied.env"
 
-    /// Returns the reason why `directory` can't be archived, or nil if it can. Reads no file contents.
+    /// Returns the reason why `directory` can't be archived, or nil if it can be archived or doesn't exist. Reads no file contents.
     package static func archivingProblem(in directory: String) -> String? {
         guard FileStatus(directory) != nil else { return nil }
         do { _ = try listRecursivelyWithinLimits(directory) } catch { return error.what }
