@@ -12,12 +12,13 @@ package struct ImportedProgram: Hashable, Sendable {
     package var environment: [String] = []
     /// The working directory, or nil for the directory of the source file.
     package var directory: String?
-    /// The Unix user to run as, if the file specifies one.
+    /// The Unix user to run as. May be nil even if the file specifies a user, for example because only root can switch users.
     package var user: String?
     package var restart = WorkloadSpec.RestartPolicy.always
     package var timeout = Limits.endingDuration
     package var preparation = PreLaunchSetup()
-    /// The mesh config settings (keys and values) for the program, in the order of the source file.
+    /// The mesh config settings (keys and values) for the program: any from the source file, in order, followed by those that the
+    /// parser adds.
     package var settings: [MeshConfigSetting] = []
     /// Notes about the lines that mesh can't apply as written.
     package var notes: [FileLineDiagnostic] = []
@@ -74,7 +75,7 @@ package struct ImportHostEnvironment {
     package var userName: String
     package var userID: UInt32
     package var home: String
-    /// Returns the contents of a UTF-8 text file, or nil if it can't be read.
+    /// Returns the contents of a text file, converted to UTF-8 if possible, or nil if it can't be read.
     package var read: (String) -> [UInt8]?
     /// Lists a directory.
     package var list: (String) -> [String]

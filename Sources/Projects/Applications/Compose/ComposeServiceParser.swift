@@ -1,8 +1,8 @@
-// Converts a compose service to a workload. This file reads its command and variables, and extensions in adjacent files read its
-// other keys.
+// Converts a compose service to a workload. This file reads its image, command, variables and a few other keys, and extensions in
+// adjacent files read the rest.
 //
-// Each row of the `ComposeKey` table calls its parsing function on this type. That function may report a finding, which replaces
-// the table's default. A thrown error rejects that key, and the remaining keys are still read.
+// A row of the `ComposeKey` table may have a parsing function, which is called on this type. That function may report a finding,
+// which replaces the table's default. A thrown error rejects that key, and the remaining keys are still read.
 
 import Identity
 import Primitives

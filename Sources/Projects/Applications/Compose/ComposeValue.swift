@@ -25,7 +25,8 @@ package final class ComposeSourceFile: Sendable {
 package final class ComposeValue: Sendable {
     package enum Content: Sendable {
         case null
-        /// A scalar. `isPlain` is true if it was written without quotes, and variable substitution hasn't changed it.
+        /// A scalar. `isPlain` is true if it was written without quotes and not as a block (`|` or `>`), and variable
+        /// substitution hasn't changed it.
         case text(String, isPlain: Bool)
         case list([ComposeValue])
         case mapping([Entry])

@@ -14,7 +14,7 @@ package struct ComposeWorkload: Sendable {
         case builds
     }
 
-    /// A secret or config that mesh stores as a single-file volume, because it isn't a file on the host or needs a different owner.
+    /// A secret or config that mesh stores as a single-file volume, because it isn't a file on the host or specifies an owner or mode.
     package struct SecretOrConfigFile: Hashable, Sendable {
         package enum Content: Hashable, Sendable {
             case text(String)
@@ -64,7 +64,7 @@ package struct ComposeWorkload: Sendable {
         }
     }
 
-    /// The service's name in the compose file.
+    /// The service's name in the compose file, or a Kubernetes object's kind and name, such as `Deployment/web`.
     package let service: String
     package let file: String
     package let line: Int
@@ -81,7 +81,7 @@ package struct ComposeWorkload: Sendable {
     /// The host directories and files that are mounted into the container.
     package var hostPaths: [MountedHostPath] = []
     package var files: [SecretOrConfigFile] = []
-    /// The service's labels, each as `NAME=value`. Empty unless the project uses the Docker API.
+    /// The service's labels and those that mesh adds, each as `NAME=value`. Empty unless the project uses the Docker API.
     package var labels: [String] = []
     /// The paths of the secrets and configs that are mounted directly from files on the host.
     package var grantedPaths: [String] = []
@@ -112,8 +112,8 @@ package struct ComposeWorkload: Sendable {
     /// The access rules (`calls` entries) that let the workload's instances connect to each other. The rules take effect once
     /// each instance has its own address, and only if the workload is a server.
     package var ownCalls: [WorkloadConfiguration.OutboundAccessRule] = []
-    /// The DNS names that resolve to a list of the workload's instances. Each name is given by its part before the first dot. See
-    /// `InstanceAddressAndDNSInfo.listNames`.
+    /// The DNS names that resolve to a list of the workload's instances. Each entry is a name's part before the first dot, or a
+    /// wildcard for all names. See `InstanceAddressAndDNSInfo.listNames`.
     package var listNames: [String] = []
 
     init(_ entry: ComposeValue.Entry, _ name: WorkloadName) {
@@ -138,7 +138,7 @@ package struct ComposeBuild: Hashable, Sendable {
     /// The stage to build, or empty for the last stage.
     package var target = ""
     package var arguments: [String: String] = [:]
-    /// Additional build contexts that are directories, keyed by the names that the Dockerfile uses for them.
+    /// Additional build contexts that are directories or URLs, keyed by the names that the Dockerfile uses for them.
     package var directories: [String: String] = [:]
     package var images: [String: String] = [:]
     package var secrets: [String: ComposeWorkload.SecretOrConfigFile.Content] = [:]

@@ -16,7 +16,7 @@ package enum DotEnv {
     ///   - isRaw: whether quotes and `$` are ordinary characters.
     ///   - outer: looks up the variables that values may refer to. These take precedence over the file's own.
     ///   - earlier: the variables of previous files, which this file's variables override.
-    ///   - missed: called for each referenced variable that isn't set.
+    ///   - missed: called for each referenced variable that isn't set and has no default.
     package static func parse(
         _ text: String, isRaw: Bool = false, outer: @escaping (String) -> String?,
         earlier: [String: String] = [:],

@@ -48,7 +48,7 @@ extension NormalizedComposeValue {
         init privileged read_only stdin_open tty external internal attachable disable no_cache pull nocopy enable_ipv6 \
         oom_kill_disable required create_host_path attach
         """.split(separator: " "))
-    /// The Boolean keys that are printed even if false, because their default isn't false.
+    /// The Boolean keys that are printed even if false, because false may differ from leaving the key out.
     private static let statedFlagKeys: Set<Substring> = [
         "init", "required", "create_host_path", "attach", "enable_ipv6",
     ]

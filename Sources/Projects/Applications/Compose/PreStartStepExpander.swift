@@ -17,7 +17,8 @@ enum PreStartStepExpander {
         "command", "image", "user", "working_dir", "environment", "privileged",
     ]
 
-    /// Returns the project with each `pre_start` step added as a service, and the names of these services.
+    /// Returns the project with each `pre_start` step added as a service, and the names of these services. Skips the steps of a
+    /// service with zero replicas.
     static func addingPreStartStepsAsServices(to root: ComposeValue) throws(FileLineDiagnostic) -> (
         root: ComposeValue, steps: Set<String>
     ) {

@@ -20,7 +20,7 @@ extension ComposeProjectIdentity {
     /// The non-ASCII letters of the written name, which docker compose drops.
     package var nonASCIILetters: String { writtenName.lowercased().filter { $0.isLetter && !$0.isASCII } }
 
-    /// Returns the normalized project name. A name without any Latin letter or digit is returned as written: docker compose
+    /// Returns the normalized project name. A name without any ASCII letter or digit is returned as written: docker compose
     /// rejects such names, but mesh tells them apart by their spelling.
     package static func effectiveName(forWrittenName writtenName: String) -> String {
         let name: String = normalized(writtenName)

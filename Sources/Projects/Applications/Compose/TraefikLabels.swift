@@ -132,7 +132,8 @@ struct TraefikLabels {
         }
     }
 
-    /// Returns the arguments of each call to `function` in a Traefik rule, such as `a` and `b` for ``Host(`a`, `b`)``.
+    /// Returns the arguments of each call to `function` in a Traefik rule, such as `a` and `b` for ``Host(`a`, `b`)``. Skips
+    /// negated calls, and arguments that contain `{`.
     private static func arguments(of function: String, in rule: String) -> [String] {
         var found: [String] = []
         var rest = rule[...]

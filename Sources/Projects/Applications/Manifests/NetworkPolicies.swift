@@ -114,8 +114,8 @@ struct NetworkPolicies {
         }
         return (
             found.map { .init(from: $0.from, ports: $0.ports?.sorted() ?? []) },
-            // If the network policies allow no port yet, still list the workload's declared ports as served. A later policy
-            // change can then open these ports without restarting the program.
+            // If the network policies allow no port yet, still list the workload's declared ports as served. No caller is
+            // accepted on them until a policy allows it.
             served.map { ($0.isEmpty ? member.dialablePorts : $0).sorted() } ?? [.any]
         )
     }
@@ -241,7 +241,8 @@ struct NetworkPolicies {
     >? {
         guard !open.isEmpty else { return nil }
         var found = member.dialablePorts
-        // Include undeclared ports, because the program may listen on them anyway. Skip a number that is declared for another protocol.
+        // Include undeclared ports, because the program may listen on them anyway. Skip very large ranges, and any number that is
+        // declared for another protocol.
         for port in open {
             guard let range = port.range, range.count <= Limits.composePortsMaximum else { continue }
             for number in range where !member.dialablePorts.contains(where: { $0.port == number }) {

@@ -41,7 +41,7 @@ extension PodReader {
     // MARK: Variables
 
     /// Adds variables such as `REDIS_SERVICE_HOST` and `REDIS_SERVICE_PORT` for each of the namespace's Services that has a
-    /// cluster address.
+    /// cluster address and a port. Adds none if the Pod sets `enableServiceLinks: false`.
     mutating func addServiceVariables() {
         guard object.pod?["spec"]?["enableServiceLinks"]?.text?.lowercased() != "false" else { return }
         for service in objects.objects(ofKind: .service, in: namespace) {

@@ -41,7 +41,7 @@ package struct PodReader {
     var group: String?
     var mustNotBeRoot = false
     var resources: ComposeValue?
-    /// The limits of each container that was read, except init containers that exit before the others start.
+    /// The limits of each container that was read as a program, except init containers that exit before the others start.
     var containerLimits: [ResourceLimits] = []
     /// The line, key path and file of the field that is being read.
     private(set) var location = (line: 1, key: "", file: "")

@@ -51,8 +51,8 @@ struct BindVolumeNaming {
             volume: taken.contains(usual) ? volumeNameWithServiceSuffix(of: path, spec) : usual, path: path)
     }
 
-    /// Returns the project's existing bind mounts that hold service data. Each has the path that it would have if the project
-    /// were checked out at `directory`.
+    /// Returns the project's existing bind mounts that hold service data. A mount is normally listed with the path that it would
+    /// have if the project were checked out at `directory`, and also with its original path.
     func existingBindRoots(inCheckout directory: String) -> [Root] {
         let applied = Set(services.map(\.spec.workload))
         let binds: [DeployedBindMount] = deployedBindMounts()
@@ -84,8 +84,8 @@ struct BindVolumeNaming {
         return own + inherited + binds.map(\.root) + storedBindRootsOfOtherDirectories(excluding: directory)
     }
 
-    /// Returns the stored bind mount volumes of services that are defined outside `directory`. These volumes keep their data
-    /// after `mesh down`.
+    /// Returns the stored bind mount volumes of services that are defined outside `directory`, for the relative paths that
+    /// services in `directory` also mount. These volumes keep their data after `mesh down`.
     private func storedBindRootsOfOtherDirectories(excluding directory: String) -> [Root] {
         let own = Set(
             services.compactMap { surroundings.serviceDirectories[$0.spec.workload.name] } + [directory])
@@ -153,7 +153,8 @@ struct BindVolumeNaming {
     }
 
     /// Returns whether the deployed mount `bind` holds other data than the directory `path`. True if the mount's volume name has
-    /// a service name as a suffix, or if the mount comes from a project file in another directory on this host.
+    /// a service name as a suffix, or if the mount comes from another directory on this host, and that directory and its project
+    /// file still exist.
     private func refersToDifferentData(_ bind: DeployedBindMount, than path: String) -> Bool {
         guard bind.key.map(BindVolumeNaming.volumeName) == bind.root.volume else { return true }
         guard let origin = bind.origin, origin.host.isEmpty || origin.host == surroundings.host else {

@@ -2,9 +2,9 @@
 //
 // Theory of operation
 //
-//   A mount gets the role of the first category that it matches: mounts that the project file lists under `scratch:`, `shared:`
-//   or `local:`; system paths of the host; per-instance mounts; bind mounts that can't leave their host; data; read-only files
-//   and the project's read-only directories; other read-only bind mounts.
+//   A mount normally gets the role of the first category that it matches: mounts that the project file lists under `scratch:`,
+//   `shared:` or `local:`; read-only files; system paths of the host; the project's read-only directories; other read-only bind
+//   mounts; per-instance mounts; bind mounts that can't leave their host; data.
 //
 //   If bind mounts with data are nested, they form one volume, rooted at the outermost mount. `BindVolumeNaming` names that volume.
 
@@ -41,17 +41,18 @@ package struct MountRoleAssigner {
         package var host: String = ""
         /// The volumes that exist on any host, as `NAMESPACE/NAME`.
         package var storedVolumes: Set<String> = []
-        /// Given the volume that backs a bind mount, returns the mount's directory on this host. If the volume has moved, returns
-        /// the directory that it had before the move.
+        /// Given the volume that backs a bind mount, returns the mount's directory as known to this host. For a deployed mount,
+        /// that is the data's original directory, even if the volume has moved.
         package var bindDirectory: (_ title: String) -> String? = { _ in nil }
-        /// Maps each of the project's services to the directory from which `mesh apply` last deployed it on this host.
+        /// Maps each of the project's services to the project directory that this host last recorded for it, normally during
+        /// `mesh apply`.
         package var serviceDirectories: [String: String] = [:]
-        /// The specs of the currently deployed workloads of all projects.
+        /// The specs of the currently deployed workloads of all projects, plus those that the same `mesh apply` has already classified.
         package var standing: [WorkloadSpec] = []
         /// The hosts that run each currently deployed workload.
         package var running: [WorkloadName: Set<String>] = [:]
         /// Whether all hosts support moving the data of every kind of mount to another host. False while any host runs a release
-        /// that moves only named volumes.
+        /// that moves only named volumes, and when `LegacyServiceHostPinning` pins services to their hosts.
         package var movesAll = true
         package var kind: (String) -> FileKind = { _ in .directory }
         /// Returns the reason why a directory's files can't be distributed to other hosts, or nil if they can.
@@ -125,7 +126,8 @@ package struct MountRoleAssigner {
         }
     }
 
-    /// Marks the project's read-only directories for distribution to other hosts, unless something writes into them.
+    /// Marks the project's read-only directories for distribution to other hosts, unless there is an obstacle, for example that
+    /// something writes into them.
     private mutating func markDirectoriesForDistribution() {
         guard surroundings.movesAll else { return }
         let written: [String] =
@@ -317,7 +319,7 @@ package struct MountRoleAssigner {
 
     private typealias Root = BindMountRoots.RootDirectory
 
-    /// Returns the name of the volume for a project's new bind mount.
+    /// Returns the default name of the volume for a project's new bind mount.
     package static func volumeName(ofBind path: String, in directory: String) -> String {
         BindVolumeNaming.defaultVolumeName(of: path, in: directory)
     }

@@ -61,8 +61,8 @@ package struct SystemdServiceReader {
         return reader.program
     }
 
-    /// Returns the unit's name from the path comment with which the output of `systemctl cat` starts. The name of the saved file
-    /// then doesn't matter.
+    /// Returns the unit's name from the path comment with which the output of `systemctl cat` starts. That name is used if the
+    /// saved file's own name doesn't end in `.service`.
     private static func unitNameFromHeaderComment(_ text: String) -> String? {
         let first = text.prefix { !$0.isLineEnd }
         guard first.hasPrefix("# /"), first.hasSuffix(".service") else { return nil }
