@@ -92,7 +92,7 @@ enum SystemdValueParsing {
     /// valid argument contains.
     static let semicolon = "\0"
 
-    /// Splits `text` into words as systemd does, handling quotes and C-style escapes.
+    /// Splits `text` into words by systemd's rules, handling quotes and the common C-style escapes.
     static func splitIntoWords(_ text: String) -> [String] {
         var words: [String] = []
         var word: String?
@@ -166,7 +166,8 @@ enum SystemdValueParsing {
         }
     }
 
-    /// Parses a duration such as `90`, `1min 30s` or `500ms`. Returns nil for `infinity` and for invalid text.
+    /// Parses a duration such as `90`, `1min 30s` or `500ms`, and limits it to one year. Returns nil for `infinity`, for invalid
+    /// text, and for units other than milliseconds, seconds, minutes and hours.
     static func parseDuration(_ text: String) -> MonotonicTime.Duration? {
         let units: [String: Double] = [
             "ms": 1, "msec": 1, "s": 1000, "sec": 1000, "second": 1000, "seconds": 1000,

@@ -32,8 +32,8 @@ package enum AlertsFile {
         }
     }
 
-    /// Throws if a compose file contains `alerts:`. Compose ignores keys that begin with `x-`, so the alerts would silently never
-    /// be sent.
+    /// Throws if a compose file has `alerts:` at its top level or in its top-level `x-mesh`. Alerts apply to the whole domain, so
+    /// they don't belong in a project's file.
     package static func rejectAlerts(inCompose file: String) throws(ConfigurationFailure) {
         let bytes = try ConfigurationCompiler.readFile(file, atMost: Limits.composeFileBytesMaximum)
         guard bytes.contains("alerts:".utf8),

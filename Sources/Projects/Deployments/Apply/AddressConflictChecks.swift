@@ -1,5 +1,5 @@
-// Checks that the ports and site addresses being applied aren't already used by a deployed workload. Runs before the applied
-// workloads are deployed.
+// Checks that the ports and site addresses being applied don't conflict with the sites of deployed workloads. Runs before the
+// applied workloads are deployed.
 
 import Applications
 import HostClient
@@ -11,8 +11,8 @@ import Primitives
 import Workloads
 
 enum AddressConflictChecks {
-    /// Throws if another workload already uses a port or site address. If this host can read the settings of both conflicting
-    /// sites, `SiteServingPlan` handles the conflict instead.
+    /// Throws if another workload's site already uses an applied port or site address. If this host can read the settings of both
+    /// conflicting sites, `SiteServingPlan` handles the conflict instead.
     ///
     /// - Parameter removed: the workloads that the same command removes.
     static func requirePortsAndSitesFree(

@@ -167,8 +167,8 @@ package struct LoadedComposeProject {
         try projects.saveProject(known.identity, metadata: notes)
     }
 
-    /// Throws if a different directory already uses the project's name. Directory names may collide by chance, and one project
-    /// would then lose its workloads or data to the other.
+    /// Throws if a different directory already uses the project's name, unless the user gave the name explicitly. Directory names
+    /// may collide by chance, and one project would then lose its workloads or data to the other.
     package func checkProjectNameCollision(in paths: MeshPaths) throws(CommandError) {
         guard !hasExplicitName, !known.identity.isAlias, known.typedDirectory != typedDirectory else {
             return
@@ -228,7 +228,8 @@ package struct LoadedComposeProject {
 
     /// Returns the deployed services that are no longer in the file under any profile.
     ///
-    /// - Parameter ofAllFiles: whether to include services applied from the project's other files, as Docker does.
+    /// - Parameter ofAllFiles: whether to include services applied from the project's other files, as Docker does. They are
+    ///   always included if another machine sent the project.
     package func deployedServicesMissingFromFile(
         in paths: MeshPaths, includingOtherFiles ofAllFiles: Bool = false
     ) -> [WorkloadName] {
@@ -284,7 +285,8 @@ package struct LoadedComposeProject {
         }
     }
 
-    /// A note line for each setting that mesh applies differently from how the compose file specifies it.
+    /// A note line for each setting that mesh applies differently from how the compose file specifies it. There are also notes
+    /// about unset variables, and about a namespace that was chosen because another project had the usual one.
     package var notes: [String] {
         let others = plan.findings.compactMap { finding -> String? in
             // Write notes only about individual settings, not about a whole service. For example, a service with a disabled

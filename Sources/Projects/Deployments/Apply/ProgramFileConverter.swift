@@ -12,7 +12,8 @@ import Workloads
 
 package struct ProgramFileConverter {
     package let path: String
-    /// The symbolic link through which the user specified the file, or nil if the user didn't specify a link.
+    /// The file's path as the user typed it, which may be a symbolic link with another name. Nil if the file was found in a
+    /// directory, or is a systemd template.
     package var name: String?
     /// The directory that contains the file.
     package let directory: String

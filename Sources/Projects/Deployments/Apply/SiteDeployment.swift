@@ -87,8 +87,8 @@ package enum SiteDeployment {
             }
             try throwOrWarnAboutSite(
                 of: workloads[index], problem: conflict.failure.what, fix: conflict.failure.fix)
-            // Remove the site that lost the conflict from its spec. Otherwise a host of release 0.2.0 would give the site's
-            // address to the workload whose name sorts first.
+            // Remove the site that lost the conflict from its spec, or make it deny all clients if it has access control.
+            // Otherwise a host of release 0.2.0 would give the site's address to the workload whose name sorts first.
             if !names.contains(conflict.other) {
                 workloads[index].spec.placement.sites = workloads[index].spec.placement.sites.compactMap {
                     site in
@@ -204,7 +204,7 @@ package enum SiteDeployment {
     // MARK: Waiting until the applied sites are served
 
     /// Waits until the applied sites are served, and adds the results to `outcomes`. A certificate request that failed earlier is
-    /// retried immediately.
+    /// retried immediately, unless the certificate authority has asked for a later retry.
     package static func waitUntilSitesServed(
         _ workloads: [WorkloadToApply], _ paths: MeshPaths, _ outcomes: inout WorkloadOutcomes
     )

@@ -3,8 +3,8 @@
 import HostSupport
 
 package enum SystemdUnitSearch {
-    /// The directories that are searched for units, in systemd's order of precedence. Generated units, which exist only while
-    /// systemd runs, come last.
+    /// The directories that are searched for units, in systemd's order of precedence, except that generated units come last.
+    /// Generated units exist only while systemd runs.
     private static let directories = [
         "/etc/systemd/system", "/run/systemd/system", "/usr/local/lib/systemd/system",
         "/usr/lib/systemd/system",

@@ -122,7 +122,8 @@ package enum WorkloadImageResolver {
     }
 
     /// Returns the workload's deployed spec if automatic updates (`update:`) have chosen its images. Those images then take
-    /// precedence over local images of the same name, because a local image may be older or may have failed.
+    /// precedence over local images of the same name, because a local image may be older or may have failed. Returns nil if the
+    /// images were just pulled again, or if the pull policy is `always`.
     private static func deployedSpecIfAutoUpdated(
         of workload: WorkloadToApply, in paths: MeshPaths, wasJustPulled isFresh: Bool
     ) throws(CommandError) -> WorkloadSpec? {

@@ -25,7 +25,8 @@ struct ProjectImageBuilder {
 
     /// - Parameters:
     ///   - isFresh: whether to rebuild images that already exist.
-    ///   - pulls: whether to pull base images again.
+    ///   - pulls: whether to leave it to buildah to get the base images, instead of taking them from mesh's store. This doesn't
+    ///     affect base images that the project builds.
     init(_ services: [ComposeWorkload], paths: MeshPaths, isFresh: Bool, pulls: Bool) {
         for service in services.reversed() where service.build != nil {
             if let name = try? ContainerImageName(parsing: service.configuration.image.name) {
@@ -115,8 +116,8 @@ struct ProjectImageBuilder {
 
     private typealias Bases = [String: (name: ContainerImageName, image: StoredImage?)]
 
-    /// Returns the base images, keyed by their names in the Dockerfile. A base image that this project builds is built first.
-    /// buildah itself fetches any base image that has no stored image in the result.
+    /// Returns the base images, keyed by their names in the Dockerfile. A base image that this project builds is built first. If
+    /// a base image has no stored image in the result, buildah fetches it or takes it from its own store.
     private mutating func resolveOrBuildBaseImages(
         of order: ComposeBuild, dockerfile: Dockerfile?, targetImage own: ContainerImageName
     ) throws(CommandError) -> Bases {

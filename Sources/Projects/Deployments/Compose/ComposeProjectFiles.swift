@@ -119,7 +119,8 @@ package struct ComposeProjectFiles {
             && !bytes.contains("\nmesh:".utf8)
     }
 
-    /// Returns whether a file is a compose file, judging by its top-level keys, or by its name if it can't be parsed.
+    /// Returns whether a file is a compose file, normally judging by its top-level keys. The file's name counts instead if the
+    /// file can't be parsed, or mentions neither `services` nor `include`.
     package static func isComposeFile(_ bytes: [UInt8], path: String) -> Bool {
         let source = ComposeSourceFile(path: path, directory: "/")
         guard let text = try? TextFileNormalizer.convertToUTF8(bytes) else { return false }

@@ -15,11 +15,12 @@ final class ComposeReaderInputs: @unchecked Sendable {
     /// A cache of parsed files, because each file is needed once for the project's name and once for the rest.
     var trees: [String: [ComposeValue]] = [:]
     var usedNames: Set<String> = []
-    /// The shell's environment variables, plus defaults from the variables that `mesh config export` saved with the project.
+    /// The variables that take precedence over the project's env files (see `ComposeEnvironment.shell`). Normally these are the
+    /// shell's, plus defaults from the variables that `mesh config export` saved with the project.
     var shell: [String: String] = [:]
     var profiles: Set<String> = []
-    /// The files selected by command-line options. Each entry has the paths, and the docker compose environment variable that
-    /// would select the same files.
+    /// The files selected by command-line options or by variables. Each entry has the paths, and the docker compose environment
+    /// variable that would select the same files.
     var choices: [(variable: String, paths: [String], separator: String)] = []
 
     var usesWorkingDirectory: Bool { usedNames.contains("PWD") }
@@ -34,6 +35,7 @@ final class ComposeReaderInputs: @unchecked Sendable {
     }
 
     /// Returns the shell's environment variables. Variables that `mesh config export` has saved in `directory` serve as defaults.
+    /// For a project that another machine has sent, returns the sent variables instead, with a local `HOME` and `PWD`.
     static func shellVariables(in directory: String, received: ReceivedProjectContext? = nil)
         throws(FileLineDiagnostic)
         -> [String:

@@ -130,7 +130,8 @@ struct ComposeYAMLParser {
             "complex keys are not allowed in a file with many anchors", fix: "use a plain string as the key")
     }
 
-    /// Returns whether `index` is inside a flow mapping such as `{*a, *b}`, whose entries are keys without values.
+    /// Guesses from the text before `index` on the same line whether `index` is inside a flow mapping such as `{*a, *b}`, whose
+    /// entries are keys without values.
     private static func isInBraces(_ index: Int, _ bytes: [UInt8]) -> Bool {
         let line = bytes[..<index].reversed().prefix { $0 != UInt8(ascii: "\n") }
         return line.first { "{[:".utf8.contains($0) } == UInt8(ascii: "{")

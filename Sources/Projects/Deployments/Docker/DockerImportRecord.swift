@@ -14,14 +14,14 @@ package struct DockerImportRecord {
     private var stopped: [(id: String, restart: String, wasRunning: Bool)] = []
     /// The volumes that the import has created and that haven't been used yet, so a retry may replace them.
     package private(set) var volumes: [String] = []
-    /// The id and start time of each docker container when the copying of the volumes finished, or nil if the copying hasn't
-    /// finished yet.
+    /// The id and start time of each docker container when the copying of the volumes finished. Nil if the copying hasn't
+    /// finished yet, or if the import was rolled back.
     package private(set) var runs: [String]?
     /// The docker volumes that were copied. Records written by earlier releases lack this list.
     package private(set) var imports: [ImportedVolume] = []
     /// The names of the imported containers that may still exist in docker. Records written by earlier releases lack this list.
     package private(set) var containerNames: [String] = []
-    /// The project's name in docker, or nil if an earlier release wrote the record.
+    /// The project's name in docker. Nil until the volumes have first been copied, or if an earlier release wrote the record.
     package private(set) var project: String?
 
     package var isUnfinished: Bool { !stopped.isEmpty || !volumes.isEmpty && runs != nil }

@@ -77,9 +77,10 @@ package struct DockerSettings {
         }
     }
 
-    /// Throws if a docker setting would make docker choose different images than mesh does.
+    /// Throws if a docker setting may make docker choose different images than mesh does.
     ///
     /// - Parameter architecture: the CPU architecture of the machine that runs the command, or nil if that machine is remote.
+    ///   With nil, any `DOCKER_DEFAULT_PLATFORM` is rejected.
     package func validateImageSettings(architecture: String?) throws(CommandError) {
         if let text = variables["DOCKER_CONTENT_TRUST"], ComposeEnvironment.parseBool(text) != false {
             throw CommandError(

@@ -69,7 +69,7 @@ extension HostsByPath {
     /// The timeout for querying the other hosts. A newly joined host needs this time to start the agent daemon that answers the query.
     private static let timeoutMilliseconds: Int = 10_000
 
-    /// Queries each other host for which of the paths exist there.
+    /// Queries the other hosts for which of the paths exist there. Sets `hasUnknown` if a host is down or can't answer.
     init(of asked: [String], _ domain: DomainHosts) throws(CommandError) {
         self.init()
         let deadline: Int = MonotonicTime.millisecondsExcludingSuspend() + HostsByPath.timeoutMilliseconds

@@ -14,7 +14,8 @@ extension OneOffRunList {
     /// The total time for retrying the query, because a busy host may miss the short timeout of a single call.
     private static let timeoutMilliseconds: Int = 8_000
 
-    /// Collects the namespace's one-off runs from all hosts, except those that are known to be unreachable or run an earlier release.
+    /// Collects the namespace's one-off runs from all hosts, except those that are known to be unreachable or run an earlier
+    /// release. A host without an operator key (its key for deploying) collects only its own runs.
     package init(in namespace: String, _ domain: DomainHosts?, _ paths: MeshPaths) throws {
         self.init()
         all = OneOffRunRegistry(paths).runs(in: namespace)

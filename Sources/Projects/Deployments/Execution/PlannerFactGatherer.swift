@@ -52,8 +52,8 @@ struct PlannerFactGatherer {
             entropy: try KeyFiles.randomKey().withUnsafeBytes { Array($0) })
         facts.couldJoin = domain == nil && DomainHosts.isEligibleForDomainScheduling(paths)
         facts.operatorNames = domain?.key?.certificate.contents.names
-        // If this host could take part in scheduling across hosts but doesn't yet, skip the check of which workload names it may
-        // run. The check is made once the host knows the other hosts' workloads.
+        // If this host has an operator key, and could take part in scheduling across hosts but doesn't yet, skip the check of
+        // which workload names it may run. The check is made once the host knows the other hosts' workloads.
         facts.invitedNames = facts.couldJoin && (try? OperatorKey.loadOrCreate(paths)) != nil ? nil : invited
         facts.isRoot = geteuid() == 0
         facts.mayRunGateway =

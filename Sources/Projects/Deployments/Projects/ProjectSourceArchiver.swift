@@ -2,9 +2,10 @@
 //
 // Theory of operation
 //
-//   Paths are stored relative to the files' nearest common directory, which is usually the project's directory. Files that
-//   the project refers to by absolute path are stored in a separate directory. The variables that came from the shell, and
-//   the options that selected files and profiles, are written to an extra file, which the next `mesh apply` reads instead.
+//   Paths are stored relative to the files' nearest common directory, which is usually the project's directory. Files
+//   outside the project that it refers to by absolute path are stored in a separate directory. The variables that came from
+//   the shell, and the options that selected files and profiles, are written to an extra file, which the next `mesh apply`
+//   reads instead.
 
 import AgentLogic
 import Applications
@@ -210,7 +211,8 @@ package struct ProjectSourceArchiver {
 }
 
 extension WorkloadToApply {
-    /// The individual host files that the workload receives: read-only mounts, secrets, configs and certificates.
+    /// The individual host files that the workload receives: secrets, configs, certificates, and small files that are mounted
+    /// read-only, except system files.
     package var inputFiles: [String] {
         let mounted: [String] = configuration.images.flatMap(\.volumes).compactMap { volume in
             guard volume.isReadOnly, case .path(let given) = volume.source else { return nil }
