@@ -16,7 +16,8 @@ struct RemoteCommand {
     /// The environment variable that tells a remote command to exit when its ssh connection closes.
     private static let tiedVariable = "MESH_ENDS_WITH_SSH"
 
-    /// Whether another machine has sent this command. The value is cached, because `exitOnDisconnect` unsets `tiedVariable`.
+    /// Whether another machine has sent this command with `tiedVariable` set. The value is cached, because `exitOnDisconnect`
+    /// unsets that variable.
     static let isReceived: Bool = getenv(tiedVariable) != nil
 
     let host: SSHHost

@@ -40,7 +40,8 @@ enum RemoteHostQueries {
         return found
     }
 
-    /// Returns the docker-style names of the remote host's containers and volumes, or nil if the host has an earlier release.
+    /// Returns the docker-style names of the remote host's containers and volumes. Returns nil if the host has an earlier
+    /// release, or if its answer isn't valid JSON.
     static func dockerNames(of host: SSHHost) throws -> DockerNameIndex? {
         try sendQuery(.dockerNames, to: host).flatMap { JSON(parsing: $0) }.map(DockerNameIndex.init)
     }

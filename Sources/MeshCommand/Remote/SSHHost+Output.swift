@@ -21,7 +21,8 @@ extension SSHHost {
 
     /// Runs a hidden `mesh` subcommand on the remote host. `write` receives a pipe to the subcommand's standard input.
     ///
-    /// - Returns: the exit code and the output. Nil if the host runs mesh 0.3.0, in which case no input was sent.
+    /// - Returns: the exit code and the output. Nil if the host doesn't support the subcommand, as with mesh 0.3.0, in which case
+    ///   no input was sent.
     func runInternalSubcommandRemotely(
         _ subcommand: String, endsWithConnection: Bool = false, write: (_ pipe: Int32) -> Void
     )

@@ -1,4 +1,4 @@
-// docker compose's commands as top-level mesh commands. `mesh compose` accepts the same options, but uses compose's defaults.
+// docker compose's commands as top-level mesh commands. `mesh compose` accepts most of the same options, but uses compose's defaults.
 
 import ArgumentParser
 

@@ -23,14 +23,15 @@ extension CommandOutput {
     }
 }
 
-/// Options of a command that reports on instances.
+/// The options that many commands share: the directories, and `--json`.
 struct ReportOptions: ParsableArguments {
     @OptionGroup var directories: DirectoryOptions
 
     @Flag(help: "Print the output as JSON.") var json = false
 }
 
-/// The `--all` option of lists. On a terminal, lists hide mesh's internal workloads by default; scripts get all rows.
+/// The `--all` option of `mesh status` and `mesh top`. On a terminal, these commands normally hide mesh's internal workloads;
+/// scripts get all rows.
 struct FoldOptions: ParsableArguments {
     @Flag(name: .shortAndLong, help: "Also show mesh's system workloads, which are hidden in a terminal.")
     var all = false

@@ -11,7 +11,7 @@ import Workloads
 
 /// A command whose arguments name workloads or volumes.
 protocol NamingCommand: ParsableCommand {
-    /// The workload or volume names in the command's arguments. A nil element is an optional argument that was omitted.
+    /// The workload or volume names to qualify in the command's arguments. A nil element is an optional argument that was omitted.
     var subjectNames: [String?] { get }
 }
 

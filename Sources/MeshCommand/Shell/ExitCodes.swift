@@ -12,7 +12,8 @@ enum ExitCodes {
     /// Whether to exit with 1 for all of mesh's own failures, as docker compose does. Only the main thread uses this value.
     nonisolated(unsafe) static var followCompose: Bool = false
 
-    /// Runs a command, prints its error, and returns its exit code.
+    /// Runs a command, prints its error, and returns its exit code. For some errors, such as `ExitCode`, exits the process
+    /// instead of returning.
     static func exitCode(of body: () throws -> Void) -> Int32 {
         if getenv(composeVariable) != nil {
             followCompose = true

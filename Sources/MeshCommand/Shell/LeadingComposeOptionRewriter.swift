@@ -10,8 +10,8 @@ enum LeadingComposeOptionRewriter {
         "plan", "apply", "up", "down", "start", "pull", "build", "run",
     ]
 
-    /// If the subcommand reads compose files, moves the leading options to after its name. For other subcommands, removes the
-    /// options, and exports the project's name, files and profiles as compose's environment variables.
+    /// If the subcommand is in `verbsWithOptions`, moves the leading options to after its name. For other subcommands, removes
+    /// the options, and exports the project's name, files and profiles as compose's environment variables.
     static func normalizedArguments(_ given: [String]) throws(CommandError) -> [String] {
         guard let first = given.first, first.hasPrefix("-"), !["-h", "--help", "--version"].contains(first),
             ComposeSubcommand.leadingOptions.contains(where: { option in

@@ -17,7 +17,7 @@ enum OrderAndPolicyResigner {
     /// Signs deployment orders again with this host's key, if the certificate that signed them is about to become invalid.
     ///
     /// - Parameter isEnding: returns whether a certificate's signatures will no longer be accepted.
-    /// - Returns: the names of the workloads whose orders this host's key couldn't sign.
+    /// - Returns: the names of the workloads, and of other subjects such as hosts, whose current orders this host's key couldn't sign.
     @discardableResult
     static func signDeploymentOrdersAgain(
         _ paths: MeshPaths, where isEnding: (Certificate) -> Bool
@@ -105,7 +105,7 @@ enum OrderAndPolicyResigner {
         return hosts.contains { $0.isAlive && (try? HostStatus(canonical: $0.hostStatus))?.host == name }
     }
 
-    /// Signs the current policy again with this host's key, if the key that signed it is about to become invalid.
+    /// Signs the current policy again with this host's key, if the key that signed any stored policy is about to become invalid.
     static func signPolicyAgainIfKeyIsEnding(_ paths: MeshPaths, where isEnding: (Certificate) -> Bool) throws
     {
         guard try StoredPolicyReader.allPolicies(paths).contains(where: { isEnding($0.certificate) }) else {

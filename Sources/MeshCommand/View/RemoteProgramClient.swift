@@ -80,7 +80,8 @@ struct RemoteProgramClient {
         }
     }
 
-    /// The number of seconds without heartbeats before giving up, so that a shell survives a brief network outage.
+    /// The number of seconds for which the remote host may be reported as dead before this client gives up. The delay lets a
+    /// shell survive a brief network outage.
     private static let missesMaximum = 10
 
     private mutating func handleFrame(_ frame: [UInt8]) throws(CommandError) -> Int32? {
@@ -104,7 +105,7 @@ struct RemoteProgramClient {
         try? link.send(.bytes(RemoteExecFrameType.input.encodeFrame(payload: bytes)))
     }
 
-    /// Reads from standard input. Returns an empty array at end of input, and nil if no data is available yet.
+    /// Reads from standard input. Returns an empty array at end of input or on an error, and nil if no data is available yet.
     private static func readInput() -> [UInt8]? {
         var buffer = [UInt8](repeating: 0, count: RemoteExecFrameType.inputBytes)
         let count = read(STDIN_FILENO, &buffer, buffer.count)

@@ -51,7 +51,7 @@ struct VolumeCopy: Command {
 
     /// Waits until `host`, which has a copy of the volumes, also has the container images of the services in `group`. `host`
     /// fetches the images in the background too, but a user may shut down the services' current host right after this command.
-    /// Does nothing unless the local host may operate all these services.
+    /// Does nothing if the local host may not operate all these services, or if one of their mounts can't move to another host.
     ///
     /// - Returns: an error message if `host` isn't ready to run the services.
     private func prefetchImages(_ host: String, for group: VolumeGroup, _ hosts: DomainHosts) -> String? {
