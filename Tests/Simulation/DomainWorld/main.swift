@@ -2,7 +2,8 @@
 //
 //   DomainWorld FIRST LAST [--brief]    runs these seeds, and prints the shortest history of each failure
 //   DomainWorld --trace SEED            prints one history, event by event
-//   DomainWorld --scripts FIRST LAST    runs each `DomainScript` with these seeds, and prints the history of each failure
+//   DomainWorld --scripts FIRST LAST    runs each `DomainScript` with these seeds, and prints the history of each failure;
+//                                       names of scripts may follow
 //   DomainWorld --self-test             plants each defect, and checks that a seed always goes the same way
 
 import Glibc
@@ -47,9 +48,9 @@ func run(_ seeds: ClosedRange<UInt64>, isBrief: Bool) -> Bool {
     return failures == 0 && unseen.isEmpty
 }
 
-func runScripts(_ seeds: ClosedRange<UInt64>) -> Bool {
+func runScripts(_ scripts: [DomainScript], _ seeds: ClosedRange<UInt64>) -> Bool {
     var hasPassed: Bool = true
-    for script in DomainScript.allCases {
+    for script in scripts {
         guard let seed = seeds.first(where: { script.scenario(seed: $0).run().violation != nil }) else {
             print("\(script): \(seeds.count) seeds passed")
             continue
@@ -92,5 +93,14 @@ guard numbers.count == 2, numbers[0] <= numbers[1] else {
     print("usage: DomainWorld FIRST LAST [--brief | --scripts] | --trace SEED | --self-test")
     exit(64)
 }
-if words.contains("--scripts") { exit(runScripts(numbers[0]...numbers[1]) ? 0 : 1) }
+if words.contains("--scripts") {
+    let scripts: [DomainScript] = words.filter { $0 != "--scripts" && UInt64($0) == nil }.map { name in
+        guard let script = DomainScript(rawValue: name) else {
+            print("there is no script \(name); the scripts are \(DomainScript.allCases.map(\.rawValue))")
+            exit(64)
+        }
+        return script
+    }
+    exit(runScripts(scripts.isEmpty ? DomainScript.allCases : scripts, numbers[0]...numbers[1]) ? 0 : 1)
+}
 exit(run(numbers[0]...numbers[1], isBrief: words.contains("--brief")) ? 0 : 1)

@@ -76,19 +76,24 @@ struct DomainScenario: CustomStringConvertible {
     let uninvited: [Int]
     /// The services, as their file has them.
     let workloads: [WorkloadToApply]
+    /// The services of the first apply. A script may start with an earlier version of the file.
+    let firstWorkloads: [WorkloadToApply]
     let names: [WorkloadName]
     let volumes: [String]
     private(set) var steps: [DomainStep] = []
-    private var script: DomainScript?
+    private(set) var script: DomainScript?
 
-    /// - Parameter services: the volumes of each service.
-    init(_ script: DomainScript, seed: UInt64, _ data: VolumeDataSettings, services: [[String]]) {
-        (self.script, self.seed, hosts, hasEarlierHost, hasBind, uninvited) = (
-            script, seed, 3, false, false, []
-        )
-        workloads = zip(["db", "web"], services).map {
-            DomainScenario.workload($0, $1, data, hasBind: false, barredFrom: [])
-        }
+    /// - Parameters:
+    ///   - services: the volumes of each service.
+    ///   - first: the same for the file that is applied before the script starts.
+    init(
+        _ script: DomainScript, seed: UInt64, _ data: VolumeDataSettings, services: [[String]],
+        startingWith first: [[String]], uninvited: [Int]
+    ) {
+        (self.script, self.seed, self.uninvited) = (script, seed, uninvited)
+        (hosts, hasEarlierHost, hasBind) = (max(3, uninvited.count + 2), false, false)
+        workloads = DomainScenario.workloads(services, data, hasBind: false, barringSecondFrom: [])
+        firstWorkloads = DomainScenario.workloads(first, data, hasBind: false, barringSecondFrom: [])
         names = workloads.map(\.spec.workload)
         volumes = Set(workloads.flatMap(\.spec.volumes)).sorted()
     }
@@ -115,10 +120,9 @@ struct DomainScenario: CustomStringConvertible {
         if seed % 7 < 2 { data.backup = DomainScenario.backup }
         // The second service may not run on the host that the first one would choose.
         let isBarred: Bool = count > 3 && [3, 5, 7].contains(seed % 10)
-        workloads = zip(["db", "web"], services).map {
-            DomainScenario.workload(
-                $0, $1, data, hasBind: hasBind, barredFrom: $0 == "web" && isBarred ? ["h0"] : [])
-        }
+        workloads = DomainScenario.workloads(
+            services, data, hasBind: hasBind, barringSecondFrom: isBarred ? ["h0"] : [])
+        firstWorkloads = workloads
         names = workloads.map(\.spec.workload)
         volumes = Set(workloads.flatMap(\.spec.volumes)).sorted()
         drawSteps(&random)
@@ -176,6 +180,22 @@ struct DomainScenario: CustomStringConvertible {
         var settings = BackupSettings()
         (settings.repository, settings.password, settings.keep) = (repository, "secret", 2)
         return settings
+    }
+
+    /// Returns another version of the project's file, in which each service mounts these volumes.
+    func workloads(mounting services: [[String]], barringSecondFrom hosts: [String]) -> [WorkloadToApply] {
+        DomainScenario.workloads(
+            services, workloads[0].spec.placement.data, hasBind: hasBind, barringSecondFrom: hosts)
+    }
+
+    private static func workloads(
+        _ services: [[String]], _ data: VolumeDataSettings, hasBind: Bool, barringSecondFrom hosts: [String]
+    ) -> [WorkloadToApply] {
+        zip(["db", "web"], services).map {
+            workload(
+                $0, $1, $1.isEmpty ? VolumeDataSettings() : data, hasBind: hasBind,
+                barredFrom: $0 == "web" ? hosts : [])
+        }
     }
 
     private static func workload(

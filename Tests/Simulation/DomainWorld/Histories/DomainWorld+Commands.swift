@@ -68,13 +68,16 @@ extension DomainWorld {
         type(title, as: kind, on: host) { _ in
             var executor = PlanExecutor(MeshDirectories())
             try executor.planAndExecute(intent)
-            UserNotices.send(executor.output(json: false).warning)
+            let output: CommandOutput = executor.output(json: false)
+            guard output.exitCode == 0 else { throw CommandError(refusal: output.warning) }
+            UserNotices.send(output.warning)
         }
     }
 
     @discardableResult
-    func apply(on host: DomainMachine) -> SimulatedProcess {
-        plan("apply", .apply(ResolvedProject(scenario.workloads), ApplyOptions()), as: .apply, on: host)
+    func apply(_ workloads: [WorkloadToApply]? = nil, on host: DomainMachine) -> SimulatedProcess {
+        let project = ResolvedProject(workloads ?? scenario.workloads)
+        return plan("apply", .apply(project, ApplyOptions()), as: .apply, on: host)
     }
 
     /// `mesh stop` and `mesh restart` of 0.2.0, which signs an order without the keys that it doesn't know.
@@ -101,15 +104,16 @@ extension DomainWorld {
             try hosts.changeHostSettings(name) { $0.duty = duty.rawValue }
             guard duty == .drained else { return }
             sleep(1)
-            if try HostStatusLookup.isAlive(name, hosts) {
-                _ = try HomeHostDrainer.moveWorkloads(offHomeHost: name, hosts: hosts)
-            }
+            guard try HostStatusLookup.isAlive(name, hosts) else { return }
+            let failures: [String] = try HomeHostDrainer.moveWorkloads(offHomeHost: name, hosts: hosts)
+            if !failures.isEmpty { throw CommandError(refusal: failures.joined(separator: "; ")) }
         }
     }
 
-    func label(_ name: String, on host: DomainMachine) {
+    @discardableResult
+    func label(_ name: String, on host: DomainMachine) -> SimulatedProcess {
         let label: String = "label-\(nextNumber())"
-        type("hosts label \(name) \(label)=1", as: .label, on: host) { hosts in
+        return type("hosts label \(name) \(label)=1", as: .label, on: host) { hosts in
             try HostStatusLookup.requireKnownHost(name, hosts)
             try hosts.changeHostSettings(name) { $0.labels[label] = "1" }
         }

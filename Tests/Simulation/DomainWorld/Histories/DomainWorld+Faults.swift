@@ -70,7 +70,11 @@ extension DomainWorld {
         switch step.kind {
         case .idle: skip(seconds: step.variant % 3 == 0 ? 660 : 60)
         case .kill: kill(host, seconds: step.seconds)
-        case .killBetweenSteps: host.fuse = (step.variant * 3 + number(below: 3), step.seconds)
+        case .killBetweenSteps:
+            host.fuse = Fuse(steps: step.variant * 3 + number(below: 3)) { [unowned self, unowned host] in
+                count(.crashBetweenSteps)
+                kill(host, seconds: step.seconds)
+            }
         case .killRunner: killRunner(on: host)
         case .cut: cut(step.variant % 2 == 0 ? [host] : [host, find(step.other)], seconds: step.seconds)
         case .loseAnswers: lossyUntil = time + step.seconds
@@ -175,8 +179,8 @@ extension DomainWorld {
         guard let fuse = host.fuse else { return }
         host.fuse?.steps -= 1
         guard fuse.steps == 0 else { return }
-        count(.crashBetweenSteps)
-        kill(host, seconds: fuse.seconds)
+        host.fuse = nil
+        fuse.fault()
     }
 
     /// Ends the faults whose time is over.

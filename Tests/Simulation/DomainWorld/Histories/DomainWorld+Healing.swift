@@ -18,7 +18,7 @@ extension DomainWorld {
     func begin() {
         enterJobs()
         run(seconds: 3)
-        apply(on: hosts[0])
+        apply(scenario.firstWorkloads, on: hosts[0])
         run(seconds: 8)
         for host in hosts { for disk in [host.disks.system, host.disks.data] { disk.syncAll() } }
         takeImages()

@@ -21,6 +21,13 @@ struct MachineDisks {
     }
 }
 
+/// A fault that strikes before a later rename or sync of a host.
+struct Fuse {
+    /// The number of renames and syncs that still succeed before the fault.
+    var steps: Int
+    let fault: () -> Void
+}
+
 final class DomainMachine {
     /// The examinations of the host's volumes.
     struct Examinations {
@@ -62,8 +69,7 @@ final class DomainMachine {
     var isUp: Bool = false
     var bootsAt: Int = 0
     var fullUntil: Int = 0
-    /// The host loses power before its next durable step but so many.
-    var fuse: (steps: Int, seconds: Int)?
+    var fuse: Fuse?
     /// Hosts hear each other while they are on the same side.
     var side: Int = 0
     var cutUntil: Int = 0

@@ -68,7 +68,15 @@ extension DomainWorld {
             put(nil, at: path, in: root)
         }
         if scenario.hasBind { installCheckout(in: root) }
+        if scenario.script != nil { installImage(in: root) }
         return MachineDisks(system: system, data: makeDisk(), machine: machine)
+    }
+
+    /// A runner replaces an instance by a changed version only if it has the image. Only scripts change a project's file.
+    private func installImage(in root: DiskPlace) {
+        let name: ContainerImageName = try! ContainerImageName(parsing: "app")
+        let image = StoredImage(name: "\(name)", digest: "sha256:" + String(repeating: "0", count: 64))
+        put(image.encoded(), at: DomainWorld.paths.imageMetadataFile(name), in: root)
     }
 
     func installKeys(of index: Int, joins: Int, in root: DiskPlace) {
