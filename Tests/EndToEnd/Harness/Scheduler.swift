@@ -52,8 +52,10 @@ struct TurnQueue {
 
     private func hasRoom(for request: Request) -> Bool {
         guard let other = running.first else { return true }
+        // Medium and short tests wait for more of their time, so more of them are needed to keep the processors busy.
+        let limit: Int = (running + [request]).allSatisfy { $0.demand >= .medium } ? slots + slots / 3 : slots
         return (other.demand == .busy) == (request.demand == .busy)
-            && running.map(\.slots).reduce(request.slots, +) <= slots
+            && running.map(\.slots).reduce(request.slots, +) <= limit
     }
 }
 

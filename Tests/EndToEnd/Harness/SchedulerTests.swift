@@ -28,6 +28,14 @@ struct SchedulerTests {
         #expect(queue.admit() == [2])
     }
 
+    @Test("medium and short tests get a third more slots, once no long test runs")
+    func lightTests() {
+        var queue = queue((.long, 1), (.medium, 1), (.medium, 1), (.short, 1), (.short, 1), (.short, 1))
+        #expect(queue.admit() == [0, 1, 2])
+        queue.finish(0)
+        #expect(queue.admit() == [3, 4])
+    }
+
     @Test("tests that keep a processor busy run beside no others")
     func busy() {
         var queue = queue((.long, 3), (.busy, 1))
