@@ -89,8 +89,8 @@ struct Reload: Command {
 
     private func configuration(for instance: Instance) throws -> WorkloadConfiguration {
         let path = try file ?? Reload.configFilePath(of: instance)
-        // Refuse to reload a workload that `mesh apply` manages, unless the workload is given by the path of its config file. The
-        // runner reloads a managed workload itself when `mesh apply` changes its config.
+        // Refuse to reload a workload from a config file that `mesh apply` manages, unless the workload is given by that file's
+        // path. The runner reloads a managed workload itself when `mesh apply` changes its config.
         if !workload.hasPrefix("/"), path.hasPrefix(options.directories.paths.managedDirectory + "/") {
             let name = try WorkloadName(argument: instance.workload)
             throw CommandError(

@@ -27,10 +27,10 @@ struct HostsBackup: Command {
     @OptionGroup var passphrase: PassphraseOptions
     @OptionGroup var options: ReportOptions
 
-    /// The paths in the state directory that a backup excludes. Other users' directories are excluded because each user backs up
-    /// their own. mesh's internal workloads are excluded because they refer to this machine's directories; they are recreated
-    /// after a restore. The volumes' version histories (`./lineage`) are excluded too. A restored volume therefore has no history
-    /// when mesh compares it with its copies on other hosts.
+    /// The paths in the state directory that a backup excludes. `./user` holds the state directories of workloads that root
+    /// starts as other users. The internal workloads `mesh/hosts` and `mesh/images-*` are excluded because they refer to this
+    /// machine's directories; they are recreated after a restore. The volumes' version histories (`./lineage`) are excluded too.
+    /// A restored volume therefore has no history when mesh compares it with its copies on other hosts.
     private static let leftOut = [
         "./logs", "./records", "./run", "./user", "*.log", "*.log.[0-9]", "*.replaced-*", "./.restoring",
         "./kept/mesh/hosts", "./kept/mesh/images-*", "./orders/host/*+mesh+hosts",
@@ -86,9 +86,9 @@ struct HostsBackup: Command {
                 }.joined())
     }
 
-    /// Returns the volumes that programs are writing to, grouped so that the volumes of one program are together. Volumes that
-    /// are symbolic links are included too, because the state directory's archive would contain only the link. The links that
-    /// stand for bind mounts are left out.
+    /// Returns the volumes that running programs can write to, grouped so that the volumes of one program are together. Volumes
+    /// that are symbolic links are included too, because the state directory's archive would contain only the link. The links
+    /// that stand for bind mounts are left out.
     private static func volumesInUse(_ paths: MeshPaths) -> [[ManagedVolume]] {
         var groups: [(launches: Set<pid_t>, volumes: [ManagedVolume])] = []
         for volume in ManagedVolume.all(in: paths) where !volume.isBindMountLink {

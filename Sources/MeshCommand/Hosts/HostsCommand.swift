@@ -105,8 +105,8 @@ struct HostsPromote: Command {
         let name = name.lowercased()
         let paths = options.directories.paths
         let managers: DomainManagers? = try DomainManagers.requireManager(paths)
-        // Check here that the host may run all workloads. This host's certificate authority knows only the hosts that this host
-        // admitted.
+        // Check here that the host may run all workloads. This host's certificate authority records that right only for the hosts
+        // that this host admitted.
         if let names = managers?.hosts.first(where: { $0.name == name })?.names, !names.isEmpty,
             !names.contains(.everything)
         {

@@ -152,7 +152,7 @@ struct HostsRestore: Command {
     }
 
     /// Restores the node's config file, and returns notes for the user. A listen address specific to the original machine is
-    /// replaced by the wildcard address.
+    /// replaced by the wildcard address, if its port can be bound here.
     private static func restoreNodeConfigFile(_ label: HostBackupHeader, _ paths: MeshPaths)
         throws(CommandError)
         -> [String]

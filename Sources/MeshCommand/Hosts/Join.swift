@@ -75,7 +75,8 @@ struct Join: Command {
         if !leave, let current, let former = HostMembership.issuerCertificateNeedingRenewal(current) {
             return try renewCertificate(former, of: current.bundle, using: code)
         }
-        // If this host is leaving its current domain, stop mesh's internal workloads. They are started again in the new domain.
+        // If this host is leaving its current domain, stop the internal workloads that serve that domain. They are started again
+        // if this host may accept workloads from the new domain.
         if leave || !code.isOfSameDomain(current) {
             try DomainSchedulingMembership.leaveScheduling(options.directories)
         }
@@ -241,7 +242,7 @@ struct Join: Command {
     }
 
     /// Waits until this host's keys for signing deployments and policies are certified, and returns whether that happened in
-    /// time. mesh-node asks a host with a root key to certify them, but a host on an earlier release doesn't do so.
+    /// time. mesh-node asks a host with a root key to certify them, but a host on an earlier release may not do so.
     private static func waitForOperatorAndPolicyKeys(_ paths: MeshPaths, within seconds: Int) -> Bool {
         let deadline = MonotonicTime.millisecondsExcludingSuspend() + seconds * 1000
         while MonotonicTime.millisecondsExcludingSuspend() < deadline {

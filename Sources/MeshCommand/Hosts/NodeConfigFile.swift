@@ -31,7 +31,8 @@ enum NodeConfigFile {
         }
     }
 
-    /// Adds the listen addresses and seeds that the file doesn't contain yet.
+    /// Adds the listen addresses and seeds that the file doesn't contain yet, and drops the oldest seeds if there are too many.
+    /// If the file lists no discovery methods, the usual ones are added too.
     static func add(listen: [String], seeds: [String], to file: String) throws(CommandError) {
         let old = try readConfiguration(from: file)
         var new = old

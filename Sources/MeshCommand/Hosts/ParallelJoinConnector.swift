@@ -27,7 +27,7 @@ struct ParallelJoinConnector {
         case over(FailureReason)
     }
 
-    /// The reason why a connection attempt failed. A later case means that the attempt got further.
+    /// The reason why a connection attempt failed. If attempts fail for different reasons, the case that is listed last is reported.
     private enum FailureReason: Int, Comparable {
         case unknownName, unreachable, silent, refused, strange
         static func < (left: FailureReason, right: FailureReason) -> Bool { left.rawValue < right.rawValue }

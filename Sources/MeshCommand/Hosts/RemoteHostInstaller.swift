@@ -120,7 +120,8 @@ struct RemoteHostInstaller {
 
     // MARK: Joining
 
-    /// Returns the machine's host name in this host's domain, or nil if it isn't in this domain.
+    /// Returns the machine's host name in this host's domain, or nil if it isn't in this domain or must renew its certificate
+    /// with a join token.
     func hostNameInDomain(_ paths: MeshPaths) throws -> String? {
         guard let domain = try StoredTrustState(paths)?.bundle.id else { return nil }
         return try runScript(

@@ -18,7 +18,8 @@ struct ManagedNames: ParsableArguments {
 
     @Argument(help: ArgumentHelp(forms + ". May be repeated.")) var names: [String]
 
-    /// Returns the compose project of the current directory or its parents. Throws if there is none.
+    /// Returns the compose project of the current directory or its parents, or the one that `COMPOSE_PROJECT_NAME` names. Throws
+    /// if there is none.
     static func requireCurrentComposeProject() throws -> ProjectNameQualifier {
         guard let project = try ProjectNameQualifier(.current()) else {
             throw CommandError(

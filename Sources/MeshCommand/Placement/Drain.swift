@@ -208,7 +208,7 @@ struct Drain: Command {
         let unseen = specs.filter { $0.imageNames.contains { ImageStore(paths: paths).image($0) == nil } }
         guard !unseen.isEmpty else { return lines }
         // The local host lacks images of the workloads in `unseen`, so it can't tell which volumes those images declare. Instead,
-        // wait for two heartbeats, and read the volumes from the status that the drained host reports.
+        // wait two seconds, and read the volumes from the status that the drained host reports.
         sleep(2)
         let aside = try HostStatusLookup.hostStatus(of: host, hosts).volumes.subtracting(before.volumes)
             .filter {

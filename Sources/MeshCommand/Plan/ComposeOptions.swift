@@ -1,4 +1,4 @@
-// The command-line options of docker compose, under the same names.
+// The command-line options with which docker compose selects a project, under the same names.
 
 import ArgumentParser
 import Deployments

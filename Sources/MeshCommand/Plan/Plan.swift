@@ -154,7 +154,8 @@ enum PlanReport {
         return text + counts.joined(separator: ", ") + "\n"
     }
 
-    /// Returns whether a finding is shown. Nested keys are omitted if they are applied as written.
+    /// Returns whether a finding is shown. A key that is applied as written is omitted if it is nested deeper than
+    /// `services.NAME.KEY`, or deeper than the top level outside `services`.
     private static func shouldShowFinding(_ finding: ComposeFinding) -> Bool {
         let depth = finding.key.split(separator: ".").count
         return finding.fate != .asWritten || depth <= (finding.key.hasPrefix("services.") ? 3 : 1)

@@ -226,7 +226,7 @@ extension FlowRecordJSON {
 // MARK: - Output
 
 extension PolicyChangeSimulation {
-    /// Whether the change affects any workload or flow on this host.
+    /// Whether the new policy changes the verdict on a possible connection, or denies a live flow on this host.
     var affectsLocalWorkloads: Bool { !pairs.isEmpty || !lost.isEmpty }
 
     var isAudit: Bool { next.mode == .audit }

@@ -73,8 +73,8 @@ struct PolicyDraft {
         return over + mergeNotes
     }
 
-    /// Notes for the user if the draft replaces several policies that were signed independently of each other. The rules of only
-    /// one of those policies stay in force.
+    /// Notes for the user if the draft replaces several policies that were signed independently of each other. The rules of at
+    /// most one of those policies stay in force.
     private var mergeNotes: [String] {
         let held = held.validPolicies
         guard held.count > 1 else { return [] }

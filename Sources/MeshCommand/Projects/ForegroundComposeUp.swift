@@ -108,7 +108,8 @@ struct ForegroundComposeUp {
         return process
     }
 
-    /// Forks a process that stops the services after the first one exits, and then exits with the command's exit code.
+    /// Forks a process that stops the services after the first one exits (or fails, with `--abort-on-container-failure`), and
+    /// then exits with the command's exit code.
     private func forkAbortOnExitWatcher() throws -> pid_t {
         guard let outline = files.compose.map(ComposeProjectSummary.init) else {
             throw CommandError(

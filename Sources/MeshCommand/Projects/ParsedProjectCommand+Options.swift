@@ -65,8 +65,8 @@ extension ParsedProjectCommand {
 
     // MARK: Resolving local values
 
-    /// Returns the request with the variables, files and relative paths in its options resolved on this machine, because another
-    /// host may run it.
+    /// Returns the request with the variables and environment files in its options resolved on this machine, because another host
+    /// may run it. Relative volume paths are made absolute, unless `MESH_HOST` is set.
     func resolvingOptionsLocally() throws -> ParsedProjectCommand {
         var request: ParsedProjectCommand = self
         let own: [String: String] = ProcessEnvironment.environment()
