@@ -105,7 +105,7 @@ enum HostChecks {
         return .ok("clock", "\(text), synchronized")
     }
 
-    /// Checks the file descriptor limit. A flow uses up to three descriptors in its sidecar, which handles at most
+    /// Checks the file descriptor limit. The check allows three descriptors per flow in a sidecar, which handles at most
     /// `Limits.flowsMaximum` flows.
     private static func checkDescriptorLimit() -> CheckFinding {
         var limit = rlimit()

@@ -40,8 +40,8 @@ enum PolicyChecks {
                 + " \(document.unmatched.name), \(document.locks.count) locks")
     }
 
-    /// Reports that several independently signed policies are in force. Either the signing hosts were out of contact with each
-    /// other, or an unauthorized person has a signing key.
+    /// Reports that several independently signed policies are in force. For example, the signing hosts were out of contact with
+    /// each other, or an unauthorized person has a signing key.
     private static func findingForDivergentPolicies(_ held: [SignedPolicy]) -> CheckFinding {
         let signers = held.map { "\($0.head.epoch) with key \($0.certificate.signingKey.keyID.hex)" }
         return .note(

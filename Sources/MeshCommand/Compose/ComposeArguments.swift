@@ -154,7 +154,8 @@ extension ComposeOption {
 }
 
 extension ComposeSubcommand {
-    /// Returns an explanatory error if `words` contains a docker compose option that mesh doesn't support, or nil otherwise.
+    /// Returns an explanatory error if `words` contains a docker compose option that mesh doesn't support, or nil otherwise. `-p`
+    /// is ignored.
     func unsupportedOptionError(among words: [String]) -> CommandError? {
         let known: [ComposeOption] = options
         return words.lazy.filter { $0.hasPrefix("-") && $0 != "-p" }.compactMap { word in

@@ -124,7 +124,8 @@ struct ComposeCommandTranslator {
         }
     }
 
-    /// Maps a compose subcommand to a request type. Subcommands without a type of their own, such as `logs` and `config`, map to `ps`.
+    /// Maps a compose subcommand to a request type. `up`, `create` and `scale` map to `apply`. Other subcommands without a type
+    /// of their own, such as `logs` and `config`, map to `ps`.
     private static func requestVerb(of verb: ComposeSubcommand) -> ParsedProjectCommand.Verb {
         [.up, .create, .scale].contains(verb)
             ? .apply : ParsedProjectCommand.Verb(rawValue: verb.rawValue) ?? .ps

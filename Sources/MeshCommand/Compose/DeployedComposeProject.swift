@@ -23,7 +23,8 @@ struct ServiceContainer {
 
     var slot: Slot { Slot(spec.workload, number) }
     var isAlive: Bool { state == .running || state == .restarting }
-    /// A synthetic container id, which changes when the service is replaced, as a docker container's id does.
+    /// A synthetic container id. The id changes when a change to the service's spec needs a restart, much as a docker container's
+    /// id does.
     var id: String { ServiceContainer.id(of: slot, service: service.name, launchVersion: spec.launchVersion) }
 
     static func id(of slot: Slot, service: String, launchVersion: UInt64) -> String {
@@ -47,7 +48,7 @@ struct ServiceContainer {
 struct DeployedComposeProject {
     private(set) var outline: ComposeProjectSummary
     let directories: MeshDirectories
-    /// The connection to this host's runner, or nil if no workload is managed here.
+    /// The connection to this host's runner, or nil if no runner is running and no workload is managed here.
     let runner: RunnerClient?
     /// The deployed specs of all projects.
     let specs: [WorkloadName: WorkloadSpec]

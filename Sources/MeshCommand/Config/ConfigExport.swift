@@ -19,7 +19,8 @@ struct ConfigExport: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        // Wait for the latest deployment orders, which a manager that has just started may not have received yet.
+        // Wait for the first host statuses, because a manager that has just started may not have received the latest deployment
+        // orders yet.
         if let runner = try RunnerClient.connectOrStartIfWorkloadsExist(options.directories.value) {
             try DomainHosts(runner)?.waitForFirstHostStatuses()
         }

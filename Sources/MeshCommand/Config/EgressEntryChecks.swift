@@ -10,8 +10,8 @@ import SystemIO
 import Workloads
 
 enum EgressEntryChecks {
-    /// Validates the `egress` entries, and throws if one can never match. The launcher just ignores such entries, for backward
-    /// compatibility.
+    /// Validates the `egress` entries, and throws if one can never match. The launcher only warns about such entries, for
+    /// backward compatibility.
     ///
     /// - Returns: a note for each entry that should be added. A listed name that resolves to an internal address isn't enough to
     ///   allow that address.

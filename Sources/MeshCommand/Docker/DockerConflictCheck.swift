@@ -16,8 +16,8 @@ struct DockerConflictCheck {
 
     init(_ request: ParsedProjectCommand) { self.request = request }
 
-    /// A client for the local docker engine. Nil with `--ignore-docker`. Also nil if docker's settings don't select a local
-    /// engine that this user can access.
+    /// A client for the local docker engine. Nil with `--ignore-docker`, or if docker's settings don't select a local engine.
+    /// Also nil if this user can't access that engine, unless `--docker` gives another command.
     var client: DockerClient? {
         guard !request.has(.ignoreDocker),
             let socket = try? DockerSettings().engineEndpoint().socket,
@@ -83,8 +83,8 @@ struct DockerConflictCheck {
         )
     }
 
-    /// Throws if an external volume, or one given to `run -v`, exists in docker or in another project. mesh scopes such volumes
-    /// to the project, so the volume would start empty.
+    /// Throws if mesh doesn't have an external volume, or one given to `run -v`, but docker or another project does. mesh scopes
+    /// such volumes to the project, so the volume would start empty.
     func rejectForeignVolumes(of workloads: [WorkloadToApply], in compose: LoadedComposeProject?)
         throws(CommandError)
     {

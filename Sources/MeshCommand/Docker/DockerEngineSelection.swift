@@ -20,7 +20,8 @@ struct DockerEngineSelection {
         endpoint = try settings.engineEndpoint()
     }
 
-    /// Sets `MESH_HOST` if docker's engine is reached over ssh. Throws for any other kind of remote engine.
+    /// Sets `MESH_HOST` if docker's engine is reached over ssh, and throws for any other kind of remote engine. If `MESH_HOST` is
+    /// already set, only checks that a remote engine is on the same machine.
     func setMeshHostFromDockerEndpoint() throws(CommandError) {
         guard endpoint.socket == nil else { return }
         let isSSH: Bool = endpoint.address.hasPrefix("ssh://")

@@ -38,7 +38,7 @@ struct DockerCommandLine {
         "use-api-socket",
     ]
 
-    /// Returns nil if `words` has no subcommand, or if the subcommand is preceded by an option that mesh doesn't know.
+    /// Returns nil if `words` has no subcommand, or if the subcommand is preceded by `--help` or by an option that mesh doesn't know.
     init?(_ words: [String]) {
         guard
             let leading = try? ComposeArguments(

@@ -1,5 +1,5 @@
-// Explains whether a flow, or a message on a channel, would be allowed by both of its ends. Performs no I/O: it uses only what
-// the ends have reported.
+// Explains whether a flow, or a message on a channel, would be allowed by both of its ends. Performs no I/O: it uses only what it
+// is given, such as the ends' reports and this host's policy.
 
 import HostClient
 import HostSupport
@@ -216,8 +216,8 @@ struct AccessExplanation {
         notes.append("the policy, based on names only, \(word) \(rule)\(audit)")
     }
 
-    /// Whether the connection is allowed overall. A workload denies it only if all its instances do, because connections are
-    /// routed to an instance that accepts them.
+    /// Whether the connection is allowed overall. A workload denies it only if all its instances do, because one instance that
+    /// allows it is enough. For example, a call that one instance of the callee refuses is retried on another.
     var verdict: Verdict {
         let ends = Dictionary(grouping: findings, by: \.side).values
         if ends.contains(where: { $0.allSatisfy { !$0.decision.isAllowed } }) { return .denied }

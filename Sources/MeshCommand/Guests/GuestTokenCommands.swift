@@ -82,7 +82,7 @@ struct GuestTokenCommands {
         _ = try RunningNodeClient(options.directories.value)
         let id: [UInt8] = try resolveTokenID(text)
         let name: String = "guest token \(SharedGuestToken.abbreviatedTokenID(id))"
-        // Create a policy key if necessary, because a single-host domain creates one only on first use.
+        // Create a policy key if necessary, because a single-host domain may not have one yet.
         if (try? PolicyKey.loadInstalled(paths)) == nil, let files = try StoredTrustState(paths),
             files.hasRootKey
         {

@@ -25,9 +25,9 @@ enum HostEndpoints {
         }
     }
 
-    /// Returns this host's addresses: first those of the interfaces with a default route, then those of its other networks.
-    /// Bridges without a default route, such as those of container engines, are skipped because they normally reach no other
-    /// host.
+    /// Returns up to two of this host's addresses: first those of the interfaces with a default route, then those of its other
+    /// networks. Bridges without a default route, such as those of container engines, are skipped because they normally reach no
+    /// other host.
     static func localAddresses(port: UInt16) -> [JoinToken.Address] {
         var first: UnsafeMutablePointer<ifaddrs>?
         guard getifaddrs(&first) == 0 else { return [] }
@@ -87,7 +87,8 @@ extension IPAddress {
         self.init(Array(isIPv4 ? bytes[4..<8] : bytes[8..<24]))
     }
 
-    /// Whether other hosts might reach this address: it isn't loopback, link-local, or in the mesh's virtual range.
+    /// Whether other hosts might reach this address: it isn't loopback, link-local, or in mesh's original range of virtual IPs
+    /// (198.18.0.0/15).
     fileprivate var isReachable: Bool {
         guard let v4 else { return high >> 61 == 1 || high >> 57 == 0x7E }
         return v4 >> 24 != 127 && v4 >> 16 != 0xA9FE && v4 >> 17 != 0xC612 >> 1 && v4 != 0

@@ -63,8 +63,9 @@ struct HostRemovalProcedure {
 
     // MARK: Obtaining signing authority
 
-    /// Ensures that this host has the authority to sign the other host's removal. If the other host is the domain's last manager,
-    /// this host becomes a manager in its place.
+    /// Tries to give this host the authority to sign the other host's removal. If the other host is the domain's last manager and
+    /// this host is a standby for that role, this host becomes a manager in its place. With `--take-over`, this host needn't be a
+    /// standby.
     mutating func takeOverIfNeededAndRequestRemoval() throws(CommandError) {
         if !managers.isManager {
             needsConfirmation = !mayTakeOver
@@ -145,8 +146,8 @@ struct HostRemovalProcedure {
     /// list can be used before this host has become a manager.
     var managerRoots: [[UInt8]] {
         let named: [[UInt8]] = roster.managers.filter { $0.host == host.name }.map(\.subject)
-        // If the domain's first host is the only manager, use the domain's original root keys. No signed change to the list of
-        // managers names that host's root key then.
+        // If this host takes over by force and the domain's first host is the only manager, use the domain's original root keys.
+        // No signed change to the list of managers names that host's root key then.
         let isFirstReplaced: Bool = roster.managers.isEmpty && !managers.isManager && isForced
         return (rootsToRetire + named + (isFirstReplaced ? roster.founding.map(\.signingKey.keyID) : []))
             .filter(

@@ -3,7 +3,7 @@
 //
 // Theory of operation
 //
-//   The steps that change the machine write their output to a file there, and hold a lock. A broken connection therefore
+//   The installation and the join write their output to a file on the machine, and hold a lock. A broken connection therefore
 //   doesn't abort them, and the next attempt waits for them. The join token is passed on standard input.
 
 import Agent
