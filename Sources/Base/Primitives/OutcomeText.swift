@@ -14,6 +14,7 @@ package struct OutcomeText: Hashable, Sendable, ExpressibleByStringInterpolation
 
     package init(stringLiteral text: String) { self.init(text, json: nil) }
 
+    package static let running: OutcomeText = OutcomeText("running", json: "runs")
     package static let removed: OutcomeText = OutcomeText("removed", json: "is removed")
 
     /// The outcome of changing the config keys `keys` of a running workload.

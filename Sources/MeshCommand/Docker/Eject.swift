@@ -150,13 +150,13 @@ private struct ProjectEjector {
         engine = DockerVolumeCopier(docker: docker, project: project.name)
     }
 
-    private mutating func addReportLine(kind: String, name: String, outcome: String, text: String? = nil) {
+    private mutating func addReportLine(kind: String, name: String, outcome: OutcomeText) {
         steps.append(
             (
                 kind, name,
                 OutcomeText(
-                    (isDry ? "would be " : "") + (text ?? outcome),
-                    json: (isDry ? "would be " : "is ") + outcome)
+                    (isDry ? "would be " : "") + outcome.text,
+                    json: (isDry ? "would be " : "is ") + outcome.json)
             ))
     }
 
@@ -202,8 +202,10 @@ private struct ProjectEjector {
                     notes.append(line)
                 }
                 addReportLine(
-                    kind: "bind", name: volume.qualifiedName, outcome: "put at \(path)",
-                    text: "placed in the directory \(path), where docker will mount it")
+                    kind: "bind", name: volume.qualifiedName,
+                    outcome: OutcomeText(
+                        "placed in the directory \(path), where docker will mount it", json: "put at \(path)")
+                )
             }
             for (volume, isReplaced) in open { try copyVolumeToDocker(volume, isReplaced: isReplaced) }
             if !isDry { try engine.createAnonymousVolumePlaceholders(for: project.volumes) }
@@ -277,8 +279,10 @@ private struct ProjectEjector {
                 _ = try VolumeGroupMover(group, to: own, domain).moveAndWaitForServices()
             }
             addReportLine(
-                kind: "move", name: title, outcome: "moved here from \(former.home)",
-                text: "moved from \(former.home) to this host, so that docker can use the data")
+                kind: "move", name: title,
+                outcome: OutcomeText(
+                    "moved from \(former.home) to this host, so that docker can use the data",
+                    json: "moved here from \(former.home)"))
         }
     }
 
@@ -290,8 +294,10 @@ private struct ProjectEjector {
                 "\(volume.name).before-\(WallTime.rfc3339(seconds: WallTime.currentSeconds()).filter(\.isNumber))"
             if !isDry { try engine.renameVolume(volume.name, to: other) }
             addReportLine(
-                kind: "aside", name: volume.name, outcome: "kept as docker's volume \(other)",
-                text: "renamed to \(other), to keep docker's previous data")
+                kind: "aside", name: volume.name,
+                outcome: OutcomeText(
+                    "renamed to \(other), to keep docker's previous data",
+                    json: "kept as docker's volume \(other)"))
         }
         if !isDry {
             try engine.copyToDocker(volume)

@@ -103,9 +103,8 @@ package struct ContainerImageName: Hashable, Sendable {
     /// marks them as insecure.
     package var hasLocalRegistry: Bool {
         let host: Substring = registry.prefix { $0 != ":" }
-        let parts: [Substring] = host.split(separator: ".", omittingEmptySubsequences: false)
         return host == "localhost" || registry.hasPrefix("[::1]")
-            || parts.count == 4 && parts[0] == "127" && parts.allSatisfy { UInt8($0) != nil }
+            || IPAddress(parsing: String(host))?.isLoopback == true
     }
 
     // MARK: Grammar

@@ -59,7 +59,7 @@ package struct WorkloadOutcomes {
                 } else if instances.allSatisfy({ $0.claim.flags.contains(.succeeded) }) {
                     OutcomeText("completed with exit code 0", json: "has run, and ended with exit code 0")
                 } else {
-                    OutcomeText("running", json: "runs")
+                    OutcomeText.running
                 }
             add(workload, change?.followed(by: state) ?? state, on: instances.hosts)
         }

@@ -110,9 +110,8 @@ struct WorkloadStateWaiter {
             && !formerProcesses.isDisjoint(with: hosts.runner.runningProcessIDsByWorkload()[name] ?? [])
         switch change {
         case .none where keepsRunning:
-            let running: OutcomeText = OutcomeText("running", json: "runs")
             outcomes.add(
-                name, state.hasOtherFiles ? running : running.followed(by: "nothing changed"),
+                name, state.hasOtherFiles ? .running : .running.followed(by: "nothing changed"),
                 on: instances.hosts)
         case .live(let keys) where keepsRunning, .kept(let keys) where keepsRunning:
             outcomes.add(name, .updatedWithoutRestart(keys: keys), on: instances.hosts)
