@@ -47,7 +47,9 @@ enum DockerImageSynchronizer {
                     : theirs.content != own.content && theirs.importDecision(comparedTo: own) == .keep
             else { continue }
             UserNotices.send(
-                Table.sanitized("mesh: loading \(name.shortName) into docker, because mesh has a newer image")
+                Table.sanitized(
+                    "mesh: updating docker's image \(name.shortName) first, because mesh has a newer version of that image"
+                )
                     + "\n")
             let scratch: String = "\(paths.incomingImagesDirectory)/\(getpid()).load"
             try KeyFiles.makeDirectory(paths.incomingImagesDirectory)

@@ -102,13 +102,14 @@ struct DrillReport {
     func summaryText(for figures: DrillLatencyStatistics) -> String {
         let verdict =
             isClean
-            ? "no bytes moved at either end after a cut"
+            ? "no data passed after a revocation"
             : "\(bytesAfterCut) BYTES MOVED after a cut"
         return Table.sanitized(
-            "\(workload): revoked \(figures.samples) test connections; time to cut: p50 \(DrillReport.millisecondsText(figures.p50)) ms, "
+            "\(workload): revoked access for \(figures.samples) test connections, "
+                + "which closed after p50 \(DrillReport.millisecondsText(figures.p50)) ms, "
                 + "p99 \(DrillReport.millisecondsText(figures.p99)) ms, "
                 + "max \(DrillReport.millisecondsText(figures.maximum)) ms; \(verdict); "
-                + "\(flows) other flows were open during the drill") + "\n"
+                + "\(flows) real connections were open during the drill") + "\n"
     }
 
     /// Returns the results as a flat JSON object.

@@ -82,7 +82,7 @@ struct GuestTokenIssuer {
         return CommandOutput(
             text: token.text + "\n",
             warning: """
-                Guests may join \(domain) with this token until \(end).
+                Containers may join \(domain) as guests with this token until \(end).
                 They may run \(names.map(\.description).joined(separator: ", ")).
                 They join at \(addresses.joined(separator: " or ")) over TCP.
                 To cancel the token and cut their connections: mesh invite --cancel \(SharedGuestToken.abbreviatedTokenID(token.id))

@@ -131,7 +131,8 @@ struct GuestsAffectedByManagerRemoval {
             {
                 hasWarned = true
                 UserNotices.send(
-                    "waiting up to 10 s for guests to renew their certificates at another manager\n")
+                    "waiting up to 10 s for guest containers to get their certificates from another manager\n"
+                )
             }
             seen = GuestInstance.knownGuests(paths, includingStranded: true)
             // The sleep paces this loop. It also gives the sidecars of a container that has just renewed its certificate time to
@@ -177,7 +178,7 @@ struct GuestsAffectedByManagerRemoval {
         if !own.isEmpty || !stranded.isEmpty {
             notes.append(
                 keeps
-                    ? "the removed host's guest tokens stay valid: \(shortIDList(own))"
+                    ? "containers can still join with the tokens that the removed host has issued (IDs: \(shortIDList(own)))"
                     : "its guest tokens have ended: \(shortIDList(own + stranded)); give their guests new tokens: mesh invite --guests"
             )
         }

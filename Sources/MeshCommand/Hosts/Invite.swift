@@ -129,7 +129,7 @@ struct Invite: Command {
         return CommandOutput(
             text: options.json
                 ? "\(JSON.object(["cancelled": .bool(true), "other_managers": .list(others.map(JSON.text))]))\n"
-                : "all earlier join tokens of this host are cancelled\n",
+                : "cancelled all join tokens that this host has issued\n",
             warning: warning)
     }
 }

@@ -112,7 +112,8 @@ struct Join: Command {
             return CommandOutput(text: "\(facts)\n")
         }
         let line: String =
-            "this is guest \(name) in \(issuer.trustDomain); it may run \(names.joined(separator: ", "))\n"
+            "this is guest \(name) in \(issuer.trustDomain): a container that has joined without "
+            + "becoming a host; it may run \(names.joined(separator: ", "))\n"
         return CommandOutput(text: isNew || !isKnownToLaunches ? line : "")
     }
 

@@ -113,7 +113,7 @@ private struct WorkloadImageUpdater {
                 outcomes.add(
                     name,
                     OutcomeText(
-                        "not updated, because an earlier update already tried the newest image",
+                        "keeps its current image, because --once tries each new image only once, and the newest was tried before",
                         json: "is unchanged, because the newest image was tried before"))
             } else {
                 specs.append(spec)

@@ -48,7 +48,9 @@ struct Ping: Command {
         var reports: [PingReport] = []
         for (instance, name) in askers where !Ping.isConnectedOrNotCallee(instance, to: name) {
             StandardError.write(
-                Table.sanitized("mesh: waiting up to 4 s for \(instance.workload) to connect to \(name)")
+                Table.sanitized(
+                    "mesh: pinging \(name) from \(instance.workload), which may call it; waiting up to 4 s for their connection"
+                )
                     + "\n")
         }
         for round in 0..<count {

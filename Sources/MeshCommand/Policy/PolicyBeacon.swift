@@ -84,11 +84,12 @@ struct PolicyBeacon: ParsableCommand {
             try StandardOutput.write(Array("\(facts)\n".utf8))
         } else if !isTaken {
             StandardError.write(
-                "mesh: mesh-node isn't running on this host; will try again to send the policy heartbeat\n")
+                "mesh: cannot confirm that the policy is current, because mesh-node isn't running on this host; will try again\n"
+            )
         } else if sent == 1 {
             try StandardOutput.write(
                 Array(
-                    "mesh-node accepted the signed policy heartbeat; this command sends another every \(every) s\n"
+                    "confirmed that the policy is current; repeating every \(every) s, because traffic stops without these confirmations\n"
                         .utf8))
         }
     }

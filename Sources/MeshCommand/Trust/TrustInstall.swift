@@ -132,7 +132,8 @@ struct TrustInstall: Command {
             try KeyFiles.writeAtomically(paths.trustBundleFile, bundle.encoded)
         }
         var answer = try rehearsal.renewCertificatesAndReport(
-            instances, stage: "install", summary: "installed trust bundle version \(bundle.sequence)", bundle)
+            instances, stage: "install",
+            summary: "installed revision \(bundle.sequence) of the domain's trusted root keys", bundle)
         answer.warning += left
         return answer
     }

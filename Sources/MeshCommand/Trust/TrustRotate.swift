@@ -140,7 +140,7 @@ struct DryRunOptions: ParsableArguments {
                 outcomes.addSuccess(
                     instance,
                     OutcomeText(
-                        "certificate renewed, using trust bundle version \(version)",
+                        "certificate renewed; now trusts the updated root keys (revision \(version))",
                         json: "renewed, with the bundle number \(version)"),
                     ["bundle": json["bundle"]])
             case .failure(let failure):

@@ -53,7 +53,7 @@ struct VolumeAccept: Command {
         return VolumeCommandResult(
             ManagedVolume(held.volume, in: options.directories.paths),
             OutcomeText(
-                "unblocked; the service will use the data that is in the volume now",
+                "accepted its current contents; the service may now start with that data",
                 json: "is accepted as it is")
         ).makeOutput(json: options.json)
     }

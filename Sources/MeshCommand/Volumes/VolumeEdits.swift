@@ -147,7 +147,9 @@ struct VolumeEdits: Command {
         }
         guard !files.isEmpty else {
             let text: String =
-                "\(bind.directory) has no \(discard ? "conflicting edits to discard" : "pending edits")"
+                discard
+                ? "nothing to discard: no changes in \(bind.directory) conflict with the service's volume"
+                : "no changes in \(bind.directory) are waiting to be copied to the service's volume"
             return CommandOutput(text: Table.sanitized(text) + "\n")
         }
         var table = Table(["FILE", "STATE"])

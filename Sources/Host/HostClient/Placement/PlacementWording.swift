@@ -124,7 +124,8 @@ extension DomainHosts {
                 + "because \(tried.slot) \(try instanceFailureText(of: tried))"
         case .trial(let tried, false):
             if isProgress {
-                return "for the new version to succeed in \(tried.slot) before updating its other instances"
+                return
+                    "for instance \(tried.slot) to run the new version without failing, before updating its other instances"
             }
             return "to be updated until \(tried.slot) has run successfully"
         case .budget(let wait): return "to be updated: \(wait.reason)"

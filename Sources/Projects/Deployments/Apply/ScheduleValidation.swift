@@ -50,6 +50,7 @@ package enum ScheduleValidation {
             OutcomeText("scheduled, next run in \($0)", json: "runs next in \($0)")
         }
             ?? OutcomeText(
-                "applied; the schedule has no upcoming run", json: "is applied, but has no scheduled run")
+                "applied, but won't run, because its schedule matches no future time",
+                json: "is applied, but has no scheduled run")
     }
 }

@@ -108,7 +108,7 @@ package struct PlanExecutor {
                         fix: "check mesh history, and rerun the command if it is still needed")
                 }
                 UserNotices.send(
-                    "mesh: another command has just changed a service (\(subject)); recalculating the changes\n"
+                    "mesh: another command has just changed \(subject); checking again what this command must change\n"
                 )
             }
             intent = try source?.commandIntent() ?? intent

@@ -68,7 +68,8 @@ extension ServiceDataDiscardRequest {
             try volume.requireNoMounts()
             if rmdir(volume.directory) < 0 {
                 lines.append(
-                    "\(volume.qualifiedName): not deleted, but kept under another name; see mesh volume list")
+                    "\(volume.qualifiedName): kept this anonymous volume under a new name (see mesh volume list); the next start gets an empty one"
+                )
             }
             try volume.setAsideAndRemoveRecords(paths)
         }
@@ -87,7 +88,7 @@ extension ServiceDataDiscardRequest {
         for name in removedStates where FileStatus(paths.stateDataDirectory(name)) != nil {
             try VolumeRemover.removeDirectoryTrees(
                 [paths.stateDataDirectory(name)], describedAs: "the state of \(name)")
-            lines.append("\(name): removed its data in state.mesh")
+            lines.append("\(name): removed its keys from mesh's built-in Redis store (state.mesh)")
         }
         return lines
     }

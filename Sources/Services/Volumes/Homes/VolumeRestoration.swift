@@ -71,7 +71,8 @@ package struct VolumeRestoration {
             pauses.append(pause)
             for name in pause.names {
                 UserNotices.send(
-                    "mesh: stopping \(name) during the restore, because the restore also includes its data\n")
+                    "mesh: stopping \(name), because its volumes are restored too, to the same point in time\n"
+                )
             }
             if !pause.names.isEmpty, pauses.count(where: { !$0.names.isEmpty }) == 1 {
                 UserNotices.send("mesh: if this command is interrupted, run it again\n")

@@ -47,7 +47,8 @@ extension GuestTests {
             #expect(
                 b.nodeLog.contains("joined from 10.79.0.5") != c.nodeLog.contains("joined from 10.79.0.5"))
             let (signer, last) = b.nodeLog.contains("joined from 10.79.0.5") ? (b, c) : (c, b)
-            #expect(try await last.does(["hosts", "remove", first, "--keep-guests"]).contains("stay valid"))
+            #expect(
+                try await last.does(["hosts", "remove", first, "--keep-guests"]).contains("can still join"))
             let quiet = try await last.mesh("hosts", "remove", signer.name)
             #expect(quiet.isSuccess && !(quiet.output + quiet.error).contains("guest"), "\(quiet)")
 

@@ -150,7 +150,7 @@ import Testing
         _ = try rotate("add", out: first)
         #expect(throws: CommandError.self) { try rotate("add", out: first + "x") }
         #expect(throws: CommandError.self) { try rotate("remove", out: last) }
-        #expect(try host.answer("trust", "install", first).text.contains("installed trust bundle version 2"))
+        #expect(try host.answer("trust", "install", first).text.contains("installed revision 2 of"))
         #expect(throws: CommandError.self) { try host.answer("trust", "install", first) }
         #expect(try host.answer("trust", "show").text.contains("(sign)"))
         _ = try rotate("sign")

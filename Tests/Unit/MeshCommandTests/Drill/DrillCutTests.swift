@@ -24,7 +24,7 @@ import Testing
         for (key, value) in [("p50_ms", "0.50"), ("p99_ms", "0.99"), ("max_ms", "1.00")] {
             #expect(json[key] == .number(value))
         }
-        #expect(try drill(.init(200, DrillCutTests.told(0))).text.contains("7 other flows"))
+        #expect(try drill(.init(200, DrillCutTests.told(0))).text.contains("7 real connections"))
     }
 
     @Test("a drill fails if a byte moves after a cut, or if the sidecar can't run it")
