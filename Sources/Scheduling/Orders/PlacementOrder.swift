@@ -129,8 +129,8 @@ package struct PlacementOrder: Hashable, Sendable {
         return origin.predecessors[host].map { $0 < other.issuedAt } ?? true
     }
 
-    /// Returns whether this order and `other` configure the workload differently. Stopping it, restarting it or moving its
-    /// volumes to another host doesn't count as a difference.
+    /// Returns whether this order and `other` differ in the workload's version hash, placement, dependencies or published ports.
+    /// Stopping the workload, restarting it or moving its volumes to another host doesn't count as a difference.
     package func hasDifferentSpec(from other: PlacementOrder) -> Bool {
         guard let new = spec, let old = other.spec else { return subject != other.subject }
         var placement = new.placement
