@@ -251,7 +251,9 @@ struct DockerImport {
             for container in containers.reversed() where container.isRunning {
                 try engine.docker.run(["stop", container.id])
             }
-            lines.append("docker's project \(project.dockerName): stopped; its data was kept in docker")
+            lines.append(
+                "docker's project \(project.dockerName): stopped; its original volumes stay in docker, unchanged"
+            )
         }
     }
 

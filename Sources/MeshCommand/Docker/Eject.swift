@@ -94,7 +94,11 @@ struct Eject: Command {
         }
         let lines =
             ejection.steps.map { "\($0.name): \($0.outcome.text)" } + notes.map { "note: \($0)" }
-            + [dryRun ? "Nothing was changed." : "Next: \(dockerUpCommand(file))"]
+            + [
+                dryRun
+                    ? "Nothing was changed."
+                    : "The project is ready to run under docker. Next: \(dockerUpCommand(file))"
+            ]
         return CommandOutput(text: lines.map { Table.sanitized($0) + "\n" }.joined())
     }
 

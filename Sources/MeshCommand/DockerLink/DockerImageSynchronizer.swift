@@ -48,7 +48,7 @@ enum DockerImageSynchronizer {
             else { continue }
             UserNotices.send(
                 Table.sanitized(
-                    "mesh: updating docker's image \(name.shortName) first, because mesh has a newer version of that image"
+                    "mesh: this docker command runs through mesh, which first copies its newer \(name.shortName) into docker's image store"
                 )
                     + "\n")
             let scratch: String = "\(paths.incomingImagesDirectory)/\(getpid()).load"

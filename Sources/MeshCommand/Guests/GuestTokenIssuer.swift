@@ -82,8 +82,8 @@ struct GuestTokenIssuer {
         return CommandOutput(
             text: token.text + "\n",
             warning: """
-                Containers may join \(domain) as guests with this token until \(end).
-                They may run \(names.map(\.description).joined(separator: ", ")).
+                Containers that aren't mesh hosts may join \(domain) with this token until \(end).
+                Each container may run as \(names.map(\.description).joined(separator: ", ")).
                 They join at \(addresses.joined(separator: " or ")) over TCP.
                 To cancel the token and cut their connections: mesh invite --cancel \(SharedGuestToken.abbreviatedTokenID(token.id))
                 \(MeshNodeServiceUnit(paths).enableAtBoot().map { $0 + "\n" } ?? "")Save the token in a secret file, and set \

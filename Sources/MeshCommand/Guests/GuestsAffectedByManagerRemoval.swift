@@ -131,7 +131,7 @@ struct GuestsAffectedByManagerRemoval {
             {
                 hasWarned = true
                 UserNotices.send(
-                    "waiting up to 10 s for guest containers to get their certificates from another manager\n"
+                    "waiting up to 10 s for containers to replace the certificates that the removed host issued to them\n"
                 )
             }
             seen = GuestInstance.knownGuests(paths, includingStranded: true)
@@ -178,7 +178,8 @@ struct GuestsAffectedByManagerRemoval {
         if !own.isEmpty || !stranded.isEmpty {
             notes.append(
                 keeps
-                    ? "containers can still join with the tokens that the removed host has issued (IDs: \(shortIDList(own)))"
+                    ? "containers can still connect to the mesh with the join tokens that the removed host "
+                        + "created (IDs: \(shortIDList(own)))"
                     : "its guest tokens have ended: \(shortIDList(own + stranded)); give their guests new tokens: mesh invite --guests"
             )
         }

@@ -130,7 +130,7 @@ struct HostsPromote: Command {
         return CommandOutput(
             text: isDone
                 ? "\(name) is now a manager\n"
-                : "\(name) will become a manager once it runs this release of mesh and connects to this host\n"
+                : "\(name) isn't a manager yet; it becomes one when it next connects to this host (upgrade it first if its mesh is older)\n"
         )
     }
 }

@@ -131,7 +131,7 @@ struct Invitation {
         let mayRun =
             patterns.isEmpty
             ? "nothing: create another token with --may-run '*' to allow workloads"
-            : patterns.map(\.description).joined(separator: ", ")
+            : "workloads that match " + patterns.map(\.description).joined(separator: ", ")
         let (subject, each) = hosts == 1 ? ("One host", "It") : ("\(hosts) hosts", "Each")
         return CommandOutput(
             text: """

@@ -113,7 +113,7 @@ struct Join: Command {
         }
         let line: String =
             "this is guest \(name) in \(issuer.trustDomain): a container that has joined without "
-            + "becoming a host; it may run \(names.joined(separator: ", "))\n"
+            + "becoming a host; it may run as \(names.joined(separator: ", "))\n"
         return CommandOutput(text: isNew || !isKnownToLaunches ? line : "")
     }
 
@@ -313,8 +313,8 @@ private struct JoinReport {
             )
         } else if operates {
             lines.append(
-                "this host may operate the domain: mesh apply, restart, stop, lock, drain and hosts remove work "
-                    + "here for all hosts, even if \(inviter) is lost")
+                "this host may operate the domain: you can deploy, restart and stop services, and drain and remove "
+                    + "hosts from here, even if \(inviter) is lost")
         }
         if let former {
             lines.append(

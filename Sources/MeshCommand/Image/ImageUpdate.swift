@@ -113,7 +113,7 @@ private struct WorkloadImageUpdater {
                 outcomes.add(
                     name,
                     OutcomeText(
-                        "keeps its current image, because --once tries each new image only once, and the newest was tried before",
+                        "not updated, because an earlier update to the newest image failed or was undone, and --once doesn't retry",
                         json: "is unchanged, because the newest image was tried before"))
             } else {
                 specs.append(spec)

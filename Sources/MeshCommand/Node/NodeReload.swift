@@ -1,6 +1,7 @@
 import ArgumentParser
 import HostClient
 import HostSupport
+import Primitives
 import SidecarProtocol
 import Workloads
 
@@ -18,12 +19,19 @@ struct NodeReload: Command {
 
     func makeOutput() throws -> CommandOutput {
         guard let client = try NodeQueryConnection(options.directories.paths) else {
-            return formatOutcome("no node is running", isRunning: false)
+            return formatOutcome(
+                OutcomeText(
+                    "nothing to reload: the mesh-node daemon isn't running", json: "no node is running"),
+                isRunning: false)
         }
         client.send(.reload)
         while true {
             switch client.receive(within: 20) {
-            case .message(.status): return formatOutcome("the node reloaded its config file", isRunning: true)
+            case .message(.status):
+                return formatOutcome(
+                    OutcomeText(
+                        "the mesh-node daemon reloaded its config file",
+                        json: "the node reloaded its config file"), isRunning: true)
             case .message(.refused(let reason)):
                 let lines = reason.split(separator: "\n").joined(separator: "; ")
                 throw CommandError(
@@ -39,9 +47,10 @@ struct NodeReload: Command {
         }
     }
 
-    private func formatOutcome(_ text: String, isRunning: Bool) -> CommandOutput {
+    private func formatOutcome(_ outcome: OutcomeText, isRunning: Bool) -> CommandOutput {
         CommandOutput(
             text: options.json
-                ? "\(JSON.object(["running": .bool(isRunning), "outcome": .text(text)]))\n" : text + "\n")
+                ? "\(JSON.object(["running": .bool(isRunning), "outcome": .text(outcome.json)]))\n"
+                : outcome.text + "\n")
     }
 }

@@ -1,6 +1,7 @@
 import ArgumentParser
 import HostClient
 import HostSupport
+import Primitives
 import SidecarProtocol
 import Workloads
 
@@ -17,12 +18,15 @@ struct NodeStop: Command {
 
     func makeOutput() throws -> CommandOutput {
         guard let client = try NodeQueryConnection(options.directories.paths) else {
-            return formatOutcome("no node was running")
+            return formatOutcome(
+                OutcomeText("the mesh-node daemon wasn't running", json: "no node was running"))
         }
         client.send(.stop)
         while true {
             switch client.receive(within: 10) {
-            case .end: return formatOutcome("the node has stopped")
+            case .end:
+                return formatOutcome(
+                    OutcomeText("the mesh-node daemon has stopped", json: "the node has stopped"))
             case .message(.refused(let reason)):
                 throw CommandError(
                     "the node refused to stop: \(reason)",
@@ -37,9 +41,10 @@ struct NodeStop: Command {
         }
     }
 
-    private func formatOutcome(_ text: String) -> CommandOutput {
+    private func formatOutcome(_ outcome: OutcomeText) -> CommandOutput {
         CommandOutput(
             text: options.json
-                ? "\(JSON.object(["running": .bool(false), "outcome": .text(text)]))\n" : text + "\n")
+                ? "\(JSON.object(["running": .bool(false), "outcome": .text(outcome.json)]))\n"
+                : outcome.text + "\n")
     }
 }

@@ -33,7 +33,8 @@ struct Page: ParsableCommand {
             let line = isJSON ? "\(JSON.object(["address": .text(address)]))\n" : address + "\n"
             try? StandardOutput.write(Array(line.utf8))
         }
-        StandardError.write("mesh: this URL works only once; press Ctrl-C to stop\n")
+        StandardError.write(
+            "mesh: this URL of the status page works only once; press Ctrl-C to stop serving\n")
         if getenv("SSH_CONNECTION") != nil {
             StandardError.write(
                 "mesh: first, on your own machine: ssh -N -L \(port):127.0.0.1:\(port) THIS-HOST\n")

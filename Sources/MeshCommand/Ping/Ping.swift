@@ -49,7 +49,7 @@ struct Ping: Command {
         for (instance, name) in askers where !Ping.isConnectedOrNotCallee(instance, to: name) {
             StandardError.write(
                 Table.sanitized(
-                    "mesh: pinging \(name) from \(instance.workload), which may call it; waiting up to 4 s for their connection"
+                    "mesh: waiting up to 4 s for \(instance.workload), a local client of \(name), to connect and send the ping"
                 )
                     + "\n")
         }

@@ -245,7 +245,7 @@ struct Drain: Command {
         }
         return CommandOutput(
             text: Table.sanitized(
-                "\(host): marked as powered off; once it is back, run mesh hosts uncordon to place workloads on it again"
+                "\(host): now counts as down, so its workloads may start on other hosts; once it is back, run mesh hosts uncordon"
             )
                 + "\n"
                 + begun.map { Table.sanitized($0) + "\n" }.joined() + waiting.map(\.text).joined(),

@@ -84,13 +84,14 @@ struct PolicyBeacon: ParsableCommand {
             try StandardOutput.write(Array("\(facts)\n".utf8))
         } else if !isTaken {
             StandardError.write(
-                "mesh: cannot confirm that the policy is current, because mesh-node isn't running on this host; will try again\n"
+                "mesh: cannot tell the sidecars that their policy is still valid, because mesh-node isn't "
+                    + "running here; retrying in \(every) s\n"
             )
         } else if sent == 1 {
-            try StandardOutput.write(
-                Array(
-                    "confirmed that the policy is current; repeating every \(every) s, because traffic stops without these confirmations\n"
-                        .utf8))
+            let text: String =
+                "told the sidecars that their policy is still valid; repeating every \(every) s. They block "
+                + "traffic if these messages stop\n"
+            try StandardOutput.write(Array(text.utf8))
         }
     }
 }

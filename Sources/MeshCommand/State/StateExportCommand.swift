@@ -60,8 +60,8 @@ struct StateExportCommand: Command {
             "records": .number(String(contents.records.count)),
         ])
         let text =
-            "exported the state to \(file): \(bytes.count) bytes, \(contents.chunks.count) snapshot chunks and "
-            + "\(contents.records.count) records\n"
+            "exported the state to \(file): \(bytes.count) bytes (a snapshot in \(contents.chunks.count) parts, and "
+            + "\(contents.records.count) later log records)\n"
         return CommandOutput(text: options.json ? "\(json)\n" : text)
     }
 }

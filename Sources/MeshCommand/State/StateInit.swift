@@ -45,7 +45,7 @@ struct StateInit: Command {
         return CommandOutput(
             text: options.json
                 ? "\(json)\n"
-                : "\(workload) will start with a new, empty replicated state when it next starts on this host\n"
+                : "\(workload) has no replicated key-value state on this host yet, and will create an empty one at its next start\n"
         )
     }
 }

@@ -50,8 +50,9 @@ struct StateRecover: Command {
             try InitialReplicaContentsWriter(kind: .strong, files: files).write(
                 contents, to: &log, beneath: directory)
             report =
-                "\(workload) was recovered from \(slot), up to \(location); you can start the workload now\n"
-                + moved.map { "kept the previous files in \($0)\n" }.joined()
+                "recovered the replicated state of \(workload) from its most recent replica, \(slot) "
+                + "(last change: \(location)); you can start the workload now\n"
+                + moved.map { "kept a replica's original files in \($0)\n" }.joined()
         }
         let json = JSON.object([
             "replica": .text(slot), "entry": .number(String(end.index)), "term": .number(String(end.term)),

@@ -35,8 +35,8 @@ struct StateRepair: Command {
             "folder": .text(slot), "given_up": damage.map { .text($0) } ?? .null,
             "records": opening.map { .number(String($0.last)) } ?? .null,
         ])
-        let text = damage.map { "discarded: \($0)\n" } ?? "nothing was damaged\n"
+        let text = damage.map { "discarded: \($0)\n" } ?? "found no damage, so nothing was discarded\n"
         return CommandOutput(
-            text: options.json ? "\(json)\n" : text + "\(slot): kept \(opening?.last ?? 0) records\n")
+            text: options.json ? "\(json)\n" : text + "\(slot): the log has \(opening?.last ?? 0) records\n")
     }
 }

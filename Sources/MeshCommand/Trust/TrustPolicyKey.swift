@@ -135,7 +135,7 @@ struct TrustPolicyKey: Command {
             text: options.json
                 ? "\(facts)\n"
                 : """
-                This host can now sign policies of \(bundle.trustDomain) with the key \(keyID), until \(end)
+                Installed the certificate: this host can now sign the access policies of \(bundle.trustDomain) with its key \(keyID), until \(end)
                 Test a policy with mesh policy test FILE, and apply it with mesh policy apply FILE.
 
                 """)

@@ -105,7 +105,8 @@ struct TrustRotateSign: Command {
             "sign",
             options.isLocal
                 ? "signed this host's issuer certificate with the new root key; next: mesh trust rotate remove"
-                : "switched to the new root key. Next, renew each host's certificate (mesh trust request there, sign here, install there);"
+                : "the new root key signs from now on, and the old key is still trusted. Next, renew each "
+                    + "host's certificate (mesh trust request there, sign here, install there);"
                     + " then run here: mesh trust rotate remove", bundle)
     }
 

@@ -53,7 +53,7 @@ struct VolumeAccept: Command {
         return VolumeCommandResult(
             ManagedVolume(held.volume, in: options.directories.paths),
             OutcomeText(
-                "accepted its current contents; the service may now start with that data",
+                "the service may now start with this volume, although its data isn't what mesh last recorded",
                 json: "is accepted as it is")
         ).makeOutput(json: options.json)
     }
@@ -74,7 +74,8 @@ struct VolumeAccept: Command {
         return VolumeCommandResult(
             ManagedVolume(split.volume, in: options.directories.paths),
             OutcomeText(
-                "now stored on \(host); the conflicting data on \(others) will be set aside under another name",
+                "of its conflicting versions, the one on \(host) is used from now on; the one on \(others) will "
+                    + "be kept as a renamed volume",
                 json: "has its home on \(host), and the data on \(others) will be set aside")
         ).makeOutput(json: options.json)
     }

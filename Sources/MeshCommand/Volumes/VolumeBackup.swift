@@ -93,7 +93,9 @@ struct VolumeBackup: Command {
                 fix: "specify a file, or add backup: to the service's file", exitCode: 64)
         }
         try backup.run(isForced: true, acceptsNewRepository: newRepository)
-        return VolumeCommandResult(volume, OutcomeText("backed up", json: "is backed up")).makeOutput(
+        return VolumeCommandResult(
+            volume, OutcomeText("backed up to its configured repository", json: "is backed up")
+        ).makeOutput(
             json: options.json)
     }
 

@@ -148,8 +148,8 @@ struct VolumeEdits: Command {
         guard !files.isEmpty else {
             let text: String =
                 discard
-                ? "nothing to discard: no changes in \(bind.directory) conflict with the service's volume"
-                : "no changes in \(bind.directory) are waiting to be copied to the service's volume"
+                ? "nothing was discarded, because none of your edits in \(bind.directory) conflict with the service's own files"
+                : "you have no edits in \(bind.directory) that the service hasn't received yet"
             return CommandOutput(text: Table.sanitized(text) + "\n")
         }
         var table = Table(["FILE", "STATE"])

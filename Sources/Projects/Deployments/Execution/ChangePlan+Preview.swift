@@ -22,11 +22,14 @@ extension ChangePlan {
     /// The output of `--dry-run`: one line for each workload that would run, stop or be removed, and for each removal of data or
     /// of one-off runs.
     package var dryRunText: String {
-        let kinds: Set<String> = ["run", "stop", "remove", "remove-data", "discard-data", "end-runs"]
+        let actions: [String: String] = [
+            "run": "run", "stop": "stop", "remove": "remove", "remove-data": "delete the data of",
+            "discard-data": "delete the data of", "end-runs": "stop the one-off runs of",
+        ]
         return flattened.flatMap(\.jsonRows).flatMap { row -> [String] in
-            guard let kind = row["operation"].text, kinds.contains(kind) else { return [] }
+            guard let action = row["operation"].text.flatMap({ actions[$0] }) else { return [] }
             return row["subjects"].list.compactMap(\.text).map {
-                Table.sanitized("dry run: \(kind) \($0)") + "\n"
+                Table.sanitized("dry run: \(action) \($0)") + "\n"
             }
         }.joined()
     }

@@ -45,7 +45,7 @@ struct BackupKeyAssigner {
         var notice: String?
         if let shared {
             notice =
-                "the backups of \(spec.workload) share their repository and key with \(shared.owner)"
+                "\(spec.workload) needs no new backup key; it uses the repository and the key of \(shared.owner)"
         } else if known == nil {
             notice =
                 "the backups of \(spec.workload) have a new key, which is shown only now. Store it outside "

@@ -68,7 +68,8 @@ extension ServiceDataDiscardRequest {
             try volume.requireNoMounts()
             if rmdir(volume.directory) < 0 {
                 lines.append(
-                    "\(volume.qualifiedName): kept this anonymous volume under a new name (see mesh volume list); the next start gets an empty one"
+                    "\(volume.qualifiedName): kept this anonymous volume under a new name "
+                        + "(see mesh volume list); the next start gets an empty one"
                 )
             }
             try volume.setAsideAndRemoveRecords(paths)

@@ -212,8 +212,8 @@ package enum VolumeRecovery {
         {
             try group.setHomeHost(own, hosts)
             lines.append(
-                "\(group.title) now uses the restored data on \(own), "
-                    + "and the outdated data on \(group.home) will be kept under another name"
+                "\(group.title) moves from \(group.home) to this host, \(own), to use the restored data; "
+                    + "its previous data stays on \(group.home) as a renamed volume"
             )
             return (lines, true)
         }

@@ -48,7 +48,8 @@ extension GuestTests {
                 b.nodeLog.contains("joined from 10.79.0.5") != c.nodeLog.contains("joined from 10.79.0.5"))
             let (signer, last) = b.nodeLog.contains("joined from 10.79.0.5") ? (b, c) : (c, b)
             #expect(
-                try await last.does(["hosts", "remove", first, "--keep-guests"]).contains("can still join"))
+                try await last.does(["hosts", "remove", first, "--keep-guests"]).contains("can still connect")
+            )
             let quiet = try await last.mesh("hosts", "remove", signer.name)
             #expect(quiet.isSuccess && !(quiet.output + quiet.error).contains("guest"), "\(quiet)")
 

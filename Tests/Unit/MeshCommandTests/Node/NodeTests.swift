@@ -66,17 +66,21 @@ private func framed(_ message: NodeMessage) -> [UInt8] {
         let mesh = FakeMesh()
         #expect(try mesh.answer("node", "status").exitCode == 1)
         #expect(try mesh.answer("node", "status", "--json").text == "{\"running\":false}\n")
-        #expect(try mesh.answer("node", "stop") == CommandOutput(text: "no node was running\n"))
+        #expect(try mesh.answer("node", "stop", "--json").text.contains(#""outcome":"no node was running""#))
+        #expect(
+            try mesh.answer("node", "stop") == CommandOutput(text: "the mesh-node daemon wasn't running\n"))
     }
 
     @Test("node reload waits for the node's confirmation, skips other messages, and quotes a refusal")
     func reloads() throws {
         let mesh = FakeMesh()
-        #expect(try mesh.answer("node", "reload").text == "no node is running\n")
+        #expect(
+            try mesh.answer("node", "reload").text
+                == "nothing to reload: the mesh-node daemon isn't running\n")
         try startNode(mesh) {
             $0 == .reload ? framed(.announcement([1])) + framed(.status(NodeTests.status)) : nil
         }
-        #expect(try mesh.answer("node", "reload").text == "the node reloaded its config file\n")
+        #expect(try mesh.answer("node", "reload").text == "the mesh-node daemon reloaded its config file\n")
         let other = FakeMesh()
         try startNode(other) { _ in framed(.refused("node.yaml:2: wrong")) }
         let failure = #expect(throws: CommandError.self) { try other.answer("node", "reload") }
@@ -87,7 +91,7 @@ private func framed(_ message: NodeMessage) -> [UInt8] {
     func stops() throws {
         let mesh = FakeMesh()
         try startNode(mesh) { $0 == .stop ? nil : framed(.status(NodeTests.status)) }
-        #expect(try mesh.answer("node", "stop").text == "the node has stopped\n")
+        #expect(try mesh.answer("node", "stop").text == "the mesh-node daemon has stopped\n")
     }
 
     @Test("a node that refuses to stop is quoted")
