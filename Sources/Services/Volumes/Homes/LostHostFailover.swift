@@ -88,7 +88,7 @@ package struct LostHostFailover {
 
     private func describeStartingData(of move: ManualFailoverPlan) -> String {
         guard let data = move.data else {
-            return move.consent == nil ? "starts" : "starts with an empty volume, as requested,"
+            return move.consent == nil ? "starts" : "starts with an empty volume"
         }
         let kind: String =
             move.consent != nil ? "older data" : data.held == nil ? "the newest data" : "the newest copy"

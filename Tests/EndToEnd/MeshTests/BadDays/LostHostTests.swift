@@ -138,7 +138,7 @@ struct LostHostTests {
             let begun = try await succeed(
                 a, "drain", "b", "--off", "--accept-age", typed, "default/old", "--empty", "default/lone")
             #expect(begun.contains("default/old starts with older data"), "\(begun)")
-            #expect(begun.contains("default/lone starts with an empty volume"), "\(begun)")
+            #expect(begun.contains("default/lone starts with an empty volume on "), "\(begun)")
             for name in ["old", "lone"] {
                 try await eventually("\(name) elsewhere") { try await places(name, a).count == 1 }
             }
