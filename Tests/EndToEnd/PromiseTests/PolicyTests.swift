@@ -259,7 +259,7 @@ struct PolicyTests {
             let friend = try await talker(mesh, "friend")
             try await mesh.apply("unmatched: configs\nfreshness: {keys: [self]}\n")
             let beacon = try mesh.start(["mesh", "policy", "beacon", "--every", "1"], as: "beacon")
-            try await beacon.says("their policy is still valid")
+            try await beacon.says("told the sidecars")
             try await friend.goesOn()
             try await beacon.end()
             // The lease is 30 s, and the machine may be slow.

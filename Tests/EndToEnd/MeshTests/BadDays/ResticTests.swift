@@ -84,7 +84,7 @@ struct ResticTests {
             #expect(printedKey(try await apply("keep: 1, before: 'echo dumped >/srv/dump'")) == nil)
             let before = Ledger.acknowledged(in: out).count
             let made = try await type("volume", "backup", "bank/data")
-            #expect(made.output == "bank/data: backed up\n", "\(made)")
+            #expect(made.output == "bank/data: backed up to its configured repository\n", "\(made)")
             let well = try #require(try finding(try await type("check", "--json")))
             #expect(well["state"].text == "ok" && well["text"].text?.contains("never") == false, "\(well)")
             #expect(names(repository + "/snapshots").count == 1)

@@ -51,7 +51,7 @@ extension GuestTests {
                 try await last.does(["hosts", "remove", first, "--keep-guests"]).contains("can still connect")
             )
             let quiet = try await last.mesh("hosts", "remove", signer.name)
-            #expect(quiet.isSuccess && !(quiet.output + quiet.error).contains("guest"), "\(quiet)")
+            #expect(quiet.isSuccess && !(quiet.output + quiet.error).contains(/guest|containers/), "\(quiet)")
 
             // This token leads only to a host that is no manager.
             let ended = try await last.invite("--guests", "--may-run", "web", "--address", "10.79.0.4")
@@ -188,7 +188,7 @@ extension GuestTests {
             try await eventually("the refusal: \(sidecar.error)") {
                 sidecar.error.contains("and not for default/web")
             }
-            #expect(!sidecar.error.contains("may run default/api"))
+            #expect(!sidecar.error.contains("may run as default/api"))
         }
     }
 
