@@ -38,7 +38,7 @@ extension DomainWorld {
         expectSuccess(of: apply(on: hosts[0]))
         run(seconds: 3)
         let written: [Int] = log(of: "shop/data", on: home)
-        expectFailure(of: restore(backup, from: nil, on: other))
+        for host in [first, other] { expectFailure(of: restore(backup, from: nil, on: host)) }
         expectStart(on: home, with: written)
 
         expectSuccess(of: apply(scenario.firstWorkloads, on: hosts[0]))
