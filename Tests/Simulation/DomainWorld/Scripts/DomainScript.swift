@@ -34,7 +34,7 @@ enum DomainScript: String, CaseIterable {
     case cutTransfer
     /// The loss of the hosts that may not run a service with a lease neither stops that service nor blocks a new service.
     case uninvitedHosts
-    /// After the home's loss, a restored backup wins over the newer copy.
+    /// After the home's loss, a restored backup wins over the newer copy. A minority of the hosts still needs `--yes` to start on it.
     case backupAfterLoss
     /// A backup from before a new volume is restored only with the file of its time, and only on a host that may run the service.
     case backupBeforeVolume

@@ -28,6 +28,10 @@ extension DomainWorld {
         let later: Range<Int> = backup.nextWrite..<ledger.writes.count
         run(seconds: 8)
         expectSuccess(of: restore(backup, from: DomainScenario.repository, on: holder))
+        // The holder can't tell the loss of both other hosts from a partition, so the failover needs a confirmation.
+        kill(firstHost(besides: former, holder), seconds: 1_000)
+        run(seconds: 8)
+        expectFailure(of: declareOff(former.name, confirms: false, on: holder))
         expectSuccess(of: declareOff(former.name, confirms: true, on: holder))
         expectStart(with: backup, without: later)
     }
