@@ -4,6 +4,8 @@ import Glibc
 import HostClient
 import HostSupport
 import Images
+import Orders
+import Placement
 import Primitives
 import SystemIO
 import Volumes
@@ -45,14 +47,7 @@ struct VolumeBackup: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        if !ManagedVolume.all(in: paths).contains(where: { $0.qualifiedName == self.volume }),
-            let home = try VolumeGroup.localAndDomainVolumeGroups(in: paths).first(where: {
-                $0.volumes.contains(self.volume)
-            })?.home,
-            !home.isEmpty, home != ImageServerWorkload.localHostName(paths)
-        {
-            throw CommandError("the data of \(self.volume) is on \(home)", fix: "run this command on \(home)")
-        }
+        try requireCurrentData(paths)
         let volume = try ManagedVolume.named(self.volume, in: paths)
         guard let file else { return try runConfiguredBackup(volume, paths) }
         // Require a regular file, because the archive is renamed into place, which would replace a device, a pipe or /dev/stdout.
@@ -80,6 +75,24 @@ struct VolumeBackup: Command {
         }
         return outcome.makeOutput(
             json: options.json, adding: ["consistent": .bool(doubt.isEmpty), "pause_ms": .number(pause)])
+    }
+
+    /// Throws if the volume's home is another host. A directory that is left here, as after a move, is outdated, and so is saved
+    /// only while that home doesn't answer.
+    private func requireCurrentData(_ paths: MeshPaths) throws {
+        let own: String? = ImageServerWorkload.localHostName(paths)
+        let groups: [VolumeGroup] = try VolumeGroup.localAndDomainVolumeGroups(in: paths).filter {
+            $0.volumes.contains(volume)
+        }
+        guard let home = groups.first?.home, !home.isEmpty, home != own else { return }
+        if ManagedVolume.all(in: paths).contains(where: { $0.qualifiedName == volume }) {
+            let homes: [String] = groups.flatMap(\.members).map(\.spec.placement.home)
+            guard !homes.contains(where: { $0.isEmpty || $0 == own }),
+                let hosts = DomainHosts.connectIfRunning(paths),
+                try HostStatusLookup.isAlive(home, hosts)
+            else { return }
+        }
+        throw CommandError("the data of \(volume) is on \(home)", fix: "run this command on \(home)")
     }
 
     private func runConfiguredBackup(_ volume: ManagedVolume, _ paths: MeshPaths) throws -> CommandOutput {

@@ -75,6 +75,8 @@ struct DataTests: DataSuite {
 
             let moved = try await succeed(b, "volume", "move", "data", "b")
             #expect(moved.hasPrefix("bank/clerk, bank/ledger: moved to b with its data"), "\(moved)")
+            let stale = try await a.mesh("volume", "backup", "bank/data", "stale.tar")
+            #expect(stale.ending == .exited(1) && stale.error.contains("is on b"), "\(stale)")
             try await grows(out)
             #expect(directories(b) == ["data", "notes"])
             try await eventually("the room to be given back") { directories(a).isEmpty }
