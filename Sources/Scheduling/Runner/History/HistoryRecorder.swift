@@ -67,7 +67,7 @@ final class HistoryRecorder {
         let text =
             entry.spec.schedule.isSet && !entry.runsAgain
             ? "started on schedule" : entry.failures > 0 ? "started again" : "started"
-        let image = entry.spec.imageNames.first.map { "\($0)" }
+        let image = entry.spec.imageNames.first?.shortName
         record(.start, entry.slot, text, details: image.map { ["image": $0] } ?? [:])
     }
 
