@@ -83,8 +83,8 @@ package struct ManualFailoverPlan {
     /// Returns whether the user must confirm the failover. If this host reaches only a minority of the hosts, it is probably the
     /// partitioned one, and the service is still running on its home host.
     package func needsUserConfirmation(knownHosts hosts: [HostStatusAndLiveness]) -> Bool {
-        // A restored volume outranks the copies, but it doesn't show that the home host is off.
-        let replacesCopy: Bool = data != nil && consent == nil && group.copies > 1
-        return hosts.isMinorityAlive && (data?.held != nil || replacesCopy)
+        // A restored volume doesn't show that the home host is off, so it needs the same confirmation as a copy.
+        guard hosts.isMinorityAlive, let data else { return false }
+        return data.held != nil || consent == nil
     }
 }

@@ -241,7 +241,7 @@ extension DomainWorld {
     /// Stops the project, restores its newest backup on this host, and starts it again.
     func restoreBackup(of volume: String, on host: DomainMachine) {
         guard mayRestore(on: host) else { return }
-        finish(plan("stop", .change(.stop, WorkloadSelection(scenario.names)), on: host), within: 8)
+        finish(stop(scenario.names, on: host), within: 8)
         let command: SimulatedProcess = type("volume restore --backup \(volume)", as: .backup, on: host) {
             _ in
             _ = try VolumeRestoration(of: volume, from: .backup(place: nil), MeshDirectories())

@@ -51,9 +51,9 @@ extension DomainWorld {
         case .uncordon: set(other, to: .open, on: host)
         case .stop where host.isEarlier, .restart where host.isEarlier:
             changeAsEarlierRelease(named, isStopped: step.kind == .stop, on: host)
-        case .stop: plan("stop", .change(.stop, WorkloadSelection(named)), on: host)
+        case .stop: stop(named, on: host)
         case .restart: plan("restart", .change(.restart, WorkloadSelection(named)), as: .edit, on: host)
-        case .remove: plan("rm", .change(.remove, WorkloadSelection(all)), on: host)
+        case .remove: remove(all, on: host)
         case .apply: apply(on: host)
         case .accept: accept(volumes[0], on: host)
         case .backUp: backUp(on: host)

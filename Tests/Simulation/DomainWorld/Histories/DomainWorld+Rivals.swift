@@ -83,7 +83,7 @@ extension DomainWorld {
             finish(command, within: 8)
         } else if isReached || choice > 0 {
             if isReached {
-                finish(plan("stop", .change(.stop, WorkloadSelection(scenario.names)), on: host), within: 8)
+                finish(stop(scenario.names, on: host), within: 8)
             }
             finish(restore(volumes[0], on: host), within: 8)
         }

@@ -75,7 +75,7 @@ extension DomainWorld {
     /// A runner replaces an instance by a changed version only if it has the image. Only scripts change a project's file.
     private func installImage(in root: DiskPlace) {
         let name: ContainerImageName = try! ContainerImageName(parsing: "app")
-        let image = StoredImage(name: "\(name)", digest: "sha256:" + String(repeating: "0", count: 64))
+        let image = StoredImage(name: name.shortName, digest: "sha256:" + String(repeating: "0", count: 64))
         put(image.encoded(), at: DomainWorld.paths.imageMetadataFile(name), in: root)
     }
 

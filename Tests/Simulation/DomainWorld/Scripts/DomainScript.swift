@@ -36,6 +36,8 @@ enum DomainScript: String, CaseIterable {
     case uninvitedHosts
     /// After the home's loss, a restored backup wins over the newer copy. A minority of the hosts still needs `--yes` to start on it.
     case backupAfterLoss
+    /// The same confirmation is needed if the service has no copies, so that the restored backup is its only other data.
+    case backupWithoutCopies
     /// A backup from before a new volume is restored only with the file of its time, and only on a host that may run the service.
     case backupBeforeVolume
     /// A repeated restore resumes the service that an interrupted restore has paused.
@@ -53,9 +55,12 @@ enum DomainScript: String, CaseIterable {
 
     func scenario(seed: UInt64) -> DomainScenario {
         var data = VolumeDataSettings()
-        data.copies = [.killedMove, .cutMove, .failedDrain, .joinedVolumes].contains(self) ? 1 : 2
+        data.copies =
+            [.killedMove, .cutMove, .failedDrain, .joinedVolumes, .backupWithoutCopies].contains(self) ? 1 : 2
         data.takesOver = [.missingDisk, .sharedTakeover, .uninvitedHosts].contains(self)
-        if [.backupOnHome, .backupOnHolder, .backupAfterLoss, .backupBeforeVolume].contains(self) {
+        if [.backupOnHome, .backupOnHolder, .backupAfterLoss, .backupWithoutCopies, .backupBeforeVolume]
+            .contains(self)
+        {
             data.backup = DomainScenario.backup
         }
         let addsToFile: Bool = [.gainedVolume, .backupBeforeVolume, .joinedVolumes, .uninvitedHosts].contains(
@@ -93,7 +98,7 @@ extension DomainWorld {
         case .failedDrain: drainOntoFullDisks()
         case .fullTransfer, .cutTransfer: breakTransfers(isCut: script == .cutTransfer)
         case .uninvitedHosts: loseUninvitedHosts()
-        case .backupAfterLoss: restoreAfterLoss()
+        case .backupAfterLoss, .backupWithoutCopies: restoreAfterLoss(hasCopy: script == .backupAfterLoss)
         case .backupBeforeVolume: restoreFromBeforeVolume()
         case .interruptedRestore: repeatInterruptedRestore()
         case .gainedVolume: loseHomeBeforeNewVolumeIsCopied()

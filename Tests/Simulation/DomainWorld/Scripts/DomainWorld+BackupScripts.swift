@@ -14,16 +14,18 @@ extension DomainWorld {
         let backup: KnownBackup = backUpMovedVolume()
         let holder: DomainMachine = awaitCopy()
         let chosen: DomainMachine = isOnHome ? home : holder
-        finish(plan("rm", .change(.remove, WorkloadSelection(scenario.names)), on: hosts[0]))
+        finish(remove(scenario.names, on: hosts[0]))
         let later: Range<Int> = backup.nextWrite..<ledger.writes.count
         expectSuccess(of: restore(backup, from: DomainScenario.repository, on: chosen))
         finish(apply(on: chosen))
         expectStart(with: backup, without: later)
     }
 
-    func restoreAfterLoss() {
-        let backup: KnownBackup = backUpMovedVolume()
-        let (former, holder): (DomainMachine, DomainMachine) = (home, awaitCopy())
+    func restoreAfterLoss(hasCopy: Bool) {
+        let backup: KnownBackup = hasCopy ? backUpMovedVolume() : makeBackup()
+        let (former, holder): (DomainMachine, DomainMachine) = (
+            home, hasCopy ? awaitCopy() : firstHost(besides: home)
+        )
         kill(former, seconds: 1_000)
         let later: Range<Int> = backup.nextWrite..<ledger.writes.count
         run(seconds: 8)

@@ -42,8 +42,14 @@ extension DomainWorld {
         copies(of: volume, on: host).map(Array.init).max { $0.count < $1.count } ?? []
     }
 
+    @discardableResult
     func stop(_ names: [WorkloadName], on host: DomainMachine) -> SimulatedProcess {
         plan("stop", .change(.stop, WorkloadSelection(names)), on: host)
+    }
+
+    @discardableResult
+    func remove(_ names: [WorkloadName], on host: DomainMachine) -> SimulatedProcess {
+        plan("rm", .change(.remove, WorkloadSelection(names)), on: host)
     }
 
     func expectSuccess(of command: SimulatedProcess) {

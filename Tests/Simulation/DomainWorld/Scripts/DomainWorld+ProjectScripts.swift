@@ -51,7 +51,7 @@ extension DomainWorld {
     func loseHomeAfterRemovingService(isCopiedAgain: Bool) {
         let (former, holder): (DomainMachine, DomainMachine) = (home, awaitCopy())
         let files: [Int] = copiedWrites(of: "shop/files", on: holder)
-        expectSuccess(of: plan("rm", .change(.remove, WorkloadSelection([scenario.names[1]])), on: former))
+        expectSuccess(of: remove([scenario.names[1]], on: former))
         if isCopiedAgain { _ = awaitCopy(of: ["shop/data"]) }
         let rows: [Int] = copiedWrites(of: "shop/data", on: holder)
         kill(former, seconds: 1_000)
@@ -75,7 +75,7 @@ extension DomainWorld {
         expectSuccess(of: applyWeb(["data"]))
         expect("both services beside the data") { first.programs.count == 2 && second.programs.isEmpty }
 
-        expectSuccess(of: plan("rm", .change(.remove, WorkloadSelection([scenario.names[1]])), on: first))
+        expectSuccess(of: remove([scenario.names[1]], on: first))
         expectSuccess(of: applyWeb(["files"], barredFrom: others))
         run(seconds: 3)
         let files: [Int] = log(of: "shop/files", on: second)
