@@ -47,7 +47,7 @@ struct VolumeBackup: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        try requireCurrentData(paths)
+        let silentHome: String? = try silentHomeIfDataIsOutdated(paths)
         let volume = try ManagedVolume.named(self.volume, in: paths)
         guard let file else { return try runConfiguredBackup(volume, paths) }
         // Require a regular file, because the archive is renamed into place, which would replace a device, a pipe or /dev/stdout.
@@ -73,24 +73,29 @@ struct VolumeBackup: Command {
                 )
                 + "\n"
         }
+        if let silentHome {
+            outcome.warning +=
+                Table.sanitized(
+                    "mesh: this backup may be outdated: the data of \(self.volume) is on \(silentHome), "
+                        + "which isn't responding, and this host has only an earlier directory") + "\n"
+        }
         return outcome.makeOutput(
             json: options.json, adding: ["consistent": .bool(doubt.isEmpty), "pause_ms": .number(pause)])
     }
 
     /// Throws if the volume's home is another host. A directory that is left here, as after a move, is outdated, and so is saved
-    /// only while that home doesn't answer.
-    private func requireCurrentData(_ paths: MeshPaths) throws {
+    /// only while that home doesn't answer. Returns the home's name in that case, and nil if this host has the current data.
+    private func silentHomeIfDataIsOutdated(_ paths: MeshPaths) throws -> String? {
         let own: String? = ImageServerWorkload.localHostName(paths)
         let groups: [VolumeGroup] = try VolumeGroup.localAndDomainVolumeGroups(in: paths).filter {
             $0.volumes.contains(volume)
         }
-        guard let home = groups.first?.home, !home.isEmpty, home != own else { return }
+        guard let home = groups.first?.home, !home.isEmpty, home != own else { return nil }
         if ManagedVolume.all(in: paths).contains(where: { $0.qualifiedName == volume }) {
             let homes: [String] = groups.flatMap(\.members).map(\.spec.placement.home)
-            guard !homes.contains(where: { $0.isEmpty || $0 == own }),
-                let hosts = DomainHosts.connectIfRunning(paths),
-                try HostStatusLookup.isAlive(home, hosts)
-            else { return }
+            guard !homes.contains(where: { $0.isEmpty || $0 == own }) else { return nil }
+            guard let hosts = DomainHosts.connectIfRunning(paths), try HostStatusLookup.isAlive(home, hosts)
+            else { return home }
         }
         throw CommandError("the data of \(volume) is on \(home)", fix: "run this command on \(home)")
     }
