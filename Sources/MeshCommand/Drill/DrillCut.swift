@@ -109,7 +109,7 @@ struct DrillReport {
                 + "which closed after p50 \(DrillReport.millisecondsText(figures.p50)) ms, "
                 + "p99 \(DrillReport.millisecondsText(figures.p99)) ms, "
                 + "max \(DrillReport.millisecondsText(figures.maximum)) ms; \(verdict); "
-                + "the drill didn't affect the workload's \(flows) real connections") + "\n"
+                + "the workload's \(flows) real connections weren't part of the drill") + "\n"
     }
 
     /// Returns the results as a flat JSON object.

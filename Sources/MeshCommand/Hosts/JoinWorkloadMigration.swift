@@ -33,7 +33,7 @@ struct JoinWorkloadMigration {
         guard !names.isEmpty else { return }
         let list = names.map(\.description).joined(separator: ", ")
         StandardError.write(
-            "mesh: restarting \(list) with certificates of the hosts being joined; if one stays stopped, use mesh restart\n"
+            "mesh: restarting \(list) with the new domain's certificates; if one stays stopped, use mesh restart\n"
         )
         stopped = names
         let own = DomainHosts(own: try RunnerClient.connectOrStart(directories.value))

@@ -24,7 +24,7 @@ extension ChangePlan {
     package var dryRunText: String {
         let actions: [String: String] = [
             "run": "run", "stop": "stop", "remove": "remove", "remove-data": "delete the data of",
-            "discard-data": "delete the data of", "end-runs": "stop the one-off runs of",
+            "discard-data": "delete or set aside the data of", "end-runs": "stop the one-off runs of",
         ]
         return flattened.flatMap(\.jsonRows).flatMap { row -> [String] in
             guard let action = row["operation"].text.flatMap({ actions[$0] }) else { return [] }
