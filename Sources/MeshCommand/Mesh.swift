@@ -23,10 +23,6 @@ package enum MeshEntryPoint {
         if let link = DockerSymlinkName(calledAs: CommandLine.arguments.first) {
             exit(ExitCodes.exitCode { try link.run(Array(CommandLine.arguments.dropFirst())) })
         }
-        if CommandLine.arguments.dropFirst().first == "compose" {
-            let words = Array(CommandLine.arguments.dropFirst(2))
-            exit(ExitCodes.exitCode { try ComposeCommand.run(words) })
-        }
         if CommandLine.arguments.dropFirst().first == StateRelayCommandLine.subcommand {
             StateRelay.run(forwardingTo: Array(CommandLine.arguments.dropFirst(2)))
         }
@@ -49,7 +45,9 @@ package enum MeshEntryPoint {
             })
     }
 
-    private static func runHelpOrSubcommand(arguments words: [String]) throws {
+    private static func runHelpOrSubcommand(arguments given: [String]) throws {
+        guard let words = try PoolSelection.select(by: given) else { return }
+        if words.first == "compose" { return try ComposeCommand.run(Array(words.dropFirst())) }
         if let list = CommandHelpListings.helpText(for: words) {
             return try StandardOutput.write(Array(list.utf8))
         }
@@ -95,7 +93,8 @@ struct Mesh: ParsableCommand {
         commandName: "mesh",
         abstract: "Run compose files and other programs on one or more machines.",
         discussion: """
-            Set MESH_HOST=ssh://USER@MACHINE to run a command on another machine.
+            Set MESH_HOST=ssh://USER@MACHINE to run a command on another machine. Start with --pool NAME to \
+            run it in a pool.
 
             Exit codes: 0 success; 1 failure or negative result; 2 invalid config file;
             64 usage error.
@@ -104,7 +103,8 @@ struct Mesh: ParsableCommand {
         subcommands: [
             Plan.self, Apply.self, Ps.self, Status.self, Logs.self, Exec.self, Run.self, Stop.self,
             Restart.self, Rm.self, Rollback.self, Why.self, Check.self, Invite.self, Join.self,
-            HostsCommand.self, PolicyCommand.self, StateCommand.self, ImageCommand.self, VolumeCommand.self,
+            HostsCommand.self, PoolCommand.self, PolicyCommand.self, StateCommand.self, ImageCommand.self,
+            VolumeCommand.self,
             Top.self, Page.self, History.self, AlertsCommand.self, Metrics.self, RecordsCommand.self,
             BundleCommand.self, SocketCommand.self, Version.self,
             Flows.self, Edges.self, Explain.self, Ping.self, Forward.self, SiteCommand.self, Tap.self,

@@ -66,6 +66,7 @@ extension TopicTable {
         host.enforcesRequestRules = announcement.capabilities & Announcement.enforcesRequestRules != 0
         host.readsWideSyntax = announcement.capabilities & Announcement.readsWideSyntax != 0
         host.sharesGuestTokens = announcement.capabilities & Announcement.sharesGuestTokens != 0
+        host.supportsPools = announcement.capabilities & Announcement.supportsPools != 0
         if !hostHasAnnouncedNewerCertificate(than: chain), addOrUpdateKnownHost(host, effects: &effects) {
             notifyGuests(of: announcement, except: nil, at: now, effects: &effects)
         }

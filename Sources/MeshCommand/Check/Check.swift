@@ -45,7 +45,7 @@ struct Check: Command {
         findings += DataProtectionChecks.findingsForMeshCheck(paths)
         findings += ReservedNamespaceChecks.findings(paths)
         findings += SiteStatusReport.findings(paths)
-        findings += PolicyChecks.findings(paths)
+        findings += PolicyChecks.findings(paths) + PoolChecks.findings(paths)
         findings += StoredAlerts.findings(paths)
         findings += DomainDiagnostics.findings(paths)
         var forecast: [HostLossReport.ServiceImpactRow] = []

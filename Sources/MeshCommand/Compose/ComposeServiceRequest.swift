@@ -42,6 +42,7 @@ struct ComposeServiceRequest {
             outline = try ComposeServiceRequest.outlineOfKnownProject(named: name, request: request)
         } else {
             let compose: LoadedComposeProject = try request.readCompose()
+            try PoolSelection.requirePool(of: compose, on: try SSHHost.fromEnvironment(), request.paths)
             if request.has(.volumes), try SSHHost.fromEnvironment() == nil {
                 try compose.checkProjectNameCollision(in: request.paths)
             }

@@ -54,6 +54,9 @@ struct ConfigCheck: Command {
         case .alerts:
             _ = try AlertsFile.compile(bytes, file: file)
             return ("the file is a valid alerts config", [])
+        case .pools:
+            _ = try PoolsFile.compile(bytes, file: file)
+            return ("the file is a valid list of pools", [])
         case .policy:
             _ = try PolicyFileArgument.compile(bytes, file, .current())
             return ("the file is a valid policy", [])

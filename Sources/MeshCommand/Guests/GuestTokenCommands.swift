@@ -82,12 +82,7 @@ struct GuestTokenCommands {
         _ = try RunningNodeClient(options.directories.value)
         let id: [UInt8] = try resolveTokenID(text)
         let name: String = "guest token \(SharedGuestToken.abbreviatedTokenID(id))"
-        // Create a policy key if necessary, because a single-host domain may not have one yet.
-        if (try? PolicyKey.loadInstalled(paths)) == nil, let files = try StoredTrustState(paths),
-            files.hasRootKey
-        {
-            try TrustPolicyKey.renewPolicyKeyCertificate(files, paths)
-        }
+        try PolicyKey.createIfMissingAndRootIsLocal(paths)
         var draft = try PolicyDraft(following: paths)
         if !draft.document.revocations.contains(where: { $0.subject == .issuer(keyID: id) }) {
             draft.document.revocations.append(PolicyRevocation(.issuer(keyID: id), reason: name))

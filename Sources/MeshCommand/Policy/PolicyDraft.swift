@@ -31,12 +31,13 @@ struct PolicyDraft {
         former = document
     }
 
-    /// Starts from a policy file, which replaces the current policy's content.
+    /// Starts from a policy file, which replaces everything in the current policy except the pool's name.
     init(_ file: CompiledPolicyFile, following paths: MeshPaths) throws(CommandError) {
         key = try PolicyKey.loadInstalled(paths)
         held = try StoredPolicyReader.allPolicies(paths)
         let epoch = held.first?.head.epoch ?? 0
         document = file.document(of: key.bundle.id, epoch: epoch, at: KeyFiles.nowInWholeSeconds())
+        document.poolName = held.poolName
         updateIssueTime()
     }
 

@@ -42,6 +42,13 @@ struct PolicyKey {
         )
     }
 
+    /// Creates a policy key if this host has a root key but no usable policy key, which is normal in a domain of one host.
+    static func createIfMissingAndRootIsLocal(_ paths: MeshPaths) throws {
+        guard (try? loadInstalled(paths)) == nil, let files = try StoredTrustState(paths), files.hasRootKey
+        else { return }
+        try TrustPolicyKey.renewPolicyKeyCertificate(files, paths)
+    }
+
     private init(_ directory: String, _ files: StoredTrustState, _ revoked: Set<[UInt8]>) throws(CommandError)
     {
         let keyFile = directory + "/policy.key"

@@ -20,6 +20,7 @@ final class ParsedProjectFiles {
         self.request = request
         self.receiver = receiver
         files = try ParsedProjectFiles.parseFiles(of: request, receiver: receiver)
+        try PoolSelection.requirePool(of: files.compose, on: nil, request.paths)
     }
 
     private static func parseFiles(of request: ParsedProjectCommand, receiver: ProjectReceiver?) throws

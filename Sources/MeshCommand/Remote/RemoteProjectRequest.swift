@@ -24,6 +24,7 @@ struct RemoteProjectRequest {
         let files = try ApplyInputFiles(
             request.files, trustDomain: nil, selection: request.selectionWithOverrides, isForOtherHost: true)
         self.files = files
+        try PoolSelection.requirePool(of: files.compose, on: host, request.paths)
         // Reject unsupported services before sending. The files of such services wouldn't be sent, and a host on release 0.3.0
         // would delete its copies of them before it rejects the project.
         if request.installsFiles { try files.compose?.validate(isForOtherHost: true) }

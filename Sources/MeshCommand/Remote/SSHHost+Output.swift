@@ -3,6 +3,7 @@
 import CLinuxShims
 import Glibc
 import HostSupport
+import Identity
 import SystemIO
 
 extension SSHHost {
@@ -43,6 +44,12 @@ extension SSHHost {
         guard SSHHost.divertLoginOutputUntilMarker(from: ends[0]) else {
             close(input)
             let code: Int32 = exitCode(ofProcess: process)
+            // The fallback for earlier releases would send the project's files to a host outside the pool.
+            if code == 64, let pool {
+                throw CommandError(
+                    "\(name) has stopped answering as a host of the pool \(pool)",
+                    fix: "check that destination, and repeat the command")
+            }
             return code == 64 ? nil : (code == 0 ? 1 : code, [])
         }
         SSHHost.writeAndClose(input, write)

@@ -1,7 +1,9 @@
 // A remote machine, reached through the system's `ssh` with the user's own config, keys and host key checks.
 
+import ConfigFiles
 import Glibc
 import HostSupport
+import Identity
 import SystemIO
 
 struct SSHHost {
@@ -14,6 +16,8 @@ struct SSHHost {
     private let port: UInt16?
     private let program: String
     var options: [String] = []
+    /// If set, the remote `mesh` refuses every command unless its host is in this pool.
+    var pool: PoolName?
 
     /// Returns the host that `MESH_HOST` names, or nil if the variable is unset or empty.
     static func fromEnvironment() throws(CommandError) -> SSHHost? {
@@ -22,28 +26,22 @@ struct SSHHost {
             throw CommandError(
                 "invalid \(variable) \"\(text)\"", fix: "use ssh://USER@MACHINE, or unset it", exitCode: 64)
         }
-        return try SSHHost(text)
+        var host = try SSHHost(text)
+        host.pool = PoolSelection.selected
+        return host
     }
 
     /// - Parameter text: `[ssh://][USER@]MACHINE[:PORT]`. An IPv6 address must be in brackets if a port follows.
     init(_ text: String) throws(CommandError) {
-        var rest: Substring = text.dropFirst(text.hasPrefix("ssh://") ? "ssh://".count : 0)
-        if rest.hasSuffix("/") { rest.removeLast() }
-        var number: Substring?
-        if let colon = rest.lastIndex(of: ":"),
-            rest.firstIndex(of: ":") == colon || rest[..<colon].hasSuffix("]")
-        {
-            (number, rest) = (rest[colon...].dropFirst(), rest[..<colon])
-        }
-        (name, port) = (rest.filter { $0 != "[" && $0 != "]" }, number.flatMap { UInt16($0) })
-        let isPlain: Bool = name.allSatisfy { $0.isLetter || $0.isNumber || "@.-_:%+".contains($0) }
-        guard isPlain, name.last.map({ $0 != "@" }) == true, !name.hasPrefix("-"), !name.contains("@-"),
-            number == nil || port ?? 0 > 0
-        else {
+        guard let destination = SSHDestination(parsing: text) else {
             throw CommandError(
-                "\"\(text)\" is not a valid SSH destination", fix: "use USER@MACHINE or USER@MACHINE:PORT",
-                exitCode: 64)
+                "\"\(text)\" is not a valid SSH destination", fix: SSHDestination.advice, exitCode: 64)
         }
+        try self.init(destination)
+    }
+
+    init(_ destination: SSHDestination) throws(CommandError) {
+        (name, port) = (destination.name, destination.port)
         let search: String = getenv("PATH").map { String(cString: $0) } ?? ""
         guard let found = ProgramSearch.findExecutable("ssh", directory: ".", searchPath: search) else {
             throw CommandError("ssh isn't installed", fix: "as root: apt install openssh-client")
@@ -108,7 +106,8 @@ struct SSHHost {
             command -v mesh >/dev/null || { echo "mesh: $(uname -n) has no mesh; add it with mesh hosts add" >&2; exit 127; }; \
             trap : INT QUIT; unset \(SSHHost.variable) SSH_CONNECTION; \(trial)\(mark)env "$@"; exit
             """
-        return commandLine(script, variables + ["mesh"] + arguments, options: options)
+        let restriction: [String] = pool.map { [PoolSelection.receivedOption, $0.description] } ?? []
+        return commandLine(script, variables + ["mesh"] + restriction + arguments, options: options)
     }
 
     /// The exit code that a shell would give for a wait status.

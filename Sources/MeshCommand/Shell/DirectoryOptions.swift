@@ -19,6 +19,13 @@ struct DirectoryOptions: ParsableArguments {
     var paths: MeshPaths { value.paths }
 
     var arguments: [String] { value.arguments }
+
+    func validate() throws {
+        guard !PoolSelection.isRestricted || arguments.isEmpty else {
+            throw ValidationError(
+                "--pool can't be combined with --runtime-dir or --state-dir, which select another domain")
+        }
+    }
 }
 
 extension MeshDirectories {

@@ -35,6 +35,7 @@ package struct KnownHosts: Sendable {
             known.enforcesRequestRules = seen.enforcesRequestRules
             known.readsWideSyntax = seen.readsWideSyntax
             known.sharesGuestTokens = seen.sharesGuestTokens
+            known.supportsPools = seen.supportsPools
         }
         hosts[seen.name] = known
         return known != before
@@ -97,7 +98,9 @@ extension KnownHost {
 
     fileprivate var savedItem: CBOR {
         guard !names.isEmpty, let parts = item.asArray else { return item }
-        var abilities: [Bool] = [acceptsGuests, enforcesRequestRules, readsWideSyntax, sharesGuestTokens]
+        var abilities: [Bool] = [
+            acceptsGuests, enforcesRequestRules, readsWideSyntax, sharesGuestTokens, supportsPools,
+        ]
         while abilities.last == false { abilities.removeLast() }
         let rights: [CBOR] =
             [.bool(readsSealedOrders), .texts(names.map(\.description))] + abilities.map { .bool($0) }
@@ -123,6 +126,7 @@ extension KnownHost {
         enforcesRequestRules = fields.isTrue(14)
         readsWideSyntax = fields.isTrue(15)
         sharesGuestTokens = fields.isTrue(16)
+        supportsPools = fields.isTrue(17)
         names = patterns.compactMap { try? IdentityPattern(parsing: $0, namespace: "", trustDomain: nil) }
     }
 
@@ -139,6 +143,7 @@ extension Announcement {
     package static let enforcesRequestRules: UInt64 = 2
     package static let readsWideSyntax: UInt64 = 4
     package static let sharesGuestTokens: UInt64 = 8
+    package static let supportsPools: UInt64 = 16
 }
 
 extension Limits {

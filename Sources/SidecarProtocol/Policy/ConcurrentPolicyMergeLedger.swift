@@ -9,6 +9,8 @@
 //
 //   The mode, rules, splits and other settings of a policy file are merged as a unit: the settings that were signed last win.
 //
+//   A pool's name is kept by every merge. If two hosts have chosen different names, the name that sorts first wins.
+//
 //   A release without ledger support copies the ledger unchanged into the next policy. The ledger's epoch (version number) then
 //   differs from the policy's. Such a policy normally replaces the latest earlier policy.
 
@@ -89,6 +91,7 @@ extension PolicyDocument {
         if settles.contains(earlier.head) { return true }
         let document = earlier.document
         guard rulesSince > document.rulesSince || hasSameRules(as: document) else { return false }
+        if let name = document.poolName, poolName.map({ $0 <= name }) != true { return false }
         let known = changeCounts
         return document.changeCounts.allSatisfy { id, turns in
             (turns.until ?? .latest) <= issuedAt || (known[id]?.count ?? 0) >= turns.count
@@ -111,6 +114,7 @@ extension PolicyDocument {
         for policy in ordered {
             turns.merge(policy.document.changeCounts) { $0.count >= $1.count ? $0 : $1 }
         }
+        joined.poolName = ordered.poolName
         joined.revocations = []
         joined.locks = []
         var named: Set<[UInt8]> = []

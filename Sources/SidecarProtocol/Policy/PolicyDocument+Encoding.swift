@@ -21,6 +21,7 @@ extension PolicyDocument {
         static let internet: UInt64 = 70
         static let ledger: UInt64 = 80
         static let requestRules: UInt64 = 82
+        static let poolName: UInt64 = 84
     }
 
     /// Returns the canonical encoding that is signed. Empty lists are omitted.
@@ -44,6 +45,7 @@ extension PolicyDocument {
         writeListIfNotEmpty(PolicyFieldKey.requestRules, requestRules.map { .bytes($0.encoded()) })
         written.known[PolicyFieldKey.internet] = discovery == .internet ? .bool(true) : nil
         written.known[PolicyFieldKey.ledger] = ledger?.item
+        written.known[PolicyFieldKey.poolName] = poolName.map { .text($0.description) }
         return written.encoded()
     }
 
@@ -54,7 +56,7 @@ extension PolicyDocument {
                 canonical: body, of: "policy", keys: PolicyFieldKey.trustDomain...PolicyFieldKey.settles,
                 later: [
                     PolicyFieldKey.splits, PolicyFieldKey.channelRules, PolicyFieldKey.internet,
-                    PolicyFieldKey.ledger, PolicyFieldKey.requestRules,
+                    PolicyFieldKey.ledger, PolicyFieldKey.requestRules, PolicyFieldKey.poolName,
                 ])
         } catch { throw PolicyError(error) }
         try self.init(fields: read.known)
@@ -117,6 +119,9 @@ extension PolicyDocument {
             PolicyEpochAndHash.init(frame:))
         splits = try fields.optionalArray(PolicyFieldKey.splits, "splits").map(TrafficSplit.init)
         if let item = fields[PolicyFieldKey.ledger] { ledger = try ConcurrentPolicyMergeLedger(item) }
+        if fields.has(PolicyFieldKey.poolName) {
+            poolName = try fields.text(PolicyFieldKey.poolName, as: PoolName.init(parsing:))
+        }
     }
 
     /// The name of the first field that is invalid or exceeds its limit, or nil if there is none.

@@ -69,6 +69,8 @@ package struct PolicyDocument: Hashable, Sendable {
     package var splits: [TrafficSplit] = []
     /// Whether hosts also search for each other on the internet. Added in a later schema.
     package var discovery = HostDiscoveryMode.configs
+    /// The domain's permanent name as a pool. A policy file doesn't set or remove the name. Added in a later schema.
+    package var poolName: PoolName?
     /// A history of changes, used to merge policies that different hosts signed concurrently. Added in a later schema.
     package var ledger: ConcurrentPolicyMergeLedger?
     package internal(set) var version = WireFormatVersion()

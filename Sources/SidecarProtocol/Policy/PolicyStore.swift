@@ -197,6 +197,9 @@ extension [SignedPolicy] {
         count < 2 ? self : filter { !isSignerRevoked(of: $0, ignoring: [$0.head]) }
     }
 
+    /// The domain's name as a pool, according to the valid policies; nil if the domain has none.
+    package var poolName: PoolName? { validPolicies.compactMap(\.document.poolName).min() }
+
     /// The ids of the issuers, policy keys, operators' keys and guest tokens that valid, enforced policies revoke.
     package var revokedKeyIDs: Set<[UInt8]> {
         validPolicies.reduce(into: []) { $0.formUnion($1.document.revokedKeyIDs) }

@@ -186,6 +186,12 @@ extension Samples {
             },
             read: { try SignedPolicy(canonical: $0).document })
         try add(
+            "policy-of-pool", [with(document) { $0.poolName = PoolName(parsing: "eu") }],
+            write: {
+                try $0.signedWithoutValidation(by: given.operatorKey, certificate: certificate).encoded
+            },
+            read: { try SignedPolicy(canonical: $0).document })
+        try add(
             "beacon", [given.time],
             write: { FreshnessBeacon.signedBeaconBytes(of: given.bundle.id, at: $0, by: given.leafKey) },
             read: { try FreshnessBeacon(canonical: $0).issuedAt })

@@ -33,6 +33,8 @@ package struct KnownHost: Hashable, Sendable {
     /// Whether the host lets containers join with a token from any manager. Saved in the node's known-hosts file, but not sent to
     /// the node's clients.
     package var sharesGuestTokens: Bool = false
+    /// Whether the host's release knows pools. Saved in the node's known-hosts file, but not sent to the node's clients.
+    package var supportsPools: Bool = false
 
     /// The number of seconds by which the host's clock was ahead of this host's at its last report; 0 if the difference was under 2 s.
     package var clockAhead: Int64 = 0

@@ -166,6 +166,8 @@ package struct MeshPaths: Hashable, Sendable {
     // MARK: Configuration
 
     package var nodeConfigurationFile: String { config + "/node.yaml" }
+    /// The file that lists the ssh destinations of each pool.
+    package var poolsFile: String { config + "/pools.yaml" }
 
     /// Returns a managed workload's directory, which holds the stored spec, the config file for mesh-launch, `launch` and `output`.
     package func managedWorkloadDirectory(_ workload: WorkloadName) -> String {

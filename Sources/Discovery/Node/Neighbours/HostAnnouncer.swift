@@ -138,7 +138,7 @@ final class HostAnnouncer {
         announcement.extensions[KnownHost.sealsKey] = [1]
         announcement.capabilities =
             Announcement.acceptsGuests | Announcement.enforcesRequestRules | Announcement.readsWideSyntax
-            | Announcement.sharesGuestTokens
+            | Announcement.sharesGuestTokens | Announcement.supportsPools
         announcement.extensions[TopicBloomFilter.key] = topics.bytes
         announcement.extensions[KnownHost.missedKey] = missed.isEmpty ? nil : missed
         announcement.extensions[KnownHost.operatingKey] = keyIDs.isEmpty ? nil : keyIDs.flatMap { $0 }

@@ -7,6 +7,7 @@ package enum ConfigurationFileKind {
     case node
     case policy
     case alerts
+    case pools
 
     /// Determines the kind of a file. A file that can't be parsed is treated as a workload's config, whose compiler reports the error.
     package init(_ bytes: [UInt8]) {
@@ -27,6 +28,8 @@ package enum ConfigurationFileKind {
             self = .policy
         } else if names.contains("alerts"), !names.contains("workload"), !names.contains("command") {
             self = .alerts
+        } else if names.contains("pools"), names.isSubset(of: ["mesh", "pools"]) {
+            self = .pools
         } else {
             self = !names.contains("workload") && (isOfNode || names.contains("seeds")) ? .node : .workload
         }

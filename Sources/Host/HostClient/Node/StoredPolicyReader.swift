@@ -38,6 +38,11 @@ package enum StoredPolicyReader {
         return policies
     }
 
+    /// Returns the name of the pool that this host belongs to, or nil if its domain has no name.
+    package static func poolName(_ paths: MeshPaths) throws(CommandError) -> PoolName? {
+        try allPolicies(paths).poolName
+    }
+
     /// Returns the valid stored policies, merged and compiled for authorization decisions.
     package static func compiledPolicy(_ paths: MeshPaths) throws(CommandError) -> CompiledPolicy? {
         let policies = try allPolicies(paths)

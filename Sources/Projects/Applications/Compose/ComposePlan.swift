@@ -72,6 +72,7 @@ package struct ComposePlan {
         }
         inspection.replaceDefaultFindings(with: MisplacedMeshSettingsFinder(project).findings)
         inspection.replaceDefaultFindings(with: ComposePlan.findingsForNonASCIIProjectName(of: project))
+        inspection.append(ComposePlan.findingsForInvalidPool(of: project))
         inspection.append(
             ComposePlan.findingsForUnusedMountExceptions(of: project, matched: matchedExceptions))
         findings = inspection.findings.enumerated().sorted {

@@ -85,7 +85,9 @@ struct MisplacedMeshSettingsFinder {
             entry.key != name
             ? []
             : path.isEmpty
-                ? ComposeServiceParser.protectionKeys + ComposeServiceParser.exceptionKeys
+                ? ComposeServiceParser.protectionKeys + ComposeServiceParser.exceptionKeys + [
+                    ComposePlan.poolKey
+                ]
                 : path.count == 2 && path[0] == "volumes" ? ComposeServiceParser.protectionKeys : []
         var entries = entry.value.entries.filter { !defaults.contains($0.key) }
         entries.removeAll { refuseIfMisspelt($0, among: defaults, below: path + [name]) }

@@ -65,6 +65,25 @@ import Testing
         PolicyRevocation(.identity(PolicyFixture.subject(name).workload), reason: "")
     }
 
+    @Test(
+        "a pool's name outlasts later policies that were signed without it, and of two names the first in order wins"
+    )
+    func poolName() throws {
+        var hosts = try signers(3)
+        _ = try hosts[0].sign(trust, at: TrustFixture.now) { $0.poolName = PoolName(parsing: "hq") }
+        for second in 1...3 {
+            _ = try hosts[1].sign(trust, at: TrustFixture.now + .seconds(UInt64(second)), file: [])
+        }
+        try meet(&hosts, 0, 1)
+        #expect(hosts.map { $0.store.policies.poolName?.description } == ["hq", "hq", nil])
+        let joined = try hosts[1].sign(trust, at: TrustFixture.now + .seconds(4))
+        #expect(joined.document.poolName?.description == "hq" && hosts[1].heads == [joined.head])
+
+        _ = try hosts[2].sign(trust, at: TrustFixture.now) { $0.poolName = PoolName(parsing: "eu") }
+        for (one, other) in [(1, 2), (0, 1)] { try meet(&hosts, one, other) }
+        #expect(hosts.allSatisfy { $0.store.policies.poolName?.description == "eu" })
+    }
+
     @Test("two locks that were signed apart hold both at once, and the next signature of anybody joins them")
     func locks() throws {
         var hosts = try signers(3)
