@@ -20,6 +20,7 @@ package final class NodeClient {
         case tombstone([UInt8])
         /// A message about the domain's signed policy.
         case policy(PolicyMessage)
+        case pool(PoolMessage)
         /// The endpoints through which other hosts reach this sidecar: those of this host's mesh-node, and those of the `relays`
         /// that forward for it. `zone` names the group of nearby hosts that this host belongs to.
         case reachable([Endpoint], relays: [Endpoint], zone: Zone?)
@@ -92,6 +93,8 @@ package final class NodeClient {
 
     package func sendPolicyMessage(_ message: PolicyMessage) { send(.policy(message)) }
 
+    package func sendPoolMessage(_ message: PoolMessage) { send(.pool(message)) }
+
     package func askPeerToConnectBack(_ route: ForwardedCallbackRequest) { send(.call(route)) }
 
     @discardableResult
@@ -121,6 +124,7 @@ package final class NodeClient {
         case .tombstone(let bytes): report(.tombstone(bytes))
         case .refused(let reason): report(.refused(reason))
         case .policy(let message): report(.policy(message))
+        case .pool(let message): report(.pool(message))
         case .reachable(let endpoints, let relays, let zone):
             report(.reachable(endpoints, relays: relays, zone: zone))
         case .reach(.requested(let sealed, let issuer, let places)):

@@ -10,12 +10,14 @@ extension PeerLink {
     ///
     /// - Parameter local: a connected Unix socket to try first. The link takes ownership of it.
     package static func dial(
-        id: LinkID, target: PeerDialTarget, credential: Credential, local: Int32? = nil,
+        id: LinkID, target: PeerDialTarget, credential: Credential, pools: LinkedPoolBundles? = nil,
+        local: Int32? = nil,
         on sockets: SocketEventDispatcher, delegate: any PeerLinkDelegate
     ) -> PeerLink {
         let link = PeerLink(id: id, sockets: sockets, delegate: delegate)
         link.target = target
         link.credential = credential
+        link.pools = pools
         link.remaining = target.endpoints + target.relays
         link.dialledAt = MonotonicTime.current()
         link.eventLoop.assumeIsolated().execute {
@@ -129,7 +131,7 @@ extension PeerLink {
         if let target, let credential {
             do throws(SessionError) {
                 session = try Session(
-                    dialling: target, credential: credential, ciphers: PeerLink.ciphers,
+                    dialling: target, credential: credential, pools: pools, ciphers: PeerLink.ciphers,
                     hybrid: PeerLink.hybrid,
                     makeEphemeral: PeerLink.makeEphemeralKey, at: now)
             } catch { return fail(error) }

@@ -107,6 +107,7 @@ package final class PeerLink {
     // The target and credential of an outbound link.
     var target: PeerDialTarget?
     var credential: Credential?
+    var pools: LinkedPoolBundles?
     /// The endpoints that are still to be tried.
     var remaining: [Endpoint] = []
     /// The number of connection attempts in progress.

@@ -51,7 +51,7 @@ extension TopicTable {
         guard case .host(let name) = announcement.identity.subject,
             let chain = store?.certificateChain(leafHash: announcement.certificateHash)
         else { return }
-        lostHosts.remove(name)
+        let wasLost: Bool = lostHosts.remove(name) != nil
         processMissingHostReports(from: name, in: announcement, at: now, effects: &effects)
         adaptGossipModeToHostCount(at: now.monotonic)
         let version = String(decoding: announcement.extensions[KnownHost.versionKey] ?? [], as: UTF8.self)
@@ -69,6 +69,10 @@ extension TopicTable {
         host.supportsPools = announcement.capabilities & Announcement.supportsPools != 0
         if !hostHasAnnouncedNewerCertificate(than: chain), addOrUpdateKnownHost(host, effects: &effects) {
             notifyGuests(of: announcement, except: nil, at: now, effects: &effects)
+        }
+        offerHostToPools(announcement, effects: &effects)
+        if wasLost || store?.entry(announcement.instance, on: announcement.topic)?.isRenewal == false {
+            chooseTrustCarriers(at: now, effects: &effects)
         }
         guard announcement.identity != ownHost, !isGuest else { return }
         handleHostSubscriptions(ofHost: name, in: announcement, at: now, effects: &effects)
@@ -106,6 +110,7 @@ extension TopicTable {
         addOrUpdateKnownHost(KnownHost(name: name, issuerKeyID: issuerKeyID, at: now.wall), effects: &effects)
         // Persist the known hosts on disconnection, so that the time at which this host was last seen survives a restart.
         if !isLinked { persistKnownHosts(effects: &effects) }
+        chooseTrustCarriers(at: now, effects: &effects)
     }
 
     /// Adds `host` to the known hosts or updates its entry, unless the host's certificate authority (issuer) is revoked. Returns

@@ -126,7 +126,10 @@ extension TopicTable {
         let speaksForOthers = neighbours.values.contains { neighbour in
             neighbour.came + Limits.hostSilenceTimeout <= now && neighbour.host.flatMap { known[$0] } == nil
         }
-        return speaksForOthers ? .everything : TopicBloomFilter(subscribers.keys).union(guests.topics)
+        return speaksForOthers
+            ? .everything
+            : TopicBloomFilter(subscribers.keys).union(guests.topics).union(
+                TopicBloomFilter(linked.foreignSubscribers.keys))
     }
 
     /// Updates this host's topics after subscribers or neighbours have changed. New topics are announced immediately, and unused

@@ -28,6 +28,7 @@ extension TopicTable {
             to: neighbour, hostName: host, at: now, effects: &effects)
         sendInitialPolicyMessages(neighbour, effects: &effects)
         sendOwnGuests(to: neighbour, effects: &effects)
+        offerRecords(to: neighbour, effects: &effects)
         assumeAllTopicsIfUndeclared(by: host, topicSubscriberSnapshot(at: now.monotonic), at: now.monotonic)
         if isToldAll { return sendFullState(to: neighbour, at: now, effects: &effects) }
         // Send this host's own announcement, which tells the neighbouring node which discovery topics this host listens to.
@@ -102,6 +103,7 @@ extension TopicTable {
             handleGossipControlMessage(message, from: neighbour, at: now, effects: &effects)
         case .trust: resendFullState(neighbour, at: now, effects: &effects)
         case .guest(let message): handleNeighbourGuestChange(message, from: neighbour)
+        case .pool(let message): handlePoolMessage(message, from: neighbour, at: now, effects: &effects)
         case .refused, .status, .hosts, .reachable, .manager, .clock, .unknown: break
         }
     }
@@ -185,6 +187,7 @@ extension TopicTable {
         // does that, and only when the announced host has changed.
         if topic != store?.hostsTopic {
             notifyGuests(of: announcement, except: sender, at: now, effects: &effects)
+            notifyPools(of: entry, at: now, effects: &effects)
         }
         let listeners = topic == store?.hostsTopic ? nil : topicSubscriberSnapshot(at: now.monotonic)
         let hosts = neighbours.mapValues(\.host)
@@ -223,6 +226,7 @@ extension TopicTable {
             return
         }
         notifyGuests(of: burial, except: sender, effects: &effects)
+        notifyPools(of: burial, effects: &effects)
         spreadUpdateViaGossip(
             burial.id, .end(burial.tombstone.instance), from: sender, at: now, effects: &effects,
             isWanted: { _ in true })

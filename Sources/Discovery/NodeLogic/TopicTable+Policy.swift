@@ -148,6 +148,7 @@ extension TopicTable {
     private mutating func persistAndAnnouncePolicy(_ signed: SignedPolicy, effects: inout [Effect]) {
         effects.append(.persistPolicy(signed.encoded))
         forgetRevokedHosts(effects: &effects)
+        hasNewPolicy = true
         broadcastPolicyMessages(policy?.store.heads.map { .head($0) } ?? [], except: nil, effects: &effects)
     }
 

@@ -16,7 +16,7 @@
 //
 //   Files: AnnouncementStore (the verified announcements), TopicTable+Registration, TopicTable+Topics,
 //   TopicTable+Neighbours, TopicTable+Updates, TopicTable+Listening, TopicTable+Hosts, TopicTable+Absence,
-//   TopicTable+Reach, TopicTable+Policy, TopicTable+Guests, TopicTable+GuestList, TopicTable+AsGuest.
+//   TopicTable+Reach, TopicTable+Policy, TopicTable+Guests, TopicTable+GuestList, TopicTable+AsGuest, and Pools/.
 
 import Identity
 import Primitives
@@ -79,6 +79,7 @@ package struct TopicTable: Sendable {
         case zone(Zone?)
         /// Restores this host's zone (its group of nearby hosts), which a previous node process took from the host's labels and saved.
         case savedZone(Zone?)
+        case pool(PoolInput)
         case deadline
     }
 
@@ -140,6 +141,9 @@ package struct TopicTable: Sendable {
         case invite(
             ClientConnectionID, InvitationSecret, for: MonotonicTime.Duration?,
             addresses: [JoinToken.Address] = [])
+        /// Pass the connections that present this secret to the local client's process, and then reply to the client.
+        case awaitLink(ClientConnectionID, InvitationSecret)
+        case pool(PoolEffect)
         case stop
         case log(LogLevel, String)
     }
@@ -193,6 +197,9 @@ package struct TopicTable: Sendable {
     /// For each connected host or container, the hashes of the leaf certificates that this node has sent to it or received from it.
     var sentChains: [NeighbourConnectionID: Set<[UInt8]>] = [:]
     var guests = GuestState()
+    @Boxed var linked: LinkedPools = LinkedPools()
+    /// Whether the policies in force have changed during the current input.
+    var hasNewPolicy: Bool = false
     /// Whether this node runs in a guest container rather than on a host.
     var isGuest: Bool = false
     var listening = TopicSubscriptions()
@@ -228,6 +235,10 @@ package struct TopicTable: Sendable {
     }
 
     package mutating func handle(_ input: Input, at now: Now, effects: inout [Effect]) {
+        defer {
+            if hasNewPolicy { updateLinks(at: now, effects: &effects) }
+            hasNewPolicy = false
+        }
         switch input {
         case .connected(let client, let userID): clients[client] = ClientState(userID: userID)
         case .message(let client, let message):
@@ -235,6 +246,7 @@ package struct TopicTable: Sendable {
             handle(message, from: client, at: now, effects: &effects)
         case .disconnected(let client):
             removeClient(client)
+            removeFollower(client, at: now, effects: &effects)
             updateAnnouncedSubscriptions(at: now.monotonic, effects: &effects)
             removePolicyPeer(.client(client), at: now.monotonic, effects: &effects)
         case .processEnded(let client): handleProcessExit(client, at: now, effects: &effects)
@@ -253,6 +265,7 @@ package struct TopicTable: Sendable {
                 if state.hasAccepted { handleLostConnectionToHost(effects: &effects) }
             }
             sentChains[neighbour] = nil
+            linked.assemblers[neighbour] = nil
             handleGuestDisconnect(neighbour, at: now.monotonic)
             updates.removeGossipNeighbour(neighbour)
             updateAnnouncedSubscriptions(at: now.monotonic, effects: &effects)
@@ -274,6 +287,7 @@ package struct TopicTable: Sendable {
         case .zone(let zone):
             applyZoneSettings(HostZoneSettings(configured: zone, labelled: zones.labelled), effects: &effects)
         case .savedZone(let zone): zones.labelled = zone
+        case .pool(let input): handlePoolInput(input, at: now, effects: &effects)
         case .deadline: runDueTimers(at: now, effects: &effects)
         }
     }
@@ -321,6 +335,11 @@ package struct TopicTable: Sendable {
             if requireNodeUserOrRoot(client, action: "invite guests", effects: &effects) {
                 effects.append(.invite(client, secret, for: nil, addresses: addresses))
             }
+        case .awaitLink(let secret):
+            if requireNodeUserOrRoot(client, action: "link pools", effects: &effects) {
+                effects.append(.awaitLink(client, secret))
+            }
+        case .pool(let message): handlePoolMessage(message, from: client, at: now, effects: &effects)
         case .guests(let keyID):
             effects.append(.send(client, .guest(guestListPage(afterKeyID: keyID, at: now))))
         case .hosts: effects.append(.send(client, .hosts(knownHostsWithPresence(at: now))))
@@ -380,6 +399,7 @@ package struct TopicTable: Sendable {
         [
             store?.nextExpiry, departures.values.map(\.due).min(), nextForgetting, policy?.nextDeadline,
             listening.nextDeadline, updates.nextDeadline, absences.nextDeadline, guests.ended.first?.due,
+            linked.nextDeadline,
         ].compactMap { $0 }.min()
     }
 
@@ -389,6 +409,7 @@ package struct TopicTable: Sendable {
         handleGossipDeadline(at: now, effects: &effects)
         probeDisconnectedHostsIfDue(at: now.monotonic, effects: &effects)
         publishTombstonesOfDepartedGuests(at: now, effects: &effects)
+        handlePoolDeadline(at: now, effects: &effects)
         store?.removeExpiredAnnouncements(at: now.monotonic)
         adaptGossipModeToHostCount(at: now.monotonic)
         if now.monotonic >= nextForgetting ?? now.monotonic {
@@ -409,6 +430,7 @@ package struct TopicTable: Sendable {
         // Forget which gossip updates were already seen, because a rejected update may be valid under the new root certificates.
         updates.forgetSeenUpdates()
         setTrustBundleForPolicies(bundle)
+        logOwnStatements(effects: &effects)
         if store?.updateTrustBundle(bundle, discoveryKey, at: now) == true { return }
         store = AnnouncementStore(
             bundle: bundle, discoveryKey: discoveryKey, capacity: capacity,

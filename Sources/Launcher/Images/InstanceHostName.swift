@@ -24,7 +24,7 @@ enum InstanceHostName {
         guard let mark = mark?.prefix(bytesMaximum / 2) else { return name }
         let stem = name.prefix(bytesMaximum - mark.count - 2)
         // Avoid the name of a workload that this one calls, because the hostname's entry in /etc/hosts would shadow it.
-        let taken = configuration.calls.map(\.target.name) + configuration.names.map(\.name)
+        let taken = configuration.calls.compactMap(\.target.local?.name) + configuration.names.map(\.name)
         return taken.contains("\(stem)-\(mark)") ? "\(stem)--\(mark)" : "\(stem)-\(mark)"
     }
 }

@@ -47,14 +47,16 @@ struct AccessExplanation {
         // instance of the other workload, although that workload's instances may differ, for example in their version.
         for own in callers {
             let decision = AuthorizationPreview.callerSidecarDecision(
-                callerInputs: own.end, callee: callee, calleeInputs: callees.first?.end, port: port, at: now)
+                callerInputs: own.end, callee: PeerName(callee), calleeInputs: callees.first?.end, port: port,
+                at: now)
             findings.append(
                 Finding(
                     side: "caller", workload: caller.description, instance: own.instance, decision: decision))
         }
         for own in callees {
             let decision = AuthorizationPreview.calleeSidecarDecision(
-                calleeInputs: own.end, caller: caller, callerInputs: callers.first?.end, port: port, at: now)
+                calleeInputs: own.end, caller: PeerName(caller), callerInputs: callers.first?.end, port: port,
+                at: now)
             findings.append(
                 Finding(
                     side: "callee", workload: callee.description, instance: own.instance, decision: decision))
@@ -92,7 +94,8 @@ struct AccessExplanation {
         let decision: Decision =
             entry.isAllowed
             ? AuthorizationPreview.callerSidecarDecision(
-                callerInputs: own.end, callee: callee, calleeInputs: theirs?.end, port: port, at: now)
+                callerInputs: own.end, callee: PeerName(callee), calleeInputs: theirs?.end, port: port,
+                at: now)
             : entry
         if !findings.contains(where: { $0.instance == own.instance && $0.decision == decision }) {
             findings.append(

@@ -91,7 +91,8 @@ struct ForwardStatus {
     private func adviceForRefusal(byRule rule: String, port: ForwardedPort) -> String? {
         RefusalAdvice(
             RefusalAdvice.RefusedAttempt(
-                rule: rule, direction: .outbound, source: own, destination: port.callee, address: "",
+                rule: rule, direction: .outbound, source: PeerName(own), destination: PeerName(port.callee),
+                address: "",
                 port: port.calleePort))?.description
     }
 

@@ -185,8 +185,8 @@ enum PlanReport {
         for workload in applied.workloads {
             let configuration = workload.configuration
             let calls = configuration.calls.map {
-                $0.target.namespace == configuration.workload.namespace
-                    ? $0.target.name : $0.target.description
+                $0.target.local?.namespace == configuration.workload.namespace
+                    ? $0.target.nameInPool.name : $0.target.description
             }
             table.addRow([
                 configuration.workload.description, abbreviatedList(calls),

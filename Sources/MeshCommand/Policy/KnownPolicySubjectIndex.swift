@@ -8,7 +8,7 @@ import SidecarProtocol
 
 struct KnownPolicySubjectIndex {
     private var byInstance: [String: PolicySubject] = [:]
-    private var byWorkload: [WorkloadName: [PolicySubject]] = [:]
+    private var byWorkload: [PeerName: [PolicySubject]] = [:]
 
     init() {}
 
@@ -45,15 +45,13 @@ struct KnownPolicySubjectIndex {
     func subject(ofInstance id: String) -> PolicySubject? { byInstance[id] }
 
     /// Returns the policy subjects from a workload's known certificates, or a subject with only its name if none is known.
-    func subjects(of workload: WorkloadName) -> [PolicySubject] {
+    func subjects(of workload: PeerName) -> [PolicySubject] {
         byWorkload[workload] ?? [PolicySubject(workload)]
     }
 
     /// Returns the policy subject for one end of a flow record, or nil for an end outside the mesh.
     func subject(ofFlowEnd end: JSON) -> PolicySubject? {
-        guard let text = end["identity"].text,
-            let workload = (try? SPIFFEIdentity(parsing: text))?.workload
-        else { return nil }
+        guard let workload = end.peerName else { return nil }
         let version = end["version"].text ?? ""
         let known = subjects(of: workload)
         if let found = known.first(where: { $0.version == version }) { return found }

@@ -35,7 +35,7 @@ struct Lock: Command {
         var draft = try PolicyDraft(following: paths)
         let until = KeyFiles.nowInWholeSeconds() + duration
         draft.document.locks.removeAll { $0.pattern == pattern }
-        draft.document.locks.append(PolicyLock(pattern, until: until, reason: text))
+        draft.document.locks.append(PolicyLock(peers: pattern, until: until, reason: text))
         let known = KnownWorkloadNames(paths, try Instance.allRunning(in: paths))
         let rollout = try LocalPolicyDistribution(try draft.signed(), paths, within: 10)
         var answer = rollout.makeCommandOutput(
@@ -87,12 +87,16 @@ struct Unlock: Command {
 extension PolicyGrammar {
     /// Parses an identity pattern from the command line. An unqualified name belongs to the namespace `default`.
     static func parseIdentityPatternArgument(_ text: String, paths: MeshPaths) throws(CommandError)
-        -> IdentityPattern
+        -> PeerPattern
     {
-        try withParseErrorAsUsageError { () throws(ConfigurationError) in
+        let isQualified: Bool =
+            text.contains("/") || text.hasSuffix(".pool.mesh") && text.count { $0 == "." } == 4
+        let pattern: PeerPattern = try withParseErrorAsUsageError { () throws(ConfigurationError) in
             try parseIdentityPattern(
-                text.contains("/") ? text : "default/\(text)",
+                isQualified ? text : "default/\(text)",
                 trustDomain: StoredTrustState.trustDomainName(paths))
         }
+        return pattern.pool == nil
+            ? pattern : pattern.resolved(inPool: try StoredPolicyReader.poolName(paths))
     }
 }

@@ -12,8 +12,8 @@ struct PolicyChangeSimulation {
     /// A possible connection that the new policy allows and the current one denies, or the reverse. The configurations of both
     /// workloads permit the connection, or it comes from an outside client to a published port.
     struct FlowVerdictChange {
-        let from: WorkloadName
-        let to: WorkloadName
+        let from: PeerName
+        let to: PeerName
         let port: ServicePort
         /// The next policy's verdict; the current policy's is the opposite.
         let isAllowed: Bool
@@ -82,8 +82,8 @@ struct PolicyChangeSimulation {
 
     /// Returns whether `workload` declares `port` as HTTP, so that its requests are inspected. Returns nil if the workload
     /// doesn't run here.
-    func isDeclaredHTTP(_ port: ServicePort, of workload: WorkloadName) -> Bool? {
-        configurations.first { $0.workload == workload }?.isHTTP(port)
+    func isDeclaredHTTP(_ port: ServicePort, of workload: PeerName) -> Bool? {
+        configurations.first { workload == $0.workload }?.isHTTP(port)
     }
 
     private static var placeholderDomainID: TrustDomainID { TrustDomainID([UInt8](repeating: 0, count: 32))! }
@@ -128,8 +128,8 @@ struct PolicyChangeSimulation {
                     guard seen.insert("\(caller.workload) \(callee.workload) \(port)").inserted else {
                         continue
                     }
-                    for own in subjects.subjects(of: caller.workload) {
-                        permitted += subjects.subjects(of: callee.workload).map {
+                    for own in subjects.subjects(of: PeerName(caller.workload)) {
+                        permitted += subjects.subjects(of: PeerName(callee.workload)).map {
                             PolicyQuery.forInMeshFlow(
                                 from: own, to: $0, port: port, isInspected: callee.isHTTP(port))
                         }
@@ -146,7 +146,7 @@ struct PolicyChangeSimulation {
         return configurations.flatMap { configuration in
             configuration.publish.filter { seen.insert("\(configuration.workload) \($0.spelling)").inserted }
                 .flatMap { publication in
-                    subjects.subjects(of: configuration.workload).compactMap {
+                    subjects.subjects(of: PeerName(configuration.workload)).compactMap {
                         PolicyQuery.forOutsideClients(at: publication, of: configuration, ownSubject: $0)
                     }
                 }
@@ -181,7 +181,7 @@ struct PolicyChangeSimulation {
         let outside: PolicySubject = .outside
         var question = PolicyQuery(from: outside, to: to, port: port)
         question.isInspected = isDeclaredHTTP(port, of: to.workload)
-        if let portRelay = try? WorkloadName(argument: instance.workload), portRelay != to.workload {
+        if let portRelay = try? WorkloadName(argument: instance.workload), to.workload != portRelay {
             question.beside = [PolicyQuery(from: outside, to: PolicySubject(portRelay), port: port)]
         }
         return question
@@ -197,11 +197,11 @@ extension AuthorizationPreview {
         let own = SidecarInputs(configuration: caller, standing: nil)
         let other = SidecarInputs(configuration: callee, standing: nil)
         return AuthorizationPreview.callerSidecarDecision(
-            callerInputs: own, callee: callee.workload, calleeInputs: nil, port: port, at: now
+            callerInputs: own, callee: PeerName(callee.workload), calleeInputs: nil, port: port, at: now
         )
         .isAllowed
             && AuthorizationPreview.calleeSidecarDecision(
-                calleeInputs: other, caller: caller.workload, callerInputs: nil, port: port, at: now
+                calleeInputs: other, caller: PeerName(caller.workload), callerInputs: nil, port: port, at: now
             )
             .isAllowed
     }

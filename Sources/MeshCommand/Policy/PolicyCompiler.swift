@@ -319,7 +319,7 @@ extension PolicyCompiler {
             throw ConfigurationProblem(
                 line: item.line, "an entry of locks needs either until or ttl", fix: "write \(example)")
         }
-        return PolicyLock(pattern, until: until, reason: try parseReason(values["reason"]))
+        return PolicyLock(peers: pattern, until: until, reason: try parseReason(values["reason"]))
     }
 
     private func parseReason(_ value: YAMLValue?) throws(ConfigurationProblem) -> String {

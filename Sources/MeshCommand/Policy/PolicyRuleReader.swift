@@ -119,7 +119,7 @@ struct PolicyRuleReader {
         -> PolicyRule.WorkloadMatcher
     {
         guard case .mapping(let pairs) = value.content else {
-            return PolicyRule.WorkloadMatcher(try parsePatterns(value, key))
+            return PolicyRule.WorkloadMatcher(peers: try parsePatterns(value, key))
         }
         let values = try ConfigurationCompiler.valuesByUniqueKey(
             pairs, knownKeys: ["name", "labels", "version", "digest", "self"], context: key)
@@ -131,8 +131,8 @@ struct PolicyRuleReader {
 
     private func parsePatterns(
         _ value: YAMLValue, _ key: String
-    ) throws(ConfigurationProblem) -> [IdentityPattern] {
-        var patterns: [IdentityPattern] = []
+    ) throws(ConfigurationProblem) -> [PeerPattern] {
+        var patterns: [PeerPattern] = []
         for item in try PolicyGrammar.requireOneOrMoreItems(value, key, atMost: Limits.policyListMaximum) {
             patterns.append(try PolicyGrammar.parseIdentityPattern(item, key, trustDomain: trustDomain))
         }

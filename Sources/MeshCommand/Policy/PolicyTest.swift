@@ -60,10 +60,11 @@ struct PolicyTest: Command {
         var allowed: PolicyVerdict?
         // Test every pair of the caller's and the callee's known certificates, because the policy may allow some pairs and deny
         // others, and a flow may be routed to a denied instance.
-        for own in changes.subjects.subjects(of: caller) {
-            for other in changes.subjects.subjects(of: callee) {
+        for own in changes.subjects.subjects(of: PeerName(caller)) {
+            for other in changes.subjects.subjects(of: PeerName(callee)) {
                 let question = PolicyQuery.forInMeshFlow(
-                    from: own, to: other, port: port, isInspected: changes.isDeclaredHTTP(port, of: callee))
+                    from: own, to: other, port: port,
+                    isInspected: changes.isDeclaredHTTP(port, of: PeerName(callee)))
                 let verdict = policy.verdict(question, at: WallAndSteadyTime(KeyFiles.nowInWholeSeconds()))
                 if verdict.isAllowed { allowed = verdict } else { denied = denied ?? verdict }
             }

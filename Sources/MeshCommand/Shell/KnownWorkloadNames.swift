@@ -7,7 +7,7 @@ import Inspection
 import Workloads
 
 struct KnownWorkloadNames {
-    /// The known workloads, each as `namespace/name`.
+    /// The known workloads, each as `namespace/name` or `pool/namespace/name`.
     private let names: Set<String>
 
     /// Collects the workloads that run on this host or in containers that joined the domain. Adds the peers of this host's
@@ -25,8 +25,7 @@ struct KnownWorkloadNames {
                 }
             }
             for peer in instance.report["peers"].list {
-                let identity = peer["identity"].text.flatMap { try? SPIFFEIdentity(parsing: $0) }
-                if let name = identity?.workload { names.insert(name.description) }
+                if let name = peer.peerName { names.insert(name.description) }
             }
         }
         self.names = names
@@ -35,14 +34,8 @@ struct KnownWorkloadNames {
     func contains(_ name: WorkloadName) -> Bool { names.contains(name.description) }
 
     /// Returns whether the pattern matches any known workload.
-    func contains(_ pattern: IdentityPattern) -> Bool {
-        names.contains { name in
-            let parts = name.split(separator: "/").map(String.init)
-            guard parts.count == 2, let name = try? WorkloadName(namespace: parts[0], name: parts[1]) else {
-                return false
-            }
-            return pattern.matches(name)
-        }
+    func contains(_ pattern: PeerPattern) -> Bool {
+        names.lazy.compactMap(PeerName.init(written:)).contains(where: pattern.matches)
     }
 
     /// Returns a suggestion such as `did you mean web?` if a known name is similar to `name`.

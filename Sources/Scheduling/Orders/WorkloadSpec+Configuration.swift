@@ -36,6 +36,7 @@ extension WorkloadSpec {
         spec.compiled = configuration.encoded()
         spec.hasHTTPPorts = !configuration.httpPorts.isEmpty
         spec.needsWideSyntax = configuration.needsExtendedHTTPSyntax
+        spec.namesPools = !configuration.namedPools.isEmpty
         spec.configuration =
             Array(ConfigYAMLWriter.configFileText(configuration).utf8) + (former?.saltLine ?? [])
         spec.statedLaunchVersion = former?.launchVersion ?? hashOfRestartSettings(original)

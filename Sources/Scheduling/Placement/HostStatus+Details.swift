@@ -62,7 +62,9 @@ extension HostStatus {
         /// From this level on, the sidecars can also read configs for which `WorkloadConfiguration.needsExtendedHTTPSyntax` is
         /// true.
         package static let originsGeneration: UInt64 = 4
-        package static let currentGeneration: UInt64 = originsGeneration
+        /// The lowest feature level at which a host runs workloads whose configs name pools.
+        package static let poolsGeneration: UInt64 = 5
+        package static let currentGeneration: UInt64 = poolsGeneration
 
         package init() {}
 

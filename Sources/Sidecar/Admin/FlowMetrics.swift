@@ -1,5 +1,6 @@
 // The sidecar's counters.
 
+import Identity
 import Primitives
 import SidecarProtocol
 import Transport
@@ -31,6 +32,9 @@ struct FlowMetrics {
         var destination: String
         var destinationVersion: String
         var flowProtocol: FlowProtocol
+        /// The linked pool of the source or the destination.
+        var sourcePool: PoolName?
+        var destinationPool: PoolName?
 
         init(_ record: FlowRecord) {
             direction = record.direction
@@ -39,6 +43,7 @@ struct FlowMetrics {
             destination = record.destination.identity
             destinationVersion = record.destination.version
             flowProtocol = record.port.protocol
+            (sourcePool, destinationPool) = (record.source.pool, record.destination.pool)
         }
 
         /// Creates the catch-all key under which flows are counted once the limit on metric series is reached.

@@ -36,7 +36,7 @@ struct IdentityHandler {
                     $0.member("not_after", old.certificate.notAfter.rfc3339)
                 }
             }
-            json.member("peers", array: driver.core.sessions) { writer, peer in
+            json.member("peers", array: driver.core.sessions.filter { $0.peer.pool == nil }) { writer, peer in
                 writer.writeObject { Self.writePeer(peer.peer, bundleSequence: peer.bundle, to: &$0) }
             }
         }
@@ -116,7 +116,11 @@ struct IdentityHandler {
     func certificatesResponse() -> AdminResponse {
         .json { json in
             json.member("leaf", hex: driver.identity.credentials?.current.certificate.encoded)
-            json.member("peers", array: driver.sessions.links.values.compactMap { $0.peer?.certificate }) {
+            // Readers take these certificates for the own domain's, so those of other pools are omitted.
+            let peers: [SessionPeer] = driver.sessions.links.values.compactMap(\.peer).filter {
+                $0.pool == nil
+            }
+            json.member("peers", array: peers.map(\.certificate)) {
                 writer, leaf in
                 writer.writeObject { $0.member("leaf", hex: leaf.encoded) }
             }

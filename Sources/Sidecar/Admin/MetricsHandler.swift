@@ -73,17 +73,22 @@ struct MetricsHandler {
     }
 
     private static func istioLabels(of key: FlowMetrics.Key) -> [(String, String)] {
-        func workloadLabels(_ side: String, _ identity: String, _ version: String) -> [(String, String)] {
+        func workloadLabels(_ side: String, _ identity: String, _ pool: PoolName?, _ version: String) -> [(
+            String, String
+        )] {
             let workload = (try? SPIFFEIdentity(parsing: identity))?.workload
             return [
                 ("\(side)_workload", workload?.name ?? "unknown"),
-                ("\(side)_workload_namespace", workload?.namespace ?? "unknown"),
+                (
+                    "\(side)_workload_namespace",
+                    (pool.map { "\($0)/" } ?? "") + (workload?.namespace ?? "unknown")
+                ),
                 ("\(side)_principal", identity), ("\(side)_version", version),
             ]
         }
         return [("reporter", key.direction == .outbound ? "source" : "destination")]
-            + workloadLabels("source", key.source, key.sourceVersion)
-            + workloadLabels("destination", key.destination, key.destinationVersion)
+            + workloadLabels("source", key.source, key.sourcePool, key.sourceVersion)
+            + workloadLabels("destination", key.destination, key.destinationPool, key.destinationVersion)
             + [("request_protocol", key.flowProtocol.description)]
     }
 
@@ -323,7 +328,7 @@ struct MetricsHandler {
     }
 
     private static func calleeInstanceLabels(
-        _ callee: WorkloadName, _ known: MeshStatus.CalleeInstance
+        _ callee: PeerName, _ known: MeshStatus.CalleeInstance
     ) -> [(String, String)] {
         [
             ("callee", callee.description), ("callee_instance", known.instance.bytes.prefix(4).hex),

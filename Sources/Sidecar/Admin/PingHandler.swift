@@ -17,9 +17,9 @@ final class PingHandler {
 
     init(_ driver: SidecarDriver) { self.driver = driver }
 
-    /// Handles `POST /ping`. The body names the target workload as `namespace/name`.
+    /// Handles `POST /ping`. The body names the target workload as `namespace/name`, or `pool/namespace/name`.
     func ping(_ body: [UInt8], _ answer: @escaping (AdminResponse) -> Void) {
-        guard let name = Self.parseWorkloadName(in: body, answer) else { return }
+        guard let name = Self.parsePeerName(in: body, answer) else { return }
         guard driver.stage == .ready, let view = driver.core.peerWorkloadStatus(of: name, at: Now.current())
         else {
             return answer(.text(409, "\(driver.workload) cannot ping \(name): same workload, or not ready"))
@@ -34,7 +34,7 @@ final class PingHandler {
 
     /// Handles `POST /ping/large`. The body is the `namespace/name` of a workload with which this sidecar has a session.
     func handleLargePingRequest(_ body: [UInt8], _ answer: @escaping (AdminResponse) -> Void) {
-        guard let name = Self.parseWorkloadName(in: body, answer) else { return }
+        guard let name = Self.parsePeerName(in: body, answer) else { return }
         guard let id = driver.core.peerWorkloadStatus(of: name, at: Now.current())?.session?.link,
             let link = driver.sessions.links[id]
         else {
@@ -46,12 +46,11 @@ final class PingHandler {
     }
 
     /// Parses a workload name, or responds with status 400 and returns nil.
-    private static func parseWorkloadName(in body: [UInt8], _ answer: (AdminResponse) -> Void)
-        -> WorkloadName?
+    private static func parsePeerName(in body: [UInt8], _ answer: (AdminResponse) -> Void)
+        -> PeerName?
     {
         let text = String(decoding: body, as: UTF8.self)
-        let parts = text.split(separator: "/").map(String.init)
-        if parts.count == 2, let name = try? WorkloadName(namespace: parts[0], name: parts[1]) { return name }
+        if let name = PeerName(written: text.split(separator: "/").joined(separator: "/")) { return name }
         answer(.text(400, "\"\(text.prefix(80))\" isn't namespace/name"))
         return nil
     }
@@ -59,7 +58,7 @@ final class PingHandler {
     /// Waits until there is a session with `name` and the callee has sent its per-port access decisions, or until `deadline`.
     /// Then measures the round trip and responds.
     private func awaitSessionThenPing(
-        with name: WorkloadName, until deadline: NIODeadline, _ answer: @escaping (AdminResponse) -> Void
+        with name: PeerName, until deadline: NIODeadline, _ answer: @escaping (AdminResponse) -> Void
     ) {
         let view = driver.core.peerWorkloadStatus(of: name, at: Now.current())
         let isComplete =
@@ -74,7 +73,7 @@ final class PingHandler {
         }
     }
 
-    private func measureRoundTrip(_ name: WorkloadName, _ answer: @escaping (AdminResponse) -> Void) {
+    private func measureRoundTrip(_ name: PeerName, _ answer: @escaping (AdminResponse) -> Void) {
         let view = driver.core.peerWorkloadStatus(of: name, at: Now.current())
         guard let id = view?.session?.link, let link = driver.sessions.links[id] else {
             return answer(pingResponse(name, roundTrip: nil))
@@ -101,7 +100,7 @@ final class PingHandler {
         driver.loop.scheduleTask(in: isLarge ? Self.pingTimeout : Self.pongTimeout) { bound.value(nil) }
     }
 
-    private func pingResponse(_ name: WorkloadName, roundTrip: MonotonicTime.Duration?) -> AdminResponse {
+    private func pingResponse(_ name: PeerName, roundTrip: MonotonicTime.Duration?) -> AdminResponse {
         let view = driver.core.peerWorkloadStatus(of: name, at: Now.current())
         let link = view?.session.flatMap { driver.sessions.links[$0.link] }
         return .json { json in

@@ -98,9 +98,8 @@ struct StatusHandler {
 
     private func write(_ peer: MeshStatus.Peer, to json: inout JSONWriter) {
         let link = driver.sessions.links[peer.link]
-        let domain = driver.identity.credentials?.current.certificate.trustDomain ?? ""
-        let identity = SPIFFEIdentity(trustDomain: domain, subject: .workload(peer.workload))
-        json.member("identity", identity.description)
+        json.member("identity", driver.core.expectedIdentity(of: peer.workload).description)
+        if let pool = peer.workload.pool { json.member("pool", pool.description) }
         json.member("state", peer.state)
         json.member("endpoint", link?.remoteEndpoint?.description)
         if peer.state == "connected" { json.member("path", peer.path.rawValue) }

@@ -132,7 +132,7 @@ final class SyntheticSidecar: PeerLinkDelegate {
             .stopped,
             .persistPolicy,
             .readPolicy,
-            .tellNode,
+            .tellNode, .tellNodeOfPool, .trustPool, .persistForeignAddresses,
             .replicaUp, .replicaDown, .replicated:
             break
         }

@@ -96,7 +96,7 @@ final class CredentialRenewer {
             for link in driver.sessions.links.values { link.renewCredential(credential) }
             driver.counters.renewals += 1
         } else {
-            credentials = CredentialSource(credential)
+            credentials = CredentialSource(credential, pools: driver.sessions.pools)
         }
         startAcceptingPeers()
         driver.recorder.writer.updateCredential(credential)

@@ -45,6 +45,7 @@ final class NodeConnection {
             driver.submitToCore(.announcement(bytes, certificates: certificates))
         case .tombstone(let bytes): driver.submitToCore(.tombstone(bytes))
         case .policy(let message): driver.submitToCore(.nodePolicy(message))
+        case .pool(let message): driver.submitToCore(.nodePool(message))
         case .reachable(let endpoints, let relays, let zone):
             driver.sessions.updateReachability(endpoints: endpoints, relays: relays, zone: zone)
         case .detours(let endpoints, let isOpen): driver.submitToCore(.detours(endpoints, isOpen: isOpen))

@@ -16,6 +16,7 @@ final class PeerSessions: PeerLinkDelegate {
     /// This host's zone, as its node reports it.
     private var zone: Zone?
     private(set) var links: [LinkID: PeerLink] = [:]
+    let pools: LinkedPoolBundles = LinkedPoolBundles()
     private var acceptedLinkCount: UInt64 = 0
     /// The outgoing sessions that are waiting for the called sidecar to connect back to this one.
     private var pendingCallbacks: [CallbackID: (link: LinkID, target: PeerDialTarget)] = [:]
@@ -69,7 +70,8 @@ final class PeerSessions: PeerLinkDelegate {
         guard let credential = driver.identity.credentials?.current else { return }
         preloadCipherLibrary()
         links[id] = PeerLink.dial(
-            id: id, target: target, credential: credential, local: target.instance.flatMap(connectLocally),
+            id: id, target: target, credential: credential, pools: pools,
+            local: target.instance.flatMap(connectLocally),
             on: driver.socketEvents, delegate: self)
     }
 

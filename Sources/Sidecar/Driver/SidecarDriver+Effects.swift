@@ -20,6 +20,10 @@ extension SidecarDriver {
         case .unsubscribe(let topic): node.client.unsubscribe(topic)
         case .renewCredential: identity.requestCredential()
         case .persistAddresses(let bytes): files.saveVirtualAddressTable(bytes)
+        case .persistForeignAddresses(let bytes):
+            files.saveVirtualAddressTable(bytes, named: ForeignAddressTable.fileName)
+        case .tellNodeOfPool(let message): node.client.sendPoolMessage(message)
+        case .trustPool(let pool, let bundle): sessions.pools.bundles[pool] = bundle
         case .readPolicy(let bytes, let head): files.parseInBackground(policy: bytes, as: head)
         case .persistPolicy(let bytes): files.scheduleSave(policy: bytes)
         case .tellNode(let message): node.client.sendPolicyMessage(message)

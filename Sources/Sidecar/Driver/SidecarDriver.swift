@@ -115,6 +115,11 @@ final class SidecarDriver {
                     directory + "/" + MeshPaths.addressesName, limit: Limits.smallFileBytesMaximum)
                 : nil,
             gate: DecisionEpochCounter(clock: { MonotonicTime.current() }), now: startedAt)
+        if launch.incarnation > 1 {
+            core.restoreForeignAddresses(
+                FileBytes.read(
+                    directory + "/" + ForeignAddressTable.fileName, limit: Limits.smallFileBytesMaximum))
+        }
         core.ranges = InstanceAddressRanges(
             file: FileBytes.read(
                 directory + "/" + InstanceAddressRanges.fileName, limit: Limits.smallFileBytesMaximum)
@@ -360,6 +365,9 @@ final class SidecarDriver {
         logger.warning("\(instanceDirectory) was removed; recreating it")
         files.saveConfiguration(core.configuration)
         if let addresses = core.savedAddresses { files.saveVirtualAddressTable(addresses) }
+        if let addresses = core.savedForeignAddresses {
+            files.saveVirtualAddressTable(addresses, named: ForeignAddressTable.fileName)
+        }
         if let policy = core.signedPolicy { files.scheduleSave(policy: policy.encoded) }
         admin.close()
         admin.open()

@@ -64,10 +64,10 @@ final class SidecarRecoveryFiles {
 
     /// Saves the table of virtual IPs atomically. The write finishes before the next action that the sidecar's core logic has
     /// requested.
-    func saveVirtualAddressTable(_ addresses: [UInt8]) {
+    func saveVirtualAddressTable(_ addresses: [UInt8], named name: String = MeshPaths.addressesName) {
         do {
             try FileBytes.replace(
-                driver.instanceDirectory + "/" + MeshPaths.addressesName, with: addresses, isDurable: false)
+                driver.instanceDirectory + "/" + name, with: addresses, isDurable: false)
         } catch {
             // Without this file, a replacement sidecar won't know which virtual IPs the workload is using.
             driver.logger.error(

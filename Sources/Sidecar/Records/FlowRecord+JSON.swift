@@ -33,6 +33,7 @@ extension FlowRecord {
             json.member("count", attempt.count)
             if let request = attempt.request { json.member("request", request) }
         }
+        if let ownPool { json.member("own_pool", ownPool.description) }
         if let remedy { json.member("fix", remedy.description) }
     }
 }
@@ -40,6 +41,7 @@ extension FlowRecord {
 extension FlowRecord.CallerOrCallee {
     fileprivate func write(to json: inout JSONWriter, name: String? = nil) {
         json.member("identity", identity)
+        if let pool { json.member("pool", pool.description) }
         json.member("version", version)
         json.member("addr", endpoint?.description ?? name)
     }

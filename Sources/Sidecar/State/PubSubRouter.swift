@@ -57,7 +57,7 @@ final class PubSubRouter: LoopIterationEndHandler {
     func openSubscriberStream(
         _ id: FlowHandle, on linkID: LinkID, _ open: FlowOpenRequest, _ permit: FlowPermit
     ) {
-        guard let link = driver.sessions.links[linkID], let peer = link.peer?.certificate.identity?.workload
+        guard let link = driver.sessions.links[linkID], let peer = link.peer?.subject?.workload.local
         else {
             return driver.submitToCore(.flowEnded(id, .sessionLost))
         }
@@ -90,7 +90,7 @@ final class PubSubRouter: LoopIterationEndHandler {
     // MARK: Subscribing
 
     func acceptPublisher(_ id: FlowHandle, on linkID: LinkID, _ stream: StreamID, _ permit: FlowPermit) {
-        guard let link = driver.sessions.links[linkID], let peer = link.peer?.certificate.identity?.workload
+        guard let link = driver.sessions.links[linkID], let peer = link.peer?.subject?.workload.local
         else {
             return driver.submitToCore(.deliveryFailed(id, .sessionLost))
         }

@@ -80,13 +80,20 @@ package struct Announcement: Hashable, Sendable {
         certificate: Certificate, discoveryKey: DiscoveryKey, at now: WallTime,
         skew: MonotonicTime.Duration = Limits.peerClockSkew
     ) throws(AnnouncementError) {
+        try verifySignature(certificate: certificate, at: now, skew: skew)
+        guard certificate.topics.contains(where: { TopicID(name: $0, key: discoveryKey) == topic }) else {
+            throw .topicNotGranted(topic)
+        }
+    }
+
+    /// Runs all checks of `verify` except that of the topic, which needs the discovery key of the announcer's domain.
+    func verifySignature(
+        certificate: Certificate, at now: WallTime, skew: MonotonicTime.Duration = Limits.peerClockSkew
+    ) throws(AnnouncementError) {
         guard certificate.hash == certificateHash, certificate.identity == identity,
             certificate.contents.instance == instance
         else { throw .wrongCertificate }
         guard certificate.contents.staticKey == staticKey else { throw .wrongStaticKey }
-        guard certificate.topics.contains(where: { TopicID(name: $0, key: discoveryKey) == topic }) else {
-            throw .topicNotGranted(topic)
-        }
         guard now < certificate.notAfter + skew else { throw .certificateOver }
         guard let signed, signed.isValid(context: .announcement, signedBy: certificate.signingKey) else {
             throw .badSignature

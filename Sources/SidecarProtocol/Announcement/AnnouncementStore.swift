@@ -66,6 +66,8 @@ package struct AnnouncementStore: Sendable {
         package let leaf: [UInt8]
         package let issuer: [UInt8]
         package let topics: [TopicID]
+        /// Whether a cancelled announcement was offered to linked pools. Those pools learn nothing of other instances.
+        package let wasOfferedToPools: Bool
     }
 
     private struct PendingAnnouncement: Sendable {
@@ -147,6 +149,10 @@ package struct AnnouncementStore: Sendable {
     }
 
     package func entry(_ instance: InstanceID, on topic: TopicID) -> Entry? { entries[topic]?[instance] }
+
+    package func serviceTopic(of name: WorkloadName) -> TopicID {
+        TopicID(service: name, discoveryKey: discoveryKey)
+    }
 
     package var topics: [TopicID] { Array(entries.keys) }
 
@@ -413,7 +419,8 @@ extension AnnouncementStore {
         let burial = StoredTombstone(
             tombstone: tombstone, bytes: bytes, id: AnnouncementStore.gossipUpdateID(of: bytes),
             leaf: chain.leaf.encoded,
-            issuer: chain.issuer.encoded, topics: chain.topics)
+            issuer: chain.issuer.encoded, topics: chain.topics,
+            wasOfferedToPools: entries(of: tombstone.instance).contains { $0.announcement.isOfferedToPools })
         memories[tombstone.instance]?.tombstone = burial
         for topic in memories[tombstone.instance]?.topics ?? [] {
             guard let entry = entries[topic]?[tombstone.instance], tombstone.cancels(entry.announcement)

@@ -50,6 +50,7 @@ package enum AuthorizationPreview {
                 // preview assumes that they do.
                 inForce.freshUntil = now.monotonic + .seconds(1)
                 authorizer.setPolicy(inForce)
+                authorizer.setOwnPool(policy.document.poolName)
             }
             return authorizer
         }
@@ -66,7 +67,7 @@ package enum AuthorizationPreview {
 
     /// Returns the decision of the caller's sidecar. If the callee is unknown, only the caller's `calls` is checked.
     package static func callerSidecarDecision(
-        callerInputs own: SidecarInputs, callee target: WorkloadName, calleeInputs callee: SidecarInputs?,
+        callerInputs own: SidecarInputs, callee target: PeerName, calleeInputs callee: SidecarInputs?,
         port: ServicePort,
         at now: Now
     ) -> Decision {
@@ -82,7 +83,7 @@ package enum AuthorizationPreview {
 
     /// Returns the decision of the callee's sidecar. If the caller is unknown, only the callee's `serves` and `accepts` are checked.
     package static func calleeSidecarDecision(
-        calleeInputs own: SidecarInputs, caller source: WorkloadName, callerInputs caller: SidecarInputs?,
+        calleeInputs own: SidecarInputs, caller source: PeerName, callerInputs caller: SidecarInputs?,
         port: ServicePort, at now: Now
     ) -> Decision {
         guard let caller else {

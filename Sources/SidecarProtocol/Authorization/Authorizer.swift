@@ -4,6 +4,9 @@
 // `serves` and `accepts`. The domain's signed policy can only restrict what the configurations allow. Each end also requires both
 // certificates to be valid, and the peer to have reported a matching policy head (version) within the lease. While a newer policy
 // propagates between them, each end enforces the newest one that it has.
+//
+// With a peer of a linked pool, each end enforces its own pool's policy, and the revocations and locks of the peer's pool. Heads aren't
+// compared, because an honest peer enforces its own policy, and a hostile peer would state an old head.
 
 import Identity
 import Primitives
@@ -31,6 +34,11 @@ package struct Decision: Hashable, Sendable {
 package struct Authorizer {
     package let gate: DecisionEpochCounter
     @Boxed package private(set) var configuration: WorkloadConfiguration
+    /// The configuration in which the own pool's name is replaced by local names. Decisions use this form.
+    @Boxed package private(set) var resolvedConfiguration: WorkloadConfiguration
+    package private(set) var ownPool: PoolName?
+    /// The revocations and locks of each linked pool whose workloads are trusted. A workload of any other pool is denied.
+    private var poolRestrictions: [PoolName: ActivePolicySet] = [:]
     private var rules: NamedAccessRules
     /// The discovered ports on which the program listens. Used if the configuration doesn't list its ports.
     package private(set) var found: [ServicePort] = []
@@ -86,19 +94,43 @@ package struct Authorizer {
             self.leaseEnd = leaseEnd
         }
 
-        package var workload: WorkloadName { subject.workload }
+        package var workload: PeerName { subject.workload }
     }
 
     package init(configuration: WorkloadConfiguration, gate: DecisionEpochCounter) {
         self.configuration = configuration
         self.gate = gate
+        _resolvedConfiguration = _configuration
         rules = NamedAccessRules(configuration)
     }
 
     package mutating func setConfiguration(_ configuration: WorkloadConfiguration) {
         self.configuration = configuration
-        rules = NamedAccessRules(configuration)
+        if ownPool.map(configuration.namedPools.contains) == true {
+            resolvedConfiguration = configuration.resolved(inPool: ownPool)
+        } else {
+            _resolvedConfiguration = _configuration
+        }
+        rules = NamedAccessRules(resolvedConfiguration)
         gate.advanceEpoch()
+    }
+
+    package mutating func setOwnPool(_ pool: PoolName?) {
+        ownPool = pool
+        setConfiguration(configuration)
+    }
+
+    /// Sets the revocations and locks of a linked pool. With nil, all of that pool's workloads are denied.
+    package mutating func setRestrictions(_ restrictions: ActivePolicySet?, of pool: PoolName) {
+        poolRestrictions[pool] = restrictions
+        gate.advanceEpoch()
+    }
+
+    /// Returns when a decision can next change merely because time passes, or nil if none can.
+    package func nextVerdictChangeTime(after now: Now) -> MonotonicTime? {
+        (Array(poolRestrictions.values) + (policy.map { [$0] } ?? [])).compactMap {
+            $0.nextVerdictChangeTime(after: now)
+        }.min()
     }
 
     package mutating func setDiscoveredPorts(_ found: [ServicePort]) {
@@ -167,7 +199,11 @@ extension Authorizer {
     ) -> Decision {
         let named = authorizeOutboundByConfig(to: peer.workload, port: port.port)
         guard named.isAllowed, let standing else { return named.isAllowed ? .withoutCertificate : named }
-        if let refusal = denialIfSessionIsInvalid(with: peer, at: now) { return refusal }
+        if let refusal = denialByPool(of: peer.subject, at: now)
+            ?? denialIfSessionIsInvalid(with: peer, at: now)
+        {
+            return refusal
+        }
         return restrictByPolicy(
             .forInMeshFlow(from: standing.subject, to: peer.subject, port: port, isInspected: isInspected),
             configDecision: named,
@@ -188,6 +224,7 @@ extension Authorizer {
     {
         let named = authorizeInboundByConfig(from: peer.workload, port: port)
         guard named.isAllowed, let standing else { return named.isAllowed ? .withoutCertificate : named }
+        if let refusal = denialByPool(of: peer.subject, at: now) { return refusal }
         return restrictByPolicy(
             .forInMeshFlow(
                 from: peer.subject, to: standing.subject, port: port, isInspected: configuration.isHTTP(port)),
@@ -195,7 +232,7 @@ extension Authorizer {
     }
 
     /// Decides whether `calls` lists the target workload and port, without considering the policy.
-    package func authorizeOutboundByConfig(to target: WorkloadName, port: UInt16) -> Decision {
+    package func authorizeOutboundByConfig(to target: PeerName, port: UInt16) -> Decision {
         for (call, name) in rules.calls
         where call.target == target && (call.port == nil || call.port == port) {
             return .allow(name)
@@ -205,7 +242,7 @@ extension Authorizer {
 
     /// Decides from the config alone, normally `serves` and `accepts`, whether `caller` may use `port`. An unnamed workload
     /// serves no callers.
-    package func authorizeInboundByConfig(from caller: WorkloadName, port: ServicePort) -> Decision {
+    package func authorizeInboundByConfig(from caller: PeerName, port: ServicePort) -> Decision {
         guard configuration.isNamed else { return .deny("workload has no name") }
         guard servedPorts.contains(port) || caller == .gateway && configuration.gatewayPorts.contains(port)
         else {
@@ -216,6 +253,17 @@ extension Authorizer {
             return .allow(name)
         }
         return caller == configuration.workload ? .allow("its own identity") : .deny("no rule in accepts")
+    }
+
+    /// Returns a denial if the peer's pool isn't trusted, or has revoked or locked the peer. Returns nil for a local peer.
+    private func denialByPool(of peer: PolicySubject, at now: Now) -> Decision? {
+        guard let pool = peer.workload.pool else { return nil }
+        guard let restrictions = poolRestrictions[pool] else {
+            return .deny(RefusalAdvice.poolNotLinked, .untrusted)
+        }
+        return restrictions.verdictBlockingAllTraffic(of: [peer.inOwnPool], at: now).map {
+            .deny("\(RefusalAdvice.poolPrefix)\(pool) \($0.rule ?? "policy")", $0.reason)
+        }
     }
 
     /// Applies the policy, which can only restrict what a configuration allows.
@@ -261,10 +309,22 @@ extension Authorizer {
 
     /// Whether an enforced policy revokes this certificate, so that nobody may have a session with it.
     package func isRevoked(_ subject: PolicySubject) -> Bool {
-        policy?.isCertificateOrIssuerRevoked(of: subject) ?? false
+        guard let pool = subject.workload.pool else {
+            return policy?.isCertificateOrIssuerRevoked(of: subject) ?? false
+        }
+        return poolRestrictions[pool]?.isCertificateOrIssuerRevoked(of: subject.inOwnPool) ?? true
     }
 
     package var isOwnCertificateRevoked: Bool { standing.map { isRevoked($0.subject) } ?? false }
+}
+
+extension PolicySubject {
+    /// The subject as its own pool's policy names it.
+    fileprivate var inOwnPool: PolicySubject {
+        var subject: PolicySubject = self
+        subject.workload = PeerName(workload.nameInPool)
+        return subject
+    }
 }
 
 extension Decision {

@@ -6,8 +6,11 @@ import Workloads
 
 /// The requests that one caller may send to one HTTP port.
 package struct HTTPRequestPermissions: Hashable, Sendable {
-    /// The caller's name, as shown to the program and in metrics.
+    /// The caller's name, as shown in metrics and errors.
     package let caller: String
+    /// The value of `Mesh-Caller`. For a caller in another pool this is its DNS name, which has no slash. Programs test prefixes and
+    /// suffixes of the value, and a three-part name could then pass for a local name.
+    package let callerHeader: String
     /// The request rules for this caller, or nil if any request is allowed.
     package let rules: [RequestRule]?
     /// The request rules for clients outside the mesh (`outside/clients`). Set only if the caller is a workload that forwards
@@ -21,13 +24,15 @@ package struct HTTPRequestPermissions: Hashable, Sendable {
         restrictions: [RequestRestriction] = []
     ) {
         self.caller = caller
+        let foreign: PeerName? = PeerName(written: caller).flatMap { $0.isForeign ? $0 : nil }
+        callerHeader = foreign.map { MeshDNSNames.dnsName($0, namespace: "") } ?? caller
         self.rules = rules
         self.outsideRules = outsideRules
         self.restrictions = restrictions
     }
 
     package init(
-        for peer: WorkloadName, isMarkedOutside: Bool = false, at port: ServicePort,
+        for peer: PeerName, isMarkedOutside: Bool = false, at port: ServicePort,
         of configuration: WorkloadConfiguration, restrictions: [RequestRestriction] = []
     ) {
         let way = ConnectionEntryPoint(
@@ -144,7 +149,7 @@ extension Authorizer {
             }
         }
         return HTTPRequestPermissions(
-            for: peer.workload, isMarkedOutside: isMarkedOutside, at: port, of: configuration,
+            for: peer.workload, isMarkedOutside: isMarkedOutside, at: port, of: resolvedConfiguration,
             restrictions: restrictions)
     }
 
@@ -213,7 +218,7 @@ package enum RequestRefusalReason: Hashable, Sendable {
 
 /// The details of a refused HTTP request, for its flow record.
 package struct RefusedRequestDetails: Hashable, Sendable {
-    package let peer: WorkloadName
+    package let peer: PeerName
     package let source: Endpoint
     package let port: ServicePort
     /// The method and the printable path.
@@ -223,7 +228,7 @@ package struct RefusedRequestDetails: Hashable, Sendable {
     package let isEnforced: Bool
 
     package init(
-        peer: WorkloadName, source: Endpoint, port: ServicePort, request: String,
+        peer: PeerName, source: Endpoint, port: ServicePort, request: String,
         refusal: RequestRefusalReason,
         isEnforced: Bool
     ) {

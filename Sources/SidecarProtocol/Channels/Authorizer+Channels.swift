@@ -31,7 +31,8 @@ extension Authorizer {
         _ channel: [UInt8]?, isPublisher: Bool, _ peer: Peer, from: PolicySubject, to: PolicySubject,
         at now: Now
     ) -> Decision {
-        let named = channelDecisionFromConfig(channel, isPublisher: isPublisher, with: peer.workload)
+        guard let workload = peer.workload.local else { return .deny("channels don't cross pools") }
+        let named = channelDecisionFromConfig(channel, isPublisher: isPublisher, with: workload)
         guard named.isAllowed else { return named }
         if let refusal = denialIfSessionIsInvalid(with: peer, at: now) { return refusal }
         let question = PolicyQuery(

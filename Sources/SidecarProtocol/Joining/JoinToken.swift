@@ -1,7 +1,7 @@
 // The token that `mesh invite` prints and `mesh join` accepts. It holds the inviting host's addresses, identifies its domain, and
 // contains a shared secret.
 //
-//   addresses  each a header byte (upper half: 1, or 2 for guests; plus 8 for the last address; plus its kind) and
+//   addresses  each a header byte (upper half: 1, 2 for guests, or 3 for a link; plus 8 for the last address; plus its kind) and
 //              the address:  0 IPv4 · 1 IPv4, port · 2 IPv6 · 3 IPv6, port · 4 length, host name, port
 //   12 bytes   a prefix of the trust bundle's hash
 //   16 bytes   the secret
@@ -26,13 +26,17 @@ package struct JoinToken: Hashable, Sendable {
     private let bundle: [UInt8]
     package let secret: InvitationSecret
     package let isForGuests: Bool
+    /// Whether the token is from `mesh pool invite`, and so links a pool instead of admitting a host.
+    package let isForPools: Bool
 
     /// Creates a token.
     ///
     /// - Parameter addresses: at least one address. Those beyond `Limits.invitationEndpointsMaximum` are dropped.
     package init(
-        addresses: [Address], bundle: TrustBundle, secret: InvitationSecret, isForGuests: Bool = false
+        addresses: [Address], bundle: TrustBundle, secret: InvitationSecret, isForGuests: Bool = false,
+        isForPools: Bool = false
     ) {
+        self.isForPools = isForPools
         self.isForGuests = isForGuests
         self.addresses = Array(addresses.prefix(Limits.invitationEndpointsMaximum))
         self.bundle = JoinToken.hashPrefix(of: bundle)
@@ -54,7 +58,8 @@ package struct JoinToken: Hashable, Sendable {
 
     package var encoded: [UInt8] {
         var bytes: [UInt8] = []
-        let version: UInt8 = isForGuests ? JoinToken.guestVersion : JoinToken.hostVersion
+        let version: UInt8 =
+            isForPools ? JoinToken.poolVersion : isForGuests ? JoinToken.guestVersion : JoinToken.hostVersion
         for (index, address) in addresses.enumerated() {
             let (kind, content) = address.encoded
             bytes.append(version | (index == addresses.count - 1 ? HeaderBits.last : 0) | kind)
@@ -69,6 +74,7 @@ package struct JoinToken: Hashable, Sendable {
     /// The format version of a guest token, with which a container joins without becoming a host. Earlier releases reject this
     /// version. If they accepted such a token, they would join as hosts.
     private static let guestVersion: UInt8 = 0x20
+    private static let poolVersion: UInt8 = 0x30
 
     private enum HeaderBits {
         static let last: UInt8 = 8
@@ -92,6 +98,7 @@ package struct JoinToken: Hashable, Sendable {
         let secretStart = end + JoinToken.bundleBytes
         self.addresses = addresses.compactMap { $0 }
         isForGuests = bytes[0] & 0xF0 == JoinToken.guestVersion
+        isForPools = bytes[0] & 0xF0 == JoinToken.poolVersion
         bundle = Array(bytes[end..<secretStart])
         secret = InvitationSecret(Array(bytes[secretStart..<(count - 4)]))!
         guard self.addresses.count == addresses.count else { throw .malformed }
@@ -107,7 +114,7 @@ package struct JoinToken: Hashable, Sendable {
             guard start < bytes.count else { throw .length(expected: nil) }
             let head = bytes[start]
             guard head & 0xF0 == bytes[0] & 0xF0 else { throw .checksum }
-            guard [hostVersion, guestVersion].contains(head & 0xF0) else { throw .laterVersion }
+            guard [hostVersion, guestVersion, poolVersion].contains(head & 0xF0) else { throw .laterVersion }
             guard
                 let count = try Address.encodedByteCount(
                     kind: head & HeaderBits.kind, remainingBytes: bytes[(start + 1)...])

@@ -43,6 +43,11 @@ package enum ClientMessage: Hashable, Sendable {
     /// Requests a page of the list of containers that joined without being hosts, for `mesh hosts --guests`. The page starts
     /// after the given key ID.
     case guests(after: [UInt8])
+    /// A sidecar's message about a linked pool.
+    case pool(PoolMessage)
+    /// Asks the node to pass the connections that present this secret to the client's process, for `mesh pool invite`. The reply is
+    /// `status` or `refused`.
+    case awaitLink(InvitationSecret)
     case unknown(kind: UInt64)
 }
 
@@ -84,6 +89,7 @@ package enum NodeMessage: Hashable, Sendable {
     /// Between nodes: the sender's wall-clock time, so that clock skew can be reported.
     case clock(WallTime)
     case guest(GuestMessage)
+    case pool(PoolMessage)
     case unknown(kind: UInt64)
 }
 
@@ -193,6 +199,8 @@ extension ClientMessage {
                 [.unsigned(36), .bytes(secret.bytes)]
                     + (addresses.isEmpty ? [] : [.array(addresses.map(\.item))])
             case .guests(let keyID): [.unsigned(37), .bytes(keyID)]
+            case .pool(let message): message.items
+            case .awaitLink(let secret): [.unsigned(38), .bytes(secret.bytes)]
             case .call(let route): [.unsigned(34)] + route.items
             case .zone(let zone): [.unsigned(35), .text(zone?.name ?? "")]
             case .unknown(let kind): [.unsigned(kind)]
@@ -228,6 +236,8 @@ extension ClientMessage {
                 addresses: fields.has(1)
                     ? fields.list(1, atMost: Limits.guestAddressesMaximum, as: JoinToken.Address.init) : [])
         case 37: self = .guests(after: try fields.bytes(0, "key ID", maximum: 16))
+        case 38: self = .awaitLink(try fields.bytes(0, "secret", as: InvitationSecret.init))
+        case PoolMessage.kind: self = .pool(try PoolMessage(fields))
         default: self = .unknown(kind: kind)
         }
     }
@@ -279,6 +289,7 @@ extension NodeMessage {
                     + (zone.map { [.text($0.name)] } ?? [])
             case .reach(let message): message.items
             case .guest(let message): message.items
+            case .pool(let message): message.items
             case .probe(let port): [.unsigned(34), .unsigned(UInt64(port))]
             case .probed(let port, let isReached, let seenAt):
                 [.unsigned(35), .unsigned(UInt64(port)), .bool(isReached)]
@@ -335,6 +346,7 @@ extension NodeMessage {
         case 32...37: self = try NodeMessage.decodeHostMessage(kind, fields)
         case ReachabilityMessage.kinds: self = .reach(try ReachabilityMessage(kind, fields))
         case GuestMessage.kinds: self = .guest(try GuestMessage(kind, fields))
+        case PoolMessage.kind: self = .pool(try PoolMessage(fields))
         case 48: self = .overlay(try GossipControlMessage(fields.elements))
         case 50:
             self = .manager(

@@ -44,12 +44,13 @@ package struct CompiledPolicy: Sendable {
     private var revokedInstances: [InstanceID: Int] = [:]
     private var revokedIssuers: [[UInt8]: Int] = [:]
     private var revokedSerials: [UInt64: Int] = [:]
-    private var locks: [IdentityPattern: [Int]] = [:]
+    private var locks: [PeerPattern: [Int]] = [:]
     private let boundaries: PolicyTimeBoundaries
 
     package init(_ policy: SignedPolicy) { self.init(policy.document, head: policy.head) }
 
-    package init(_ document: PolicyDocument, head: PolicyEpochAndHash) {
+    package init(_ written: PolicyDocument, head: PolicyEpochAndHash) {
+        let document: PolicyDocument = written.resolvingOwnPool
         self.document = document
         self.head = head
         allows = PolicyRuleIndex(document.rules, action: .allow)
@@ -204,7 +205,9 @@ package struct CompiledPolicy: Sendable {
     package func isRevoked(keyID: [UInt8]) -> Bool { revokedIssuers[keyID] != nil }
 
     private func indexOfMatchingRevocation(for subject: PolicySubject) -> Int? {
-        revokedNames[subject.workload] ?? subject.instance.flatMap { revokedInstances[$0] }
+        // Another pool chooses its own instance IDs and serial numbers, so only that pool's policy revokes its certificates.
+        guard let workload = subject.workload.local else { return nil }
+        return revokedNames[workload] ?? subject.instance.flatMap { revokedInstances[$0] }
             ?? indexOfIssuerOrTokenRevocation(for: subject) ?? subject.serial.flatMap { revokedSerials[$0] }
     }
 
@@ -212,18 +215,22 @@ package struct CompiledPolicy: Sendable {
         revokedIssuers[subject.issuerKeyID] ?? subject.guestTokenID.flatMap { revokedIssuers[$0] }
     }
 
-    private func indexOfUnexpiredLock(on workload: WorkloadName, at time: WallAndSteadyTime) -> Int? {
+    private func indexOfUnexpiredLock(on peer: PeerName, at time: WallAndSteadyTime) -> Int? {
         guard !locks.isEmpty else { return nil }
-        for namespace in [IdentityPattern.NameComponent.exactly(workload.namespace), .any] {
-            for name in [IdentityPattern.NameComponent.exactly(workload.name), .any] {
-                let held = locks[IdentityPattern(namespace: namespace, name: name)]?.first {
-                    let until = document.locks[$0].until
-                    return time.clock < until || time.steady < until
-                }
-                if let held { return held }
+        func unexpiredLock(_ pattern: PeerPattern) -> Int? {
+            locks[pattern]?.first {
+                let until = document.locks[$0].until
+                return time.clock < until || time.steady < until
             }
         }
-        return nil
+        let workload: WorkloadName = peer.nameInPool
+        for namespace in [IdentityPattern.NameComponent.exactly(workload.namespace), .any] {
+            for name in [IdentityPattern.NameComponent.exactly(workload.name), .any] {
+                let pattern = PeerPattern(IdentityPattern(namespace: namespace, name: name), in: peer.pool)
+                if let held = unexpiredLock(pattern) { return held }
+            }
+        }
+        return peer.isForeign ? unexpiredLock(.anyone) : nil
     }
 
     private func ruleLabel(_ text: String) -> String { "policy \(head.epoch) \(text)" }

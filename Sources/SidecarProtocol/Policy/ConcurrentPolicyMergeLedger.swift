@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   An entry (a lock or a revocation) can be added, withdrawn and added again. A policy's ledger counts these changes, in
+//   An entry (a lock, a revocation or a link to a pool) can be added, withdrawn and added again. A policy's ledger counts these changes, in
 //   `turns`. The greater count shows which of two policies has the entry's later state, and an odd count means that the entry is
 //   active. An entry that was never withdrawn needs no count. Merging takes the greater count of each entry, so the order of
 //   merges doesn't matter.
@@ -56,22 +56,27 @@ extension PolicyDocument {
         Array(SHA256.hash(Array("lock \(lock.pattern) \(lock.until.milliseconds)".utf8)).prefix(16))
     }
 
+    private static func mergeLedgerKey(for link: PoolLink) -> [UInt8] {
+        Array(SHA256.hash(Array("link \(link.id)".utf8)).prefix(16))
+    }
+
     /// How often each lock and revocation has been added or withdrawn, keyed by `mergeLedgerKey(for:)`. Combines the counts that
     /// are stored in `ledger` with the locks and revocations that the policy lists now.
     private var changeCounts: [[UInt8]: ConcurrentPolicyMergeLedger.EntryChangeCount] {
         var turns = ledger?.turns ?? [:]
         var named: Set<[UInt8]> = []
-        func markLockOrRevocationActive(_ id: [UInt8], until: WallTime?) {
+        func markActive(_ id: [UInt8], until: WallTime?) {
             named.insert(id)
             let count = turns[id]?.count ?? 0
             turns[id] = ConcurrentPolicyMergeLedger.EntryChangeCount(count: count | 1, until: until)
         }
         for revocation in revocations {
-            markLockOrRevocationActive(PolicyDocument.mergeLedgerKey(for: revocation), until: nil)
+            markActive(PolicyDocument.mergeLedgerKey(for: revocation), until: nil)
         }
         for lock in locks {
-            markLockOrRevocationActive(PolicyDocument.mergeLedgerKey(for: lock), until: lock.until)
+            markActive(PolicyDocument.mergeLedgerKey(for: lock), until: lock.until)
         }
+        for link in links { markActive(PolicyDocument.mergeLedgerKey(for: link), until: nil) }
         for (id, known) in turns where known.count % 2 == 1 && !named.contains(id) {
             turns[id]?.count = known.count + 1
         }
@@ -117,12 +122,16 @@ extension PolicyDocument {
         joined.poolName = ordered.poolName
         joined.revocations = []
         joined.locks = []
+        joined.links = []
         var named: Set<[UInt8]> = []
         func takeEntryIfActiveAndUnseen(_ id: [UInt8]) -> Bool {
             (turns[id]?.count ?? 0) % 2 == 1 && named.insert(id).inserted
         }
         for document in ordered.map(\.document) {
             joined.revocations += document.revocations.filter {
+                takeEntryIfActiveAndUnseen(PolicyDocument.mergeLedgerKey(for: $0))
+            }
+            joined.links += document.links.filter {
                 takeEntryIfActiveAndUnseen(PolicyDocument.mergeLedgerKey(for: $0))
             }
             joined.locks += document.locks.filter {

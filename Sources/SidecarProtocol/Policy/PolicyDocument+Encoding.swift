@@ -22,6 +22,10 @@ extension PolicyDocument {
         static let ledger: UInt64 = 80
         static let requestRules: UInt64 = 82
         static let poolName: UInt64 = 84
+        static let links: UInt64 = 86
+        static let poolRules: UInt64 = 88
+        static let poolRequestRules: UInt64 = 90
+        static let poolLocks: UInt64 = 92
     }
 
     /// Returns the canonical encoding that is signed. Empty lists are omitted.
@@ -35,14 +39,20 @@ extension PolicyDocument {
         func writeListIfNotEmpty(_ key: UInt64, _ items: [CBOR]) {
             written.known[key] = items.isEmpty ? nil : .array(items)
         }
-        writeListIfNotEmpty(PolicyFieldKey.rules, rules.map { .bytes($0.encoded()) })
+        func writeRules(_ rules: [PolicyRule], local: UInt64, foreign: UInt64) {
+            writeListIfNotEmpty(local, rules.filter { !$0.namesPools }.map { .bytes($0.encoded()) })
+            writeListIfNotEmpty(foreign, rules.filter(\.namesPools).map { .bytes($0.encoded()) })
+        }
+        writeRules(rules, local: PolicyFieldKey.rules, foreign: PolicyFieldKey.poolRules)
         writeListIfNotEmpty(PolicyFieldKey.revocations, revocations.map(\.item))
-        writeListIfNotEmpty(PolicyFieldKey.locks, locks.map(\.item))
+        writeListIfNotEmpty(PolicyFieldKey.locks, locks.filter { $0.pattern.pool == nil }.map(\.item))
+        writeListIfNotEmpty(PolicyFieldKey.poolLocks, locks.filter { $0.pattern.pool != nil }.map(\.item))
+        writeListIfNotEmpty(PolicyFieldKey.links, links.map(\.item))
         writeListIfNotEmpty(PolicyFieldKey.freshnessKeys, freshnessKeys.map { .bytes($0.bytes) })
         writeListIfNotEmpty(PolicyFieldKey.settles, settles.map(\.item))
         writeListIfNotEmpty(PolicyFieldKey.splits, splits.map(\.item))
         writeListIfNotEmpty(PolicyFieldKey.channelRules, channelRules.map { .bytes($0.encoded()) })
-        writeListIfNotEmpty(PolicyFieldKey.requestRules, requestRules.map { .bytes($0.encoded()) })
+        writeRules(requestRules, local: PolicyFieldKey.requestRules, foreign: PolicyFieldKey.poolRequestRules)
         written.known[PolicyFieldKey.internet] = discovery == .internet ? .bool(true) : nil
         written.known[PolicyFieldKey.ledger] = ledger?.item
         written.known[PolicyFieldKey.poolName] = poolName.map { .text($0.description) }
@@ -57,15 +67,21 @@ extension PolicyDocument {
                 later: [
                     PolicyFieldKey.splits, PolicyFieldKey.channelRules, PolicyFieldKey.internet,
                     PolicyFieldKey.ledger, PolicyFieldKey.requestRules, PolicyFieldKey.poolName,
+                    PolicyFieldKey.links, PolicyFieldKey.poolRules, PolicyFieldKey.poolRequestRules,
+                    PolicyFieldKey.poolLocks,
                 ])
         } catch { throw PolicyError(error) }
         try self.init(fields: read.known)
         version = read.version
         unknown = read.unknown
         discovery = read.known.isTrue(PolicyFieldKey.internet) ? .internet : .configs
-        let encodedRules = try PolicyDocument.readEncodedRules(read.known, PolicyFieldKey.rules)
+        let encodedRules =
+            try PolicyDocument.readEncodedRules(read.known, PolicyFieldKey.rules)
+            + PolicyDocument.readEncodedRules(read.known, PolicyFieldKey.poolRules)
         let channelRules = try PolicyDocument.readEncodedRules(read.known, PolicyFieldKey.channelRules)
-        let requestRules = try PolicyDocument.readEncodedRules(read.known, PolicyFieldKey.requestRules)
+        let requestRules =
+            try PolicyDocument.readEncodedRules(read.known, PolicyFieldKey.requestRules)
+            + PolicyDocument.readEncodedRules(read.known, PolicyFieldKey.poolRequestRules)
         // Check the limits before parsing the rules.
         guard encodedRules.count <= Limits.policyRulesMaximum,
             channelRules.count <= Limits.policyChannelRulesMaximum,
@@ -110,6 +126,8 @@ extension PolicyDocument {
         revocations = try fields.optionalArray(PolicyFieldKey.revocations, "revocations").map(
             PolicyRevocation.init)
         locks = try fields.optionalArray(PolicyFieldKey.locks, "locks").map(PolicyLock.init)
+        locks += try fields.optionalArray(PolicyFieldKey.poolLocks, "locks").map(PolicyLock.init)
+        links = try fields.optionalArray(PolicyFieldKey.links, "links").map(PoolLink.init)
         if fields.has(PolicyFieldKey.freshnessKeys) {
             freshnessKeys = try fields.list(PolicyFieldKey.freshnessKeys, "freshness keys") {
                 $0.asBytes.flatMap(SigningPublicKey.init)
@@ -133,6 +151,9 @@ extension PolicyDocument {
         if requestRules.count > Limits.policyRequestRulesMaximum { return "number of rules about requests" }
         if revocations.count > Limits.policyRevocationsMaximum { return "number of revocations" }
         if locks.count > Limits.policyLocksMaximum { return "number of locks" }
+        if links.count > Limits.policyLinksMaximum || Set(links.map(\.id)).count < links.count {
+            return "links"
+        }
         if ledger?.turns.count ?? 0 > Limits.policyRevocationsMaximum {
             return "number of withdrawn entries"
         }
@@ -195,10 +216,8 @@ extension PolicyRevocation {
 extension WorkloadName {
     /// Parses a name as written in a policy, which is an identity pattern without wildcards.
     init?(written text: String) {
-        guard let pattern = IdentityPattern(written: text), case .exactly(let namespace) = pattern.namespace,
-            case .exactly(let name) = pattern.name
-        else { return nil }
-        try? self.init(namespace: namespace, name: name)
+        guard let name = PeerName(written: text)?.local else { return nil }
+        self = name
     }
 }
 
@@ -207,7 +226,7 @@ extension PolicyLock {
 
     fileprivate init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "locks", count: 3)
-        pattern = try fields.text(0, as: IdentityPattern.init(written:))
+        pattern = try fields.text(0, as: PeerPattern.init(written:))
         until = try fields.wallTime(1)
         reason = try fields.text(2)
     }

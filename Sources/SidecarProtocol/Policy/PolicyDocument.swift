@@ -10,7 +10,8 @@
 //   New document fields follow the compatibility rule of `VersionedCBORFields`. Rules and their parties don't: ignoring
 //   an unknown condition would make a rule match too much, so an unknown field there invalidates the whole document.
 //
-//   Rules about individual channels or requests are in separate lists, which older readers skip.
+//   Rules about individual channels or requests are in separate lists, which older readers skip. So are links, and the rules and
+//   locks that name pools. An older reader admits no workload of another pool, and so doesn't need them.
 //
 //   Each rule is embedded as a byte string with its own canonical encoding, so that a reader of 100,000 rules
 //   holds only one of them as a parsed tree at a time.
@@ -71,6 +72,8 @@ package struct PolicyDocument: Hashable, Sendable {
     package var discovery = HostDiscoveryMode.configs
     /// The domain's permanent name as a pool. A policy file doesn't set or remove the name. Added in a later schema.
     package var poolName: PoolName?
+    /// The links to other pools, which a policy file doesn't change either. Added in a later schema.
+    package var links: [PoolLink] = []
     /// A history of changes, used to merge policies that different hosts signed concurrently. Added in a later schema.
     package var ledger: ConcurrentPolicyMergeLedger?
     package internal(set) var version = WireFormatVersion()
@@ -79,13 +82,15 @@ package struct PolicyDocument: Hashable, Sendable {
 
     package var ruleCount: Int { rules.count + channelRules.count + requestRules.count }
 
-    /// The rules for flows, channels and HTTP requests together. The setter puts each rule into the list for its kind.
+    /// The rules for flows, channels and HTTP requests together. The setter puts each rule into the list for its kind, with the
+    /// rules about other pools last, which is their order after decoding.
     package var allRules: [PolicyRule] {
         get { rules + channelRules + requestRules }
         set {
-            rules = newValue.filter { $0.kind == .flows }
-            channelRules = newValue.filter { $0.kind == .channels }
-            requestRules = newValue.filter { $0.kind == .requests }
+            let ordered: [PolicyRule] = newValue.filter { !$0.namesPools } + newValue.filter(\.namesPools)
+            rules = ordered.filter { $0.kind == .flows }
+            channelRules = ordered.filter { $0.kind == .channels }
+            requestRules = ordered.filter { $0.kind == .requests }
         }
     }
 
@@ -142,11 +147,15 @@ package struct PolicyRevocation: Hashable, Sendable {
 
 /// A temporary block of all flows from or to the matching workloads, except their flows to destinations outside the mesh.
 package struct PolicyLock: Hashable, Sendable {
-    package var pattern: IdentityPattern
+    package var pattern: PeerPattern
     package var until: WallTime
     package var reason: String
 
     package init(_ pattern: IdentityPattern, until: WallTime, reason: String) {
+        self.init(peers: PeerPattern(pattern), until: until, reason: reason)
+    }
+
+    package init(peers pattern: PeerPattern, until: WallTime, reason: String) {
         self.pattern = pattern
         self.until = until
         self.reason = reason
@@ -161,6 +170,8 @@ extension Limits {
     package static let policyRequestRulesMaximum: Int = 1_024
     package static let policyRevocationsMaximum = 65_536
     package static let policyLocksMaximum = 4_096
+    /// The maximum number of links in a policy. A merge of concurrent policies may exceed `poolLinksMaximum`.
+    package static let policyLinksMaximum: Int = 2 * poolLinksMaximum
     package static let policyFreshnessKeysMaximum = 8
     /// The maximum length of a rule's name, in bytes.
     package static let policyNameBytesMaximum = 63

@@ -190,8 +190,12 @@ extension PolicyRule.TimeWindow {
     }
 }
 
-extension IdentityPattern {
-    fileprivate func covers(_ other: IdentityPattern) -> Bool {
-        (namespace == .any || namespace == other.namespace) && (name == .any || name == other.name)
+extension PeerPattern {
+    /// Returns whether this pattern, in a deny rule, matches every name that `other` matches.
+    fileprivate func covers(_ other: PeerPattern) -> Bool {
+        let (wide, narrow): (IdentityPattern, IdentityPattern) = (patternInPool, other.patternInPool)
+        return (pool == other.pool || self == .anyone)
+            && (wide.namespace == .any || wide.namespace == narrow.namespace)
+            && (wide.name == .any || wide.name == narrow.name)
     }
 }

@@ -104,7 +104,7 @@ extension PolicyRule {
         }
         if let channels,
             !PolicyRule.areValidChannelPatterns(channels) || ports != nil || `protocol` != nil
-                || topics != nil
+                || topics != nil || namesPools
         {
             return "channels"
         }
@@ -151,7 +151,7 @@ extension PolicyRule.WorkloadMatcher {
         guard fields.hasOnlyKeys(in: RulePartyFieldKey.patterns...RulePartyFieldKey.believesOwnWord) else {
             throw .unexpected(field: "rule's \(end): unknown condition")
         }
-        self.init(try fields.texts(RulePartyFieldKey.patterns, as: IdentityPattern.init(written:)))
+        self.init(peers: try fields.texts(RulePartyFieldKey.patterns, as: PeerPattern.init(written:)))
         if fields.has(RulePartyFieldKey.labels) {
             labels = try fields.textKeyedMap(RulePartyFieldKey.labels, "labels", as: \.asText)
         }
@@ -168,6 +168,8 @@ extension PolicyRule.WorkloadMatcher {
 
     fileprivate var firstInvalidField: String? {
         if patterns.count > Limits.policyListMaximum { return "patterns" }
+        // Earlier releases skip a rule that names a pool, and would then miss the rule's local patterns.
+        if namesPools, patterns.contains(where: { $0.pool == nil }) { return "patterns" }
         if labels.count > Limits.certificateListMaximum
             || !labels.allSatisfy({ CertificateContents.isValidLabel($0.key, $0.value) })
         {
@@ -202,15 +204,5 @@ extension CBORFields {
 
     func hasOnlyKeys(in keys: ClosedRange<UInt64>) -> Bool {
         pairs.allSatisfy { $0.key.asUnsigned.map(keys.contains) == true }
-    }
-}
-
-extension IdentityPattern {
-    /// Parses a pattern in exactly the form that `description` produces: `namespace/name`, where either part may be `*`.
-    init?(written text: String) {
-        guard let pattern = try? IdentityPattern(parsing: text, namespace: "", trustDomain: nil),
-            pattern.description == text
-        else { return nil }
-        self = pattern
     }
 }

@@ -20,8 +20,9 @@ package struct PolicyRule: Hashable, Sendable {
 
     /// The conditions on one end of a flow. All must hold.
     package struct WorkloadMatcher: Hashable, Sendable {
-        /// The workload's name must match one of these patterns. `namespace/*` matches a whole namespace, and `*/*` any workload.
-        package var patterns: [IdentityPattern]
+        /// The workload's name must match one of these patterns. `namespace/*` matches a whole namespace, and `*/*` any workload
+        /// of this domain. In a deny rule, `*/*` also matches the workloads of other pools.
+        package var patterns: [PeerPattern]
         /// The certificate must have all of these labels.
         package var labels: [String: String] = [:]
         /// The workload's version must match one of these prefixes. Nil matches any version. See `VersionPrefix`.
@@ -32,7 +33,11 @@ package struct PolicyRule: Hashable, Sendable {
         /// policy file.
         package var believesOwnWord = false
 
-        package init(_ patterns: [IdentityPattern]) { self.patterns = patterns }
+        package init(_ patterns: [IdentityPattern]) { self.init(peers: patterns.map { PeerPattern($0) }) }
+
+        package init(peers patterns: [PeerPattern]) { self.patterns = patterns }
+
+        package var namesPools: Bool { patterns.contains { $0.pool != nil } }
 
         package static let anyone = WorkloadMatcher([IdentityPattern(namespace: .any, name: .any)])
     }
@@ -83,6 +88,9 @@ package struct PolicyRule: Hashable, Sendable {
 
     package var kind: Kind { channels != nil ? .channels : requests != nil ? .requests : .flows }
 
+    /// Whether the rule is about another pool. A policy stores such rules in fields that earlier releases skip.
+    package var namesPools: Bool { from.namesPools || to.namesPools }
+
     package init(_ action: Action, name: String, from: WorkloadMatcher, to: WorkloadMatcher) {
         self.action = action
         self.name = name
@@ -93,7 +101,7 @@ package struct PolicyRule: Hashable, Sendable {
 
 /// The workload at one end of a flow, as its certificate describes it.
 package struct PolicySubject: Hashable, Sendable {
-    package var workload: WorkloadName
+    package var workload: PeerName
     package var labels: [String: String] = [:]
     package var version = ""
     package var executable: CertificateContents.AttestedExecutable?
@@ -105,12 +113,16 @@ package struct PolicySubject: Hashable, Sendable {
     package var serial: UInt64?
 
     /// Creates a subject of which only the workload name is known.
-    package init(_ workload: WorkloadName) { self.workload = workload }
+    package init(_ workload: PeerName) { self.workload = workload }
+
+    package init(_ workload: WorkloadName) { self.init(PeerName(workload)) }
 
     /// Creates a subject from a certificate, or returns nil if it isn't a workload's certificate.
-    package init?(_ certificate: Certificate, issuer: Certificate? = nil) {
+    ///
+    /// - Parameter pool: the linked pool whose trust bundle has verified the certificate; nil for the own domain.
+    package init?(_ certificate: Certificate, issuer: Certificate? = nil, pool: PoolName? = nil) {
         guard let workload = certificate.identity?.workload else { return nil }
-        self.workload = workload
+        self.workload = PeerName(workload, in: pool)
         labels = certificate.labels
         version = certificate.workloadVersion
         executable = certificate.executable
@@ -157,8 +169,10 @@ package struct PolicyQuery: Hashable, Sendable {
 extension PolicyRule {
     /// Returns whether the rule matches the flow, ignoring its time window.
     package func matchesIgnoringTimeWindow(_ question: PolicyQuery) -> Bool {
-        from.patterns.contains { $0.matches(question.from.workload) }
-            && to.patterns.contains { $0.matches(question.to.workload) }
+        func matches(_ party: WorkloadMatcher, _ name: PeerName) -> Bool {
+            party.patterns.contains { action == .deny ? $0.matchesForDenial(name) : $0.matches(name) }
+        }
+        return matches(from, question.from.workload) && matches(to, question.to.workload)
             && matchesIgnoringNamesAndTime(question)
     }
 
@@ -168,7 +182,9 @@ extension PolicyRule {
         if let wanted = self.protocol, wanted != question.port.protocol { return false }
         if let topics, !topics.contains(where: { question.to.topics.contains($0) }) { return false }
         if let channels, !matchesChannel(question.channel, patterns: channels) { return false }
-        if requests != nil, question.channel != nil || question.to.workload.isSystemWorkload { return false }
+        if requests != nil, question.channel != nil || question.to.workload.nameInPool.isSystemWorkload {
+            return false
+        }
         return from.matchesLabelsVersionAndExecutable(of: question.from)
             && to.matchesLabelsVersionAndExecutable(of: question.to)
     }

@@ -6,6 +6,9 @@
 //   sixteen pairs a flow. A decision makes up to sixteen lookups in a table from pairs to their rules. Names are
 //   mapped to numbers first, so that a pair is two integers.
 //
+//   A pattern's pool is numbered together with its namespace, as `eu/shop` or `eu/*`, so it never meets a local pattern. A
+//   workload of another pool is looked up under `*/*` only among the deny rules.
+//
 //   If many rules share a pair (such as `*/*` to `*/*`, with different ports or labels), the pair gets a second
 //   table, from individual conditions to rules. Each rule is filed under the kind of condition that the fewest
 //   other rules share, and a flow is looked up under every condition that it could meet. Rules without
@@ -39,6 +42,7 @@ struct PolicyRuleIndex: Sendable {
         var byCondition: [RuleCondition: [Int32]] = [:]
     }
 
+    private let action: PolicyRule.Action
     private var numbers: [String: UInt32] = [:]
     /// For each pair of source and destination patterns, the range of `entries` that lists the pair's rules. The entries are
     /// ascending indices into the policy's rule list.
@@ -49,6 +53,7 @@ struct PolicyRuleIndex: Sendable {
     var isEmpty: Bool { entries.isEmpty && tables.isEmpty }
 
     init(_ rules: [PolicyRule], action: PolicyRule.Action) {
+        self.action = action
         var groups: [PatternPair: [Int32]] = [:]
         for (index, rule) in rules.enumerated() where rule.action == action {
             for from in Set(rule.from.patterns) {
@@ -73,8 +78,15 @@ struct PolicyRuleIndex: Sendable {
 
     // MARK: Building
 
-    private mutating func intern(_ pattern: IdentityPattern) -> UInt64 {
-        UInt64(intern(pattern.namespace)) << 32 | UInt64(intern(pattern.name))
+    private mutating func intern(_ pattern: PeerPattern) -> UInt64 {
+        let namespace: IdentityPattern.NameComponent = pattern.patternInPool.namespace
+        let first: IdentityPattern.NameComponent =
+            pattern.pool.map { .exactly(Self.key(of: namespace, in: $0)) } ?? namespace
+        return UInt64(intern(first)) << 32 | UInt64(intern(pattern.patternInPool.name))
+    }
+
+    private static func key(of namespace: IdentityPattern.NameComponent, in pool: PoolName) -> String {
+        if case .exactly(let text) = namespace { "\(pool)/\(text)" } else { "\(pool)/*" }
     }
 
     private mutating func intern(_ part: IdentityPattern.NameComponent) -> UInt32 {
@@ -173,16 +185,27 @@ struct PolicyRuleIndex: Sendable {
     }
 
     /// Returns the IDs of the name patterns that match `workload`. Skips a pattern if no rule mentions its namespace or name.
-    private func matchingPatternIDs(_ workload: WorkloadName) -> [UInt64] {
-        matchingPatternIDs(namespace: numbers[workload.namespace], name: numbers[workload.name])
+    private func matchingPatternIDs(_ peer: PeerName) -> [UInt64] {
+        guard let workload = peer.local else { return equalOrWiderPatternIDs(than: PeerPattern(peer)) }
+        return matchingPatternIDs(namespace: numbers[workload.namespace], name: numbers[workload.name])
     }
 
     /// Returns the IDs of the patterns that match every name that `pattern` matches, including `pattern` itself.
-    private func equalOrWiderPatternIDs(than pattern: IdentityPattern) -> [UInt64] {
+    private func equalOrWiderPatternIDs(than peers: PeerPattern) -> [UInt64] {
         func internedID(_ part: IdentityPattern.NameComponent) -> UInt32? {
             if case .exactly(let text) = part { numbers[text] } else { nil }
         }
-        return matchingPatternIDs(namespace: internedID(pattern.namespace), name: internedID(pattern.name))
+        let pattern: IdentityPattern = peers.patternInPool
+        guard let pool = peers.pool else {
+            return matchingPatternIDs(
+                namespace: internedID(pattern.namespace), name: internedID(pattern.name))
+        }
+        let namespaces: [UInt32] = Set([pattern.namespace, .any]).compactMap {
+            numbers[Self.key(of: $0, in: pool)]
+        }
+        let names: [UInt32] = [0] + (internedID(pattern.name).map { [$0] } ?? [])
+        return (action == .deny ? [0] : [])
+            + namespaces.flatMap { space in names.map { UInt64(space) << 32 | UInt64($0) } }
     }
 
     private func matchingPatternIDs(namespace: UInt32?, name: UInt32?) -> [UInt64] {

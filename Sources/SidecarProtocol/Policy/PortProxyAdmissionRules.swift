@@ -84,11 +84,11 @@ package struct OutsideClientEventReport: Hashable, Sendable {
     package var milliseconds: UInt64
     /// The workload that serves `port`, if the `publish` entry names it. Normally nil means that the port belongs to the workload
     /// whose sidecar makes this report.
-    package var callee: WorkloadName?
+    package var callee: PeerName?
 
     package init(
         _ event: Event, client: Endpoint, port: ServicePort, rule: String, sent: UInt64 = 0,
-        received: UInt64 = 0, milliseconds: UInt64 = 0, callee: WorkloadName? = nil
+        received: UInt64 = 0, milliseconds: UInt64 = 0, callee: PeerName? = nil
     ) {
         self.callee = callee
         self.event = event
@@ -109,7 +109,9 @@ extension PolicyQuery {
     ) -> PolicyQuery {
         var question = PolicyQuery(from: from, to: to, port: port)
         question.isInspected = isInspected
-        guard from.workload.isSystemWorkload else { return question }
+        guard from.workload.local?.isSystemWorkload == true, let callee = to.workload.local else {
+            return question
+        }
         let outside: PolicySubject = .outside
         if from.workload == .sites {
             // The flow comes from the server of the HTTPS sites, so apply only the deny rules for clients outside the mesh. A
@@ -119,7 +121,7 @@ extension PolicyQuery {
             question.beside = [clients]
             return question
         }
-        let portRelay = to.workload.portRelay
+        let portRelay = callee.portRelay
         let others =
             from.workload == .gateway
             ? [outside, PolicySubject(portRelay)] : from.workload == portRelay ? [outside] : []
@@ -194,5 +196,5 @@ extension Authorizer {
 
 extension PolicySubject {
     /// The subject that represents all clients outside the mesh in policy rules.
-    package static let outside: PolicySubject = PolicySubject(.outsideClients)
+    package static let outside: PolicySubject = PolicySubject(WorkloadName.outsideClients)
 }

@@ -27,9 +27,17 @@ package struct FlowRecord: Hashable, Sendable {
 
     package struct CallerOrCallee: Hashable, Sendable {
         package var identity: String
+        /// The linked pool of this end; nil for the recording sidecar's own domain.
+        package var pool: PoolName?
         package var version: String
         package var endpoint: Endpoint?
-        package init(identity: String, version: String, endpoint: Endpoint?) {
+        /// The workload's name; nil if this end is outside the mesh.
+        package var name: PeerName? {
+            (try? SPIFFEIdentity(parsing: identity))?.workload.map { PeerName($0, in: pool) }
+        }
+
+        package init(identity: String, pool: PoolName? = nil, version: String, endpoint: Endpoint?) {
+            self.pool = pool
             self.identity = identity
             self.version = version
             self.endpoint = endpoint
@@ -54,6 +62,8 @@ package struct FlowRecord: Hashable, Sendable {
     package var reason: CloseReason?
     /// The details of a refused attempt, or nil if the record is about a flow.
     package var attempt: Attempt?
+    /// The name of the recording sidecar's pool, if the other end is in another pool.
+    package var ownPool: PoolName?
 
     package init(
         time: WallTime, event: Event, flow: FlowID?, direction: FlowDirection, port: ServicePort,

@@ -11,9 +11,9 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
     package struct RefusedAttempt {
         package var rule: String
         package var direction: FlowDirection
-        package var source: WorkloadName?
+        package var source: PeerName?
         /// The destination workload, or nil if the destination is outside the mesh.
-        package var destination: WorkloadName?
+        package var destination: PeerName?
         /// A destination outside the mesh: `example.com`, `192.0.2.1:443`.
         package var address: String
         /// The destination port, or 0 if the attempt was only a name lookup.
@@ -21,9 +21,11 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
         package var flowProtocol: FlowProtocol
         /// The callee's configuration, if it is available.
         @Boxed package var callee: WorkloadConfiguration?
+        /// The name of the recording sidecar's pool, if it is known.
+        package var ownPool: PoolName?
 
         package init(
-            rule: String, direction: FlowDirection, source: WorkloadName?, destination: WorkloadName?,
+            rule: String, direction: FlowDirection, source: PeerName?, destination: PeerName?,
             address: String, port: UInt16, flowProtocol: FlowProtocol = .tcp
         ) {
             self.rule = rule
@@ -41,7 +43,7 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
 
     /// Creates the advice for a refusal, or returns nil if there is no known fix.
     package init?(_ refusal: RefusedAttempt) {
-        guard let source = refusal.source else { return nil }
+        guard let peer = refusal.source else { return nil }
         if let text = RefusalAdvice.ofMulticast[refusal.rule] {
             description = text
             return
@@ -51,7 +53,13 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
             description = RefusalAdvice.egressAdvice(refusal)
             return
         }
-        guard let destination = refusal.destination else { return nil }
+        guard let source = peer.local, let destination = refusal.destination?.local else {
+            guard let callee = refusal.destination,
+                let advice = RefusalAdvice.adviceBetweenPools(refusal, from: peer, to: callee)
+            else { return nil }
+            description = advice
+            return
+        }
         let port = refusal.port
         let caller = RefusalAdvice.relativeName(source, from: destination)
         let rule = String(refusal.rule.dropFirst(refusal.rule.hasPrefix("callee: ") ? "callee: ".count : 0))
@@ -74,7 +82,7 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
         default:
             guard
                 let advice = RefusalAdvice.adviceForPolicyDenial(
-                    byRule: rule, from: source, to: destination, port: port)
+                    byRule: rule, from: peer, to: PeerName(destination), port: port)
             else {
                 return nil
             }
@@ -83,10 +91,13 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
     }
 
     fileprivate init?(
-        _ refusal: RequestRefusalReason, of request: String, from peer: WorkloadName, to callee: WorkloadName
+        _ refusal: RequestRefusalReason, of request: String, from peer: PeerName, to callee: WorkloadName
     ) {
         let way = ConnectionEntryPoint(from: peer, to: callee, isMarkedOutside: refusal == .noOutsideRule)
-        let caller: String = RefusalAdvice.relativeName(way.isOutside ? .outsideClients : peer, from: callee)
+        let caller: String =
+            (way.isOutside ? .outsideClients : peer).local.map {
+                RefusalAdvice.relativeName($0, from: callee)
+            } ?? peer.description
         switch refusal {
         // No advice is needed, because the failure's reason already explains the problem.
         case .failure: return nil
@@ -134,7 +145,7 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
                     ? "" : "; if serves isn't set, the program wasn't listening on that port")
         }
         let isAccepted = callee.accepts.contains {
-            callee.isCallerAllowed(source, on: port, by: $0)
+            callee.isCallerAllowed(PeerName(source), on: port, by: $0)
         }
         let isFound =
             callee.serves.contains(.any) || callee.isInServedPortRange(port)
@@ -152,8 +163,8 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
     ///
     /// - Parameter rule: the description of the denying rule, such as `policy 3 locks[0] shop/web: a reason` or `policy 3 deny[1]
     ///   "a name"`.
-    private static func adviceForPolicyDenial(
-        byRule rule: String, from: WorkloadName, to: WorkloadName, port: UInt16
+    static func adviceForPolicyDenial(
+        byRule rule: String, from: PeerName, to: PeerName, port: UInt16
     )
         -> String?
     {
@@ -162,7 +173,7 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
         if words[2].hasPrefix("locks[") {
             // Parse the pattern before putting it into the suggested command, because the rule's text may come from a peer.
             let text = String(words[3].prefix { $0 != ":" })
-            let pattern = try? IdentityPattern(parsing: text, namespace: to.namespace, trustDomain: nil)
+            let pattern = PeerPattern(written: text)
             return pattern.map { "remove the lock with mesh policy unlock '\($0)'" }
         }
         if words[2].hasPrefix("deny[") { return changePolicy }
@@ -228,23 +239,20 @@ extension FlowRecord {
     /// Advice on how to allow this refused attempt. Nil if the attempt was allowed, or if there is no known fix.
     package var remedy: RefusalAdvice? {
         guard event == .denied || event == .refused || event == .repeated else { return nil }
-        func workloadName(_ end: CallerOrCallee) -> WorkloadName? {
-            (try? SPIFFEIdentity(parsing: end.identity))?.workload
-        }
-        if let request = attempt?.request,
-            let callee = workloadName(destination)
-        {
+        if let request = attempt?.request, let callee = destination.name?.local {
             return RefusalAdvice(
-                RequestRefusalReason(rule: rule), of: request, from: workloadName(source) ?? .outsideClients,
+                RequestRefusalReason(rule: rule), of: request, from: source.name ?? .outsideClients,
                 to: callee
             )
         }
-        return RefusalAdvice(
+        var refusal =
             RefusalAdvice.RefusedAttempt(
-                rule: rule, direction: direction, source: workloadName(source),
-                destination: workloadName(destination),
+                rule: rule, direction: direction, source: source.name,
+                destination: destination.name,
                 address: destination.endpoint?.description ?? attempt?.name ?? "", port: port.port,
-                flowProtocol: port.protocol))
+                flowProtocol: port.protocol)
+        refusal.ownPool = ownPool
+        return RefusalAdvice(refusal)
     }
 
     /// The message that tells the workload's operator about a refused outbound attempt. Nil for all other records.

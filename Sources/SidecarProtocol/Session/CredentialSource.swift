@@ -10,9 +10,13 @@ package final class CredentialSource {
     /// The replaced credentials that are still usable, newest first.
     package private(set) var replaced: [Credential] = []
 
+    package let pools: LinkedPoolBundles
     private var answered = HandshakeReplayCache()
 
-    package init(_ credential: Credential) { current = credential }
+    package init(_ credential: Credential, pools: LinkedPoolBundles = LinkedPoolBundles()) {
+        current = credential
+        self.pools = pools
+    }
 
     /// Records that a handshake's first message was answered. Returns false if any connection that shares this object has already
     /// answered the same message, which indicates a replay.

@@ -16,6 +16,9 @@
 //   After the first message, everything has a 2-byte length prefix: messages 2 and 3, and then the records. A record is one
 //   encrypted NodeMessage, or is empty as a keepalive.
 //
+//   Between two pools, the link's key replaces the discovery key, and is also part of the prologue. The session then proves only that
+//   the peer has its certificate's key. `TopicTable` verifies that certificate, if necessary after it has fetched the pool's new roots.
+//
 //   The session does no I/O. Its owner passes in received bytes, sends the result of `takeOutput`, and calls `handleTimers` at
 //   `nextDeadline`. Unless its owner closes the connection first, a session terminates by throwing an error. It does so at the
 //   latest after `Limits.rekeyInterval` or when the peer's certificate expires, and the dialling side then reconnects with new
@@ -33,7 +36,33 @@ package struct NodeSession {
         case failed
     }
 
+    /// The link over which a session with another pool runs.
+    package struct PoolHandshake: Sendable {
+        fileprivate let link: PoolLinkID
+        fileprivate let domain: TrustDomainID
+        fileprivate let tagKey: [UInt8]
+
+        package init(_ record: PoolRecord) {
+            link = record.link.id
+            domain = record.link.domain
+            tagKey = record.anchor.tagKey
+        }
+
+        fileprivate var preamble: HandshakePreamble {
+            let versions: ClosedRange<UInt8> = HandshakePreamble.versions
+            return HandshakePreamble(
+                pattern: .xx, offered: versions, chosen: versions.upperBound, domain: domain,
+                topic: link.topic)
+        }
+
+        /// Returns a first handshake message that only a host with this link answers, to test an address without a certificate.
+        package func probe(ephemeral: X25519PublicKey) -> [UInt8] {
+            InitialHandshakePacket.encode(preamble, message: ephemeral.bytes, key: tagKey)
+        }
+    }
+
     private var phase: Phase
+    private let pool: PoolHandshake?
     private let credential: Credential
     private let makeEphemeral: () -> X25519KeyPair
     private var transport: NoiseTransportKeys?
@@ -66,35 +95,41 @@ package struct NodeSession {
     ///
     /// - Parameter credential: this host's credential.
     package init(
-        dialling credential: Credential, makeEphemeral: @escaping () -> X25519KeyPair, at now: Now
+        dialling credential: Credential, pool: PoolHandshake? = nil,
+        makeEphemeral: @escaping () -> X25519KeyPair, at now: Now
     ) throws(SessionError) {
-        self.init(credential, makeEphemeral, at: now)
+        self.init(credential, pool, makeEphemeral, at: now)
         let versions = HandshakePreamble.versions
-        let preamble = HandshakePreamble(
-            pattern: .xx, offered: versions, chosen: versions.upperBound, domain: credential.bundle.id,
-            topic: NodeSession.nodesTopicID(credential))
+        let preamble =
+            pool?.preamble
+            ?? HandshakePreamble(
+                pattern: .xx, offered: versions, chosen: versions.upperBound, domain: credential.bundle.id,
+                topic: NodeSession.nodesTopicID(credential))
         var state = HandshakeState(
-            pattern: .XX, initiator: true, prologue: preamble.encoded, s: credential.staticKey,
+            pattern: .XX, initiator: true, prologue: prologue(of: preamble), s: credential.staticKey,
             e: makeEphemeral(), rs: nil)
         do {
             output = InitialHandshakePacket.encode(
                 preamble, message: try state.writeMessage(payload: []),
-                key: NodeSession.deriveHandshakeTagKey(from: credential))
+                key: tagKey)
         } catch { throw .handshake(error) }
         phase = .awaitingMessage2(state)
     }
 
     /// Creates the accepting side of a session.
     package init(
-        accepting credential: Credential, makeEphemeral: @escaping () -> X25519KeyPair, at now: Now
+        accepting credential: Credential, pool: PoolHandshake? = nil,
+        makeEphemeral: @escaping () -> X25519KeyPair, at now: Now
     ) {
-        self.init(credential, makeEphemeral, at: now)
+        self.init(credential, pool, makeEphemeral, at: now)
     }
 
     private init(
-        _ credential: Credential, _ makeEphemeral: @escaping () -> X25519KeyPair, at now: Now
+        _ credential: Credential, _ pool: PoolHandshake?, _ makeEphemeral: @escaping () -> X25519KeyPair,
+        at now: Now
     ) {
         self.credential = credential
+        self.pool = pool
         self.makeEphemeral = makeEphemeral
         start = now.monotonic
         lastSent = now.monotonic
@@ -281,14 +316,14 @@ extension NodeSession {
         let preamble = flight.preamble
         guard preamble.pattern == .xx else { throw .malformedPreamble }
         guard preamble.domain == credential.bundle.id else { throw .otherDomain }
-        guard flight.hasValidTag(for: NodeSession.deriveHandshakeTagKey(from: credential)) else {
+        guard flight.hasValidTag(for: tagKey) else {
             throw .wrongPreambleTag
         }
         guard highestCommonVersion(preamble.offered, HandshakePreamble.versions) == preamble.chosen else {
             throw .version(chosen: preamble.chosen, peer: preamble.offered)
         }
         var state = HandshakeState(
-            pattern: .XX, initiator: false, prologue: preamble.encoded, s: credential.staticKey,
+            pattern: .XX, initiator: false, prologue: prologue(of: preamble), s: credential.staticKey,
             e: makeEphemeral(), rs: nil)
         do { _ = try state.readMessage(flight.message) } catch { throw .handshake(error) }
         appendLengthPrefixed(try writeHandshakeMessage(ownIdentityProof(at: now).encoded, &state))
@@ -297,7 +332,7 @@ extension NodeSession {
 
     private func ownIdentityProof(at now: Now) -> PeerIdentityProof {
         var proof = PeerIdentityProof(credential, versions: HandshakePreamble.versions)
-        proof.statements = credential.bundle.roster.statements.map(\.encoded)
+        if pool == nil { proof.statements = credential.bundle.roster.statements.map(\.encoded) }
         proof.time = now.wall
         return proof
     }
@@ -318,20 +353,29 @@ extension NodeSession {
         do { return try state.writeMessage(payload: payload) } catch { throw .handshake(error) }
     }
 
-    /// Verifies the peer's proof and returns its identity. Throws unless the peer is another host or a guest of this domain.
+    /// Verifies the peer's proof and returns its chain. Within a domain, throws unless the peer is another host or a guest.
     private mutating func verifyPeerIdentity(
         _ proof: PeerIdentityProof, _ state: HandshakeState, at now: Now
-    ) throws(SessionError) -> VerifiedIdentity {
+    ) throws(SessionError) -> (chain: CertificateChain, validUntil: WallTime) {
         guard let staticKey = state.remoteStaticKey else { throw .handshake(.missingKey(.s)) }
+        guard pool == nil else {
+            let chain: CertificateChain = try proof.parseChain()
+            guard chain.leaf.kind == .host, chain.leaf.staticKey == staticKey else {
+                throw .otherIdentity(expected: "a host of the linked pool", found: chain.leaf.subjectText)
+            }
+            peerClock = proof.time.map { (chain.leaf, $0) }
+            return (chain, max(chain.leaf.notAfter, now.wall))
+        }
+        let own = AcceptedDomains(only: nil, own: credential.bundle, pools: nil)
         let verified: VerifiedIdentity
         do {
             verified = try proof.verifyPeerIdentity(
-                against: credential.bundle, staticKey: staticKey, expected: nil, at: now.wall)
+                in: own, staticKey: staticKey, expected: nil, at: now.wall)
             peerClock = proof.time.map { (verified.certificate, $0) }
         } catch {
             if let time = proof.time,
                 let then = try? proof.verifyPeerIdentity(
-                    against: credential.bundle, staticKey: staticKey, expected: nil, at: time)
+                    in: own, staticKey: staticKey, expected: nil, at: time)
             {
                 peerClock = (then.certificate, time)
             }
@@ -344,14 +388,14 @@ extension NodeSession {
         guard staticKey != credential.staticKey.publicKey else {
             throw .otherIdentity(expected: "another host", found: "\(found), which is this node itself")
         }
-        return verified
+        return (verified.chain, verified.validUntil)
     }
 
     private mutating func completeHandshake(
-        _ state: HandshakeState, _ verified: VerifiedIdentity, at now: Now
+        _ state: HandshakeState, _ verified: (chain: CertificateChain, validUntil: WallTime), at now: Now
     ) {
         transport = state.split()
-        peer = verified.certificate
+        peer = verified.chain.leaf
         peerIssuer = verified.chain.issuer
         hasGuest = verified.chain.issuer.isGuest || credential.chain.first?.isGuest == true
         phase = .established
@@ -363,8 +407,13 @@ extension NodeSession {
         end = now.monotonic + .milliseconds(UInt64(life))
     }
 
-    private static func deriveHandshakeTagKey(from credential: Credential) -> [UInt8] {
-        InitialHandshakePacket.authenticationTagKey(discoveryKey: credential.discoveryKey.bytes)
+    private var tagKey: [UInt8] {
+        pool?.tagKey
+            ?? InitialHandshakePacket.authenticationTagKey(discoveryKey: credential.discoveryKey.bytes)
+    }
+
+    private func prologue(of preamble: HandshakePreamble) -> [UInt8] {
+        preamble.encoded + (pool?.tagKey ?? [])
     }
 
     private static func nodesTopicID(_ credential: Credential) -> TopicID {

@@ -12,6 +12,8 @@ package struct PeerDialTarget: Hashable, Sendable {
     package var staticKey: X25519PublicKey
     /// The peer's certificate must name this workload.
     package var workload: WorkloadName
+    /// The link to the peer's pool, whose trust bundle alone may verify the peer; nil for the own domain.
+    @Boxed package var link: PoolLink?
     /// The discovery topic under which the peer announced itself.
     package var topic: TopicID
     /// The wire protocol versions that the peer's announcement lists.

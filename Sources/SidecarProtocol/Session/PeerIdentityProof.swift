@@ -63,29 +63,26 @@ struct PeerIdentityProof {
         } catch { throw .handshakePayload(error) }
     }
 
-    /// Returns the peer's identity, after verifying that its certificate belongs to this domain, is currently valid, and contains
+    func parseChain() throws(SessionError) -> CertificateChain {
+        do {
+            return CertificateChain(
+                leaf: try Certificate(canonical: certificate), issuer: try Certificate(canonical: issuer))
+        } catch { throw .untrusted("\(error)") }
+    }
+
+    /// Returns the peer's identity, after verifying that its certificate belongs to one of `domains`, is currently valid, and contains
     /// the handshake's static key.
     ///
     /// - Parameters:
     ///   - staticKey: the key that the handshake authenticated.
     ///   - expected: the identity that the peer must have, if known.
     func verifyPeerIdentity(
-        against bundle: TrustBundle, staticKey: X25519PublicKey, expected: SPIFFEIdentity.Subject?,
+        in domains: AcceptedDomains, staticKey: X25519PublicKey, expected: SPIFFEIdentity.Subject?,
         at now: WallTime
     ) throws(SessionError) -> VerifiedIdentity {
-        let leaf: Certificate
-        let signer: Certificate
-        do {
-            leaf = try Certificate(canonical: certificate)
-            signer = try Certificate(canonical: issuer)
-        } catch { throw .untrusted("\(error)") }
-        let verified: VerifiedIdentity
-        do {
-            verified = try bundle.verify(
-                CertificateChain(leaf: leaf, issuer: signer), at: now, staticKey: staticKey)
-        } catch { throw .untrusted("\(error)") }
+        let verified: VerifiedIdentity = try domains.verify(parseChain(), staticKey: staticKey, at: now)
         if let expected, verified.identity.subject != expected {
-            let wanted = SPIFFEIdentity(trustDomain: bundle.trustDomain, subject: expected)
+            let wanted = SPIFFEIdentity(trustDomain: verified.identity.trustDomain, subject: expected)
             throw .otherIdentity(expected: "\(wanted)", found: "\(verified.identity)")
         }
         return verified

@@ -46,11 +46,12 @@ extension Session {
                 phase = .awaitingMessage3(handshake)
             case .awaitingMessage2(var handshake):
                 let result = try handshake.completeHandshake(
-                    Array(unit.dropFirst(2)), hybrid, at: now.wall, output: &rawOutput)
+                    Array(unit.dropFirst(2)), hybrid, pools: pools, at: now.wall, output: &rawOutput)
                 completeInitialHandshake(result, at: now)
             case .awaitingMessage3(var handshake):
                 completeInitialHandshake(
-                    try handshake.completeHandshake(Array(unit.dropFirst(2)), at: now.wall), at: now)
+                    try handshake.completeHandshake(Array(unit.dropFirst(2)), pools: pools, at: now.wall),
+                    at: now)
             case .failed: return 0
             }
             return 0

@@ -30,7 +30,8 @@ extension Session {
         isHybrid = result.isHybrid
         if let credentials { credential = credentials.current }
         let peer = SessionPeer(
-            result.peer.chain, validUntil: result.peer.validUntil, bundle: result.bundle,
+            result.peer.chain, pool: result.peer.pool, validUntil: result.peer.validUntil,
+            bundle: result.bundle,
             handshakeHash: result.transport.handshakeHash, isInitiator: isInitiator)
         self.peer = peer
         counters.handshakes &+= 1
@@ -86,7 +87,8 @@ extension Session {
         // Verify against the newest trust bundle, which may have arrived since the first message.
         let bundle = self.credential.bundle
         let verified = try proof.verifyPeerIdentity(
-            against: bundle, staticKey: peer.staticKey, expected: peer.certificate.subject, at: now.wall)
+            in: AcceptedDomains(only: peer.pool, own: bundle, pools: pools), staticKey: peer.staticKey,
+            expected: peer.certificate.subject, at: now.wall)
         var own = PeerIdentityProof(credential, versions: versions, ciphers: ciphers)
         let secret = try hybrid.encapsulateSecret(proof, in: &own)
         let message: [UInt8]
@@ -112,7 +114,8 @@ extension Session {
         guard let staticKey = state.remoteStaticKey else { throw .handshake(.missingKey(.s)) }
         let proof = try PeerIdentityProof(parsing: payload)
         let verified = try proof.verifyPeerIdentity(
-            against: credential.bundle, staticKey: staticKey, expected: peer.certificate.subject,
+            in: AcceptedDomains(only: peer.pool, own: credential.bundle, pools: pools), staticKey: staticKey,
+            expected: peer.certificate.subject,
             at: now.wall)
         let result = HandshakeResult(
             state, ciphers.negotiatedCipher(with: proof.ciphers),
@@ -141,7 +144,8 @@ extension Session {
         own = result.own
         isHybrid = result.isHybrid
         let renewed = SessionPeer(
-            result.peer.chain, validUntil: result.peer.validUntil, bundle: result.bundle,
+            result.peer.chain, pool: result.peer.pool, validUntil: result.peer.validUntil,
+            bundle: result.bundle,
             handshakeHash: peer.handshakeHash, isInitiator: isInitiator)
         self.peer = renewed
         counters.handshakes &+= 1

@@ -48,6 +48,7 @@ package final class Session {
     /// This side's credential for the next handshake.
     var credential: Credential
     let credentials: CredentialSource?
+    let pools: LinkedPoolBundles?
 
     // The authenticated peer, or nil until the session is established.
     package internal(set) var peer: SessionPeer?
@@ -80,7 +81,7 @@ package final class Session {
 
     /// Creates the dialling side of a session. The first handshake message is immediately ready to be flushed.
     package init(
-        dialling target: PeerDialTarget, credential: Credential,
+        dialling target: PeerDialTarget, credential: Credential, pools: LinkedPoolBundles? = nil,
         versions: ClosedRange<UInt8> = HandshakePreamble.versions, ciphers: OptionalRecordCiphers = [],
         hybrid: HybridKeyAgreement = .off, makeEphemeral: @escaping () -> X25519KeyPair, at now: Now
     ) throws(SessionError) {
@@ -91,6 +92,7 @@ package final class Session {
         isInitiator = true
         nextLocalStream = 1
         credentials = nil
+        self.pools = pools
         self.credential = credential
         self.versions = versions
         self.makeEphemeral = makeEphemeral
@@ -109,6 +111,7 @@ package final class Session {
         isInitiator = false
         nextLocalStream = 2
         self.credentials = credentials
+        pools = credentials.pools
         credential = credentials.current
         self.versions = versions
         self.ciphers = ciphers

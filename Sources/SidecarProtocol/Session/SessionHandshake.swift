@@ -64,7 +64,8 @@ struct InitiatorHandshake {
             throw .noCommonVersion(peer: target.versions)
         }
         let preamble = HandshakePreamble(
-            pattern: .xk, offered: versions, chosen: chosen, domain: credential.bundle.id,
+            pattern: .xk, offered: versions, chosen: chosen,
+            domain: target.link?.domain ?? credential.bundle.id,
             topic: target.topic)
         self.target = target
         self.credential = credential
@@ -83,14 +84,16 @@ struct InitiatorHandshake {
 
     /// Reads message 2 and writes message 3.
     mutating func completeHandshake(
-        _ message: [UInt8], _ hybrid: HybridKeyAgreement, at now: WallTime, output: inout [UInt8]
+        _ message: [UInt8], _ hybrid: HybridKeyAgreement, pools: LinkedPoolBundles?, at now: WallTime,
+        output: inout [UInt8]
     ) throws(SessionError) -> HandshakeResult {
         let proof = try PeerIdentityProof(parsing: try readMessage(message))
         guard highestCommonVersion(offered, proof.versions) == chosen else {
             throw .version(chosen: chosen, peer: proof.versions)
         }
         let peer = try proof.verifyPeerIdentity(
-            against: credential.bundle, staticKey: target.staticKey, expected: .workload(target.workload),
+            in: AcceptedDomains(only: target.link?.pool, own: credential.bundle, pools: pools),
+            staticKey: target.staticKey, expected: .workload(target.workload),
             at: now)
         var own = PeerIdentityProof(credential, versions: offered, ciphers: ciphers)
         let secret = try hybrid.encapsulateSecret(proof, in: &own)
@@ -151,13 +154,15 @@ struct ResponderHandshake {
 
     /// Reads the initiator's final handshake message, verifies its identity, and returns the session's keys.
     mutating func completeHandshake(
-        _ message: [UInt8], at now: WallTime
+        _ message: [UInt8], pools: LinkedPoolBundles?, at now: WallTime
     ) throws(SessionError) -> HandshakeResult {
         let payload: [UInt8]
         do { payload = try state.readMessage(message) } catch { throw .handshake(error) }
         guard let staticKey = state.remoteStaticKey else { throw .handshake(.missingKey(.s)) }
         let proof = try PeerIdentityProof(parsing: payload)
-        let peer = try proof.verifyPeerIdentity(against: bundle, staticKey: staticKey, expected: nil, at: now)
+        let peer = try proof.verifyPeerIdentity(
+            in: AcceptedDomains(callersOf: bundle, pools: pools), staticKey: staticKey, expected: nil, at: now
+        )
         return HandshakeResult(
             state, ciphers.negotiatedCipher(with: proof.ciphers),
             mixing: try HybridKeyAgreement.decapsulateSecret(in: proof, for: offered), peer: peer,

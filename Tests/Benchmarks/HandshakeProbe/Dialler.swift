@@ -154,7 +154,7 @@ private final class Finding {
                             endpoints: announcement.endpoints, staticKey: announcement.staticKey,
                             workload: callee, topic: topic, versions: announcement.versions), credential
                     ))
-            case .policy, .refused, .tombstone, .reachable, .detours, .callRequested, .callWaits,
+            case .policy, .pool, .refused, .tombstone, .reachable, .detours, .callRequested, .callWaits,
                 .trust, .disconnected:
                 break
             }

@@ -77,7 +77,8 @@ final class Client {
             say("tombstone \(tombstone.instance) \(tombstone.incarnation)")
         case .trust(let sequence): say("trust \(sequence)")
         case .policy(.head(let head)): say("policy \(head)")
-        case .policy, .reachable, .detours, .guestConnected, .guestDisconnected, .callRequested, .callWaits:
+        case .policy, .pool, .reachable, .detours, .guestConnected, .guestDisconnected, .callRequested,
+            .callWaits:
             break
         case .refused(let reason): say("refused \(reason)")
         case .disconnected: say("disconnected")

@@ -34,7 +34,7 @@ struct HostStatusTests {
             DeploymentProblemReport(web, version: 7, .notUpdated("no registry")),
         ]
         hostStatus.details.pressure = HostResourcePressure(.memory, isAcute: true)
-        let line = PortPublication(port: ServicePort(80, .tcp), target: 8080, callee: web)
+        let line = PortPublication(port: ServicePort(80, .tcp), target: 8080, callee: PeerName(web))
         hostStatus.details.ports = [
             GatewayPortStatus(line, result: 98), GatewayPortStatus(line, result: nil),
         ]

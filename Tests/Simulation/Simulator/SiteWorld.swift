@@ -72,6 +72,6 @@ struct SiteWorld {
             }.open
         guard refusal(admitted) == nil else { return }
         front.served = admitted
-        front.cut += front.controller.recordPlanAndFindRevokedBackends(admitted).map(\.target)
+        front.cut += front.controller.recordPlanAndFindRevokedBackends(admitted).compactMap(\.target.local)
     }
 }

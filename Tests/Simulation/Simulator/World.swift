@@ -267,7 +267,7 @@ extension World {
             after(delay()) { $0.hand(.policyRead(result, as: head), to: index) }
         case .persistPolicy, .tellNode, .persistAddresses, .stopped, .allowEgress, .revokeEgress, .lookUp,
             .allowEgressRange, .revokeEgressRange, .openPortProxy, .balancing, .findPorts, .askForCall,
-            .callBack:
+            .callBack, .persistForeignAddresses, .tellNodeOfPool, .trustPool:
             break
         }
     }

@@ -27,7 +27,7 @@ extension Fixtures {
             $0.from = [try IPNetwork(parsing: "127.0.0.0/8")]
             $0.header = .v2
             $0.expectsHeader = true
-            $0.callee = web
+            $0.callee = PeerName(web)
             $0.isForwarded = true
         }
     }

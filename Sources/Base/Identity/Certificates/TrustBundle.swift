@@ -171,6 +171,8 @@ package struct VerifiedIdentity: Hashable, Sendable {
     /// The earliest expiry time of the leaf, issuer and root certificates, with no allowance for clock skew. A sidecar closes its
     /// own flows at this time.
     package let validUntil: WallTime
+    /// The linked pool whose trust bundle has verified the chain; nil for the own domain. A certificate never determines the pool.
+    package var pool: PoolName?
 
     package var certificate: Certificate { chain.leaf }
     package var instance: InstanceID { chain.leaf.instance! }
@@ -238,6 +240,18 @@ extension TrustBundle {
         return VerifiedIdentity(
             identity: identity, chain: chain,
             validUntil: min(root.notAfter, issuer.notAfter, leaf.notAfter))
+    }
+
+    /// Verifies a chain against this bundle as that of the linked pool `pool`.
+    package func verify(
+        _ chain: CertificateChain, inPool pool: PoolName, at now: WallTime, staticKey: X25519PublicKey? = nil
+    ) throws(TrustError) -> VerifiedIdentity {
+        var verified: VerifiedIdentity = try verify(chain, at: now, staticKey: staticKey)
+        guard !chain.issuer.isGuest, verified.identity.workload?.mayCrossPools != false else {
+            throw .confinedToPool(verified.identity)
+        }
+        verified.pool = pool
+        return verified
     }
 }
 

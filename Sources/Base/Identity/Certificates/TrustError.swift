@@ -16,6 +16,8 @@ package enum TrustError: Error, Equatable, Sendable, CustomStringConvertible {
     case issuerMayNotName(SPIFFEIdentity)
     case issuerMayNotGrant(topic: String)
     case wrongStaticKey(SPIFFEIdentity)
+    /// The identity is valid in its pool, but is a guest's or one of mesh's own workloads.
+    case confinedToPool(SPIFFEIdentity)
 
     package var description: String {
         switch self {
@@ -42,6 +44,8 @@ package enum TrustError: Error, Equatable, Sendable, CustomStringConvertible {
         case .issuerMayNotGrant(let topic): "the issuer is not authorized to grant topic \(topic)"
         case .wrongStaticKey(let identity):
             "the certificate of \(identity) doesn't match the handshake's static key"
+        case .confinedToPool(let identity):
+            "\(identity) is a guest or one of mesh's own workloads, which other pools don't accept"
         }
     }
 

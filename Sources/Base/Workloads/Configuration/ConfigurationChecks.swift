@@ -40,6 +40,7 @@ extension WorkloadConfiguration {
             found.append(ValidationIssue(key: "backup", index: 0, error: error))
         }
         found += channelSettingErrors()
+        found += poolErrors()
         return found
     }
 
@@ -47,7 +48,7 @@ extension WorkloadConfiguration {
     package func warnings() -> [ValidationIssue] {
         var found: [ValidationIssue] = []
         for (index, accept) in accepts.enumerated() {
-            guard case .exactly(let name) = accept.from.name,
+            guard case .exactly(let name) = accept.from.patternInPool.name,
                 ["all", "any", "anyone", "everybody", "everyone", "public"].contains(name)
             else { continue }
             found.append(

@@ -128,6 +128,7 @@ extension ConfigurationKey {
             The workloads that may call this workload, on all ports in `serves` or on the listed ports: \
             `client`, `client:8080,8081` or `{from: client, ports: [8080]}`. `*` matches all workloads in \
             the same namespace, `shop/*` all in `shop`, and `*/*` all workloads. Other callers are refused. \
+            `eu/shop/web` and `eu/shop/*` name callers in the linked pool `eu`, which no other pattern matches. \
             `{from: client, requests: ["GET /items/*", "POST /orders"]}`, or \
             `client=GET /items/*, POST /orders`, allows only these requests, on `http` ports.
             """,
@@ -156,7 +157,8 @@ extension ConfigurationKey {
             example: "db:5432",
             """
             The workloads that this workload may call, by names such as `db.mesh`. With a port, a connection \
-            is accepted immediately and waits for the callee. Other mesh names don't resolve.
+            is accepted immediately and waits for the callee. Other mesh names don't resolve. \
+            `hq/billing/api` is in the linked pool `hq`, and has the name `api.billing.hq.pool.mesh`.
             """,
             value: { .text($0.spelling) },
             read: { (text, names) throws(ConfigurationError) in

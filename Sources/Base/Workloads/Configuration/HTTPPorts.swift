@@ -14,6 +14,10 @@ extension WorkloadName {
     package static let outsideClients: WorkloadName = try! WorkloadName(namespace: "outside", name: "clients")
 }
 
+extension PeerName {
+    package static let outsideClients: PeerName = PeerName(.outsideClients)
+}
+
 extension WorkloadConfiguration {
     /// The program's ports whose HTTP requests are inspected. This set can't change while the program runs.
     package var httpProgramPorts: Set<UInt16> {
@@ -71,7 +75,7 @@ extension WorkloadConfiguration {
 
     /// Returns whether `accept`, an entry of the config's `accepts` list, lets the workload `caller` connect to `port`. An entry
     /// with HTTP request rules opens only HTTP ports, because such rules can't be enforced on other ports.
-    package func isCallerAllowed(_ caller: WorkloadName, on port: ServicePort, by accept: InboundAccessRule)
+    package func isCallerAllowed(_ caller: PeerName, on port: ServicePort, by accept: InboundAccessRule)
         -> Bool
     {
         accept.from.matches(caller) && (accept.ports.isEmpty || accept.ports.contains(port.port))
@@ -79,7 +83,7 @@ extension WorkloadConfiguration {
     }
 
     /// Returns the rules for the requests that a caller may send to an HTTP port, or nil if any request is allowed.
-    package func requestRules(for caller: WorkloadName, at port: ServicePort) -> [RequestRule]? {
+    package func requestRules(for caller: PeerName, at port: ServicePort) -> [RequestRule]? {
         guard caller != workload else { return nil }
         guard ConnectionEntryPoint(from: caller, to: workload, isMarkedOutside: false).isOutside else {
             let entries: [InboundAccessRule] = accepts.filter { isCallerAllowed(caller, on: port, by: $0) }
@@ -88,7 +92,7 @@ extension WorkloadConfiguration {
         // For clients outside the mesh, ignore the `accepts` entries that have no request rules. `mesh apply` adds such
         // unrestricted entries for the gateway and the sites.
         let rules: [RequestRule] = acceptRules(forSameProgramPortAs: port).filter {
-            $0.from.matches(.outsideClients) || $0.from.matches(caller)
+            $0.from.matches(WorkloadName.outsideClients) || $0.from.matches(caller)
         }.flatMap(\.requests)
         return rules.isEmpty ? nil : rules
     }
@@ -141,9 +145,7 @@ extension WorkloadConfiguration {
         guard !httpPorts.isEmpty else { return [] }
         var found: [ValidationIssue] = []
         for (index, accept) in accepts.enumerated() where !accept.requests.isEmpty {
-            guard case .exactly(let namespace) = accept.from.namespace,
-                case .exactly(let name) = accept.from.name,
-                let caller = try? WorkloadName(namespace: namespace, name: name),
+            guard let caller = accept.from.exactName,
                 httpPorts.keys.contains(where: {
                     isCallerAllowed(caller, on: $0, by: accept) && requestRules(for: caller, at: $0) == nil
                 })
@@ -165,7 +167,7 @@ extension WorkloadConfiguration {
         for port in Set(published.compactMap(httpPort(forPublishedTarget:)) + sites).sorted() {
             let entries: [InboundAccessRule] = acceptRules(forSameProgramPortAs: port)
             guard let index = accepts.firstIndex(where: { !$0.requests.isEmpty && entries.contains($0) }),
-                !entries.contains(where: { $0.from.matches(.outsideClients) })
+                !entries.contains(where: { $0.from.matches(WorkloadName.outsideClients) })
             else { continue }
             let error = ConfigurationError(
                 "port \(port.port) has request rules, but outside clients may send it any request",
@@ -187,7 +189,7 @@ extension ConfigurationKey {
             read: read, value: value, differs: differs, copy: copy,
             extend: { additions, configuration in
                 extend(additions, &configuration)
-                let restricted: [IdentityPattern] = additions.accepts.filter { !$0.requests.isEmpty }.map(
+                let restricted: [PeerPattern] = additions.accepts.filter { !$0.requests.isEmpty }.map(
                     \.from)
                 for entry in additions.accepts
                 where restricted.contains(entry.from) && !configuration.accepts.contains(entry) {
@@ -232,7 +234,7 @@ extension WorkloadConfiguration.InboundAccessRule {
 
     init(row item: CBOR) throws(CBORError) {
         let row = try CBORFields(array: item, of: "accepts")
-        from = try row.text(0) { try IdentityPattern(parsing: $0, namespace: "", trustDomain: nil) }
+        from = try row.text(0, as: PeerPattern.init(written:))
         ports = try row.list(1) { $0.asPort }
         requests = row.has(2) ? try row.texts(2) { try RequestRule(parsing: $0) } : []
         try row.require(row.count == (requests.isEmpty ? 2 : 3))

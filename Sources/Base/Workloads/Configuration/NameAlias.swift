@@ -5,13 +5,15 @@ import Primitives
 
 package struct NameAlias: Hashable, Sendable {
     package enum Target: Hashable, Sendable {
-        case workload(WorkloadName)
+        case workload(PeerName)
         /// A literal address, which `egress` has to allow.
         case address(String)
         /// A host name outside the mesh, which `egress` has to allow, too.
         case host(String)
         /// A host and port, which are returned in answers to SRV queries.
         case service(String, port: UInt16)
+
+        package static func workload(_ name: WorkloadName) -> Target { .workload(PeerName(name)) }
     }
 
     /// The alias, in lower case and without a trailing dot.
@@ -73,17 +75,13 @@ extension ConfigurationGrammar {
         {
             return NameAlias(name, .host(target.lowercased()))
         }
-        let parts = target.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
-        guard parts.count <= 2 else {
+        guard target.count(where: { $0 == "/" }) <= 2 else {
             throw ConfigurationError(
                 "\"\(target)\" is neither a workload nor an address",
-                fix: "write NAME, NAMESPACE/NAME, 192.0.2.7 or a fully qualified hostname")
+                fix:
+                    "write NAME, NAMESPACE/NAME, POOL/NAMESPACE/NAME, 192.0.2.7 or a fully qualified hostname"
+            )
         }
-        return NameAlias(
-            name,
-            .workload(
-                try parseWorkloadName(
-                    namespace: parts.count == 2 ? parts[0] : namespace, name: parts[parts.count - 1])
-            ))
+        return NameAlias(name, .workload(try parsePeerName(target, namespace: namespace)))
     }
 }

@@ -12,15 +12,15 @@ extension WorkloadConfiguration.OutboundAccessRule {
     package init(parsing text: String, namespace: String, trustDomain: String?) throws(ConfigurationError) {
         let plain = try HostPortURL(parsing: text)?.callee ?? text
         let (name, port) = ConfigurationGrammar.splitNameAndPorts(plain)
-        let pattern = try ConfigurationGrammar.parseWorkloadPattern(
+        let pattern = try ConfigurationGrammar.parsePeerPattern(
             name, namespace: namespace, trustDomain: trustDomain)
-        guard case .exactly(let space) = pattern.namespace, case .exactly(let name) = pattern.name else {
+        guard let target = pattern.exactName else {
             throw ConfigurationError(
                 "cannot call the pattern \"\(text)\"",
                 fix: "list each workload, because * is valid only in accepts")
         }
         self.init(
-            target: try ConfigurationGrammar.parseWorkloadName(namespace: space, name: name),
+            peer: target,
             port: try port.map { (port) throws(ConfigurationError) in try ConfigurationGrammar.parsePort(port)
             })
     }
@@ -36,7 +36,7 @@ extension WorkloadConfiguration.InboundAccessRule {
             ports.append(try ConfigurationGrammar.parsePort(String(port)))
         }
         self.init(
-            from: try ConfigurationGrammar.parseWorkloadPattern(
+            peers: try ConfigurationGrammar.parsePeerPattern(
                 name, namespace: namespace, trustDomain: trustDomain),
             ports: ports, requests: parts.count == 2 ? try RequestRule.parseList(inline: parts[1]) : [])
     }
@@ -50,6 +50,61 @@ extension ConfigurationGrammar {
         let start = text.index(text.startIndex, offsetBy: text.hasPrefix(scheme) ? scheme.count : 0)
         guard let colon = text[start...].firstIndex(of: ":") else { return (text, nil) }
         return (String(text[..<colon]), String(text[text.index(after: colon)...]))
+    }
+
+    /// Parses a pattern that may name a pool: `pool/namespace/name` or `name.namespace.pool.pool.mesh`, or any form of
+    /// `parseWorkloadPattern`. A first part that equals the local trust domain keeps its meaning, and is no pool.
+    package static func parsePeerPattern(
+        _ text: String, namespace: String, trustDomain: String?
+    ) throws(ConfigurationError) -> PeerPattern {
+        guard let (first, rest) = splitPool(text), first != trustDomain, !first.contains("."),
+            !first.hasPrefix("local-")
+        else {
+            return PeerPattern(try parseWorkloadPattern(text, namespace: namespace, trustDomain: trustDomain))
+        }
+        guard let pool = PoolName(parsing: first) else {
+            throw ConfigurationError(
+                "\"\(text)\" doesn't start with a valid pool name",
+                fix: first == "*"
+                    ? "name each pool, because * is valid only for the namespace and the name"
+                    : PoolName.advice)
+        }
+        let pattern: IdentityPattern = try parseWorkloadPattern(rest, namespace: namespace, trustDomain: nil)
+        if case .exactly(let space) = pattern.namespace,
+            (try? WorkloadName(namespace: space, name: "any"))?.mayCrossPools == false
+        {
+            throw ConfigurationError(
+                "\"\(text)\" is in the namespace \(space), which other pools can't use",
+                fix: "name a workload of your own")
+        }
+        return PeerPattern(pattern, in: pool)
+    }
+
+    /// Parses the name of one workload, which may be in another pool.
+    package static func parsePeerName(_ text: String, namespace: String) throws(ConfigurationError)
+        -> PeerName
+    {
+        guard splitPool(text) != nil else {
+            let parts: [Substring] = text.split(
+                separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
+            return PeerName(
+                try parseWorkloadName(
+                    namespace: parts.count == 2 ? String(parts[0]) : namespace,
+                    name: String(parts[parts.count - 1])))
+        }
+        guard let name = try parsePeerPattern(text, namespace: namespace, trustDomain: nil).exactName else {
+            throw ConfigurationError("\"\(text)\" is a pattern", fix: "name one workload")
+        }
+        return name
+    }
+
+    /// Splits a three-part name into its first part and `namespace/name`. Returns nil for all other forms.
+    private static func splitPool(_ text: String) -> (pool: String, rest: String)? {
+        if case .foreign(let name) = MeshDNSNames.parse(text, namespace: ""), let pool = name.pool {
+            return (pool.description, name.nameInPool.description)
+        }
+        let parts: [Substring] = text.split(separator: "/", omittingEmptySubsequences: false)
+        return parts.count == 3 ? (String(parts[0]), parts.dropFirst().joined(separator: "/")) : nil
     }
 
     /// Parses a workload pattern: `name`, `namespace/name` or `domain/namespace/name`, in which the namespace and name may be
@@ -73,7 +128,9 @@ extension ConfigurationGrammar {
                 "\"\(text)\" is in the trust domain \"\(domain)\""
                     + (trustDomain.map { ", but the local trust domain is \"\($0)\"" }
                         ?? ", but the local trust domain is unknown"),
-                fix: "write namespace/name, because other trust domains aren't supported yet")
+                fix:
+                    "write namespace/name; only calls, accepts, names and the policy take POOL/namespace/name"
+            )
         } catch {
             throw ConfigurationError(
                 "\"\(text)\" is not a valid workload name",

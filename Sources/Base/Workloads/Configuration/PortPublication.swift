@@ -19,7 +19,7 @@ package struct PortPublication: Hashable, Sendable {
     /// Whether clients are proxies that send the original client's address in a PROXY header.
     package var expectsHeader = false
     /// The workload that connections are forwarded to; nil for this workload itself.
-    package var callee: WorkloadName?
+    package var callee: PeerName?
     /// Whether `mesh forward` opened the port. On a loopback address, the port's clients count as the local user, rather than as
     /// outside clients.
     package var isForwarded = false
@@ -27,7 +27,7 @@ package struct PortPublication: Hashable, Sendable {
     package var isOnOwnHost = false
 
     package init(
-        address: IPAddress? = nil, port: ServicePort, target: UInt16, callee: WorkloadName? = nil
+        address: IPAddress? = nil, port: ServicePort, target: UInt16, callee: PeerName? = nil
     ) {
         self.callee = callee
         self.address = address
@@ -113,7 +113,7 @@ extension PortPublication {
     /// Removes the workload name from text that ends in `PORT:WORKLOAD:PORT`, and returns the name. Returns nil if there is none.
     private static func removeCalleeName(
         from place: inout String, defaultNamespace namespace: String
-    ) throws(ConfigurationError) -> WorkloadName? {
+    ) throws(ConfigurationError) -> PeerName? {
         var parts = place.split(separator: ":", omittingEmptySubsequences: false)
         guard parts.count >= 3, UInt16(parts[parts.count - 3]) != nil,
             case let word = parts[parts.count - 2], word.contains(where: { !$0.isNumber }),
@@ -121,9 +121,7 @@ extension PortPublication {
         else { return nil }
         parts.remove(at: parts.count - 2)
         place = parts.joined(separator: ":")
-        let names = word.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
-        return try ConfigurationGrammar.parseWorkloadName(
-            namespace: names.count == 2 ? String(names[0]) : namespace, name: String(names[names.count - 1]))
+        return try ConfigurationGrammar.parsePeerName(String(word), namespace: namespace)
     }
 
     /// Splits the text into its optional address and its port strings.
@@ -213,7 +211,15 @@ extension PortPublication {
 
 extension PortPublication {
     var item: CBOR {
-        let further: [CBOR] = callee.map { [.text($0.namespace), .text($0.name), .bool(isForwarded)] } ?? []
+        // A pool is written before the namespace, so that earlier releases reject the entry instead of calling the local namesake.
+        let further: [CBOR] =
+            callee.map { name in
+                let prefix: String = name.pool.map { "\($0)/" } ?? ""
+                return [
+                    .text(prefix + name.nameInPool.namespace), .text(name.nameInPool.name),
+                    .bool(isForwarded),
+                ]
+            } ?? []
         return .array(
             [
                 address.map { .text($0.description) } ?? .null, .unsigned(UInt64(port.port)),
@@ -234,7 +240,8 @@ extension PortPublication {
         expectsHeader = try fields.bool(6)
         isOnOwnHost = fields.isTrue(7) || fields.isTrue(10)
         guard fields.has(7), !fields.isTrue(7) else { return }
-        callee = try fields.workloadName(7)
+        callee = PeerName(written: try fields.text(7) + "/" + fields.text(8))
+        try fields.require(callee?.nameInPool.name == fields.text(8))
         isForwarded = try fields.bool(9)
     }
 }

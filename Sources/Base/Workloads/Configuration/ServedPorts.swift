@@ -1,6 +1,7 @@
 // Port mappings and ranges in `serves`. With `80:8080`, callers dial port 80 and the program listens on 8080. With
 // `50000-50100/udp`, the program chooses its ports within the range.
 
+import Identity
 import Primitives
 
 extension WorkloadConfiguration {

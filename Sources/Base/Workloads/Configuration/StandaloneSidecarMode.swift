@@ -30,7 +30,7 @@ package enum StandaloneSidecarMode {
     /// Gives each callee without a `publish` line a loopback address from 127.0.0.2 on, by its position in `calls`.
     package static func assignCalleeAddresses(in configuration: inout WorkloadConfiguration) {
         let given: [PortPublication] = configuration.publish
-        var addresses: [WorkloadName: IPAddress] = [:]
+        var addresses: [PeerName: IPAddress] = [:]
         var last: UInt32 = 0x7F00_0001
         for call in configuration.calls where call.target != configuration.workload {
             if addresses[call.target] == nil {
@@ -70,7 +70,7 @@ package enum StandaloneSidecarMode {
         from old: WorkloadConfiguration, to new: WorkloadConfiguration
     ) throws(ConfigurationError) {
         for line in new.publish {
-            let before: [WorkloadName] = old.publish.filter { $0.address == line.address }.compactMap(
+            let before: [PeerName] = old.publish.filter { $0.address == line.address }.compactMap(
                 \.callee)
             guard let address = line.address, let callee = line.callee, let former = before.first,
                 !before.contains(callee),

@@ -65,12 +65,16 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     }
 
     package struct InboundAccessRule: Hashable, Sendable {
-        package var from: IdentityPattern
+        package var from: PeerPattern
         /// The ports that the caller may connect to; empty for all ports that the workload serves.
         package var ports: [UInt16]
         /// The requests that the caller may send to HTTP ports; empty for any traffic.
         package var requests: [RequestRule]
         package init(from: IdentityPattern, ports: [UInt16], requests: [RequestRule] = []) {
+            self.init(peers: PeerPattern(from), ports: ports, requests: requests)
+        }
+
+        package init(peers from: PeerPattern, ports: [UInt16], requests: [RequestRule] = []) {
             self.from = from
             self.ports = ports
             self.requests = requests
@@ -78,11 +82,13 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     }
 
     package struct OutboundAccessRule: Hashable, Sendable {
-        package var target: WorkloadName
+        package var target: PeerName
         /// The callee's port; nil for any port that the callee permits. If a port is given, the caller's sidecar listens on that
         /// port from startup, and connections wait until the callee is available.
         package var port: UInt16?
-        package init(target: WorkloadName, port: UInt16?) {
+        package init(target: WorkloadName, port: UInt16?) { self.init(peer: PeerName(target), port: port) }
+
+        package init(peer target: PeerName, port: UInt16?) {
             self.target = target
             self.port = port
         }
@@ -341,10 +347,8 @@ extension WorkloadConfiguration {
         }
         for item in try fields.array(FieldKey.calls, "calls") where withPeers {
             let row = try CBORFields(array: item, of: "calls", count: 2)
-            let names = try row.text(0).split(separator: "/").map(String.init)
-            try row.require(names.count == 2)
-            let target = try WorkloadConfiguration.decodeWorkloadName(namespace: names[0], name: names[1])
-            calls.append(OutboundAccessRule(target: target, port: row[1] == .null ? nil : try row.port(1)))
+            let target: PeerName = try row.text(0, as: PeerName.init(written:))
+            calls.append(OutboundAccessRule(peer: target, port: row[1] == .null ? nil : try row.port(1)))
         }
         egress = try fields.array(FieldKey.egress, "egress").map(Egress.init(pair:))
         datapath = try fields.enumCase(FieldKey.datapath, "datapath")

@@ -1,4 +1,5 @@
-// The names of the mesh in DNS: `web.mesh`, `web.shop.mesh`, `web.v--2.mesh`, `web.i--2.mesh`, and reverse lookups.
+// The names of the mesh in DNS: `web.mesh`, `web.shop.mesh`, `web.v--2.mesh`, `web.i--2.mesh`, `web.shop.eu.pool.mesh`, and
+// reverse lookups.
 
 import Identity
 import Primitives
@@ -20,6 +21,8 @@ package enum MeshDNSNames {
         case version(WorkloadName, VersionPrefix)
         /// A single instance, by its label: `web.i--2.mesh`, `web.i--2.shop.mesh`.
         case instance(WorkloadName, String)
+        /// A workload whose pool is spelled out: `web.shop.eu.pool.mesh`. No local name has five labels.
+        case foreign(PeerName)
         /// `mesh` itself, or a name under it that can't refer to any workload.
         case meshOther
         /// An address under in-addr.arpa or ip6.arpa.
@@ -42,6 +45,11 @@ package enum MeshDNSNames {
         let labels = name.split(separator: ".", omittingEmptySubsequences: false).map(String.init)
         if labels.last == "mesh" {
             let labels = labels.map(replacingUnderscores)
+            if labels.count == 5, labels[3] == "pool", let pool = PoolName(parsing: labels[2]),
+                let workload = try? WorkloadName(namespace: labels[1], name: labels[0])
+            {
+                return .foreign(PeerName(workload, in: pool))
+            }
             if let subset = parseVersionOrInstance(labels, namespace: namespace) { return subset }
             let workload: WorkloadName? =
                 switch labels.count {
@@ -106,6 +114,17 @@ package enum MeshDNSNames {
             version.map { ".\(versionMark)\($0.label)" } ?? instance.map { ".\(instanceMark)\($0)" } ?? ""
         let space = workload.namespace == namespace ? "" : ".\(workload.namespace)"
         return "\(workload.name)\(mark)\(space).mesh"
+    }
+
+    /// Returns a peer's DNS name. A workload of another pool has only its full name, without a version or an instance.
+    package static func dnsName(
+        _ peer: PeerName, version: VersionPrefix? = nil, instance: String? = nil, namespace: String
+    ) -> String {
+        let workload: WorkloadName = peer.nameInPool
+        guard let pool = peer.pool else {
+            return dnsName(workload, version: version, instance: instance, namespace: namespace)
+        }
+        return "\(workload.name).\(workload.namespace).\(pool).pool.mesh"
     }
 
     private static func ipv4Address(fromReversedLabels labels: ArraySlice<String>) -> UInt32? {

@@ -2,6 +2,7 @@
 //
 //   x.y.0.1        the gateway of the user-space stack      x.y.0.53       the name service
 //   x.y.0.2        reserved for libslirp                    x.y.0.63       `state.mesh`
+//   x.y.0.64 …     workloads of other pools
 //   x.y.1.0 …      workloads                                x.(y+1).1.0 …  their source addresses for loopback deliveries
 //
 // A range is private to one sidecar, and isn't routed between hosts. A workload normally has the same last 16 bits in every range.

@@ -41,6 +41,8 @@ package struct VirtualAddressTable: Sendable {
     /// This sidecar's workload. Nil if this instance has an address of its own, because the workload's address then leads to the
     /// other instances. Also nil in a table that was read from disk, until the sidecar sets it.
     package var own: WorkloadName?
+    /// The addresses of workloads in other pools, which `encoded()` omits.
+    package var foreign: ForeignAddressTable = ForeignAddressTable()
     private var addressOf: [WorkloadName: UInt32] = [:]
     private var workloadAt: [UInt32: WorkloadName] = [:]
     private var addressOfVersion: [WorkloadVersionKey: UInt32] = [:]
@@ -94,8 +96,11 @@ package struct VirtualAddressTable: Sendable {
 
     /// Assigns an address to a flow's peer. If the peer is another instance of the workload `own`, it gets a separate address,
     /// never the workload's own.
-    package mutating func assignAddress(toPeer peer: WorkloadName) -> (address: UInt32, isNew: Bool)? {
-        assignAddress(to: peer == own ? VirtualAddressTable.siblings : peer)
+    package mutating func assignAddress(toPeer peer: PeerName) -> (address: UInt32, isNew: Bool)? {
+        guard let local = peer.local else {
+            return foreign.assignOffset(to: peer).map { (range.first + $0.offset, $0.isNew) }
+        }
+        return assignAddress(to: local == own ? VirtualAddressTable.siblings : local)
     }
 
     /// Returns the address for the instances of `workload` that have this version, assigning one if needed. Returns nil if every
@@ -171,12 +176,23 @@ package struct VirtualAddressTable: Sendable {
 
     package func address(of workload: WorkloadName) -> UInt32? { addressOf[workload] }
 
+    package func address(of peer: PeerName) -> UInt32? {
+        guard let local = peer.local else { return foreign.offset(of: peer).map { range.first + $0 } }
+        return addressOf[local]
+    }
+
     /// Returns the workload version that `address` leads to, or nil if the address isn't assigned to a specific version.
     package func version(at address: UInt32) -> VersionPrefix? {
         versionAt[address] ?? versionAt[address &- VirtualAddressTable.localOffset]
     }
 
-    /// Returns the workload that has `address` as its address, in either the lower or the upper /16.
+    /// Returns the workload of any pool that has `address` as its address, in either the lower or the upper /16.
+    package func peer(at address: UInt32) -> PeerName? {
+        workload(at: address).map { PeerName($0) }
+            ?? foreign.name(atOffset: (address &- range.first) & ~VirtualAddressTable.localOffset)
+    }
+
+    /// Returns the workload of this domain that has `address` as its address, in either the lower or the upper /16.
     package func workload(at address: UInt32) -> WorkloadName? {
         let found = workloadAt[address] ?? workloadAt[address &- VirtualAddressTable.localOffset]
         return found == VirtualAddressTable.siblings

@@ -24,19 +24,25 @@ package enum ConnectionEntryPoint: CaseIterable, Sendable {
     ///
     /// - Parameter line: the published port at which the client's connection arrived; nil if the workload's program opened the
     ///   connection.
-    package init(of configuration: WorkloadConfiguration, to callee: WorkloadName, by line: PortPublication?)
-    {
+    package init(of configuration: WorkloadConfiguration, to callee: PeerName, by line: PortPublication?) {
         if line.map(configuration.isLocalOnlyPublishedPort) ?? configuration.isBeside {
             self = configuration.isBeside ? .besidePort : .forwardedPort
+        } else if let callee = callee.local {
+            self.init(from: PeerName(configuration.workload), to: callee, isMarkedOutside: line != nil)
         } else {
-            self.init(from: configuration.workload, to: callee, isMarkedOutside: line != nil)
+            self = .peer
         }
     }
 
     /// Classifies a connection that arrives at a sidecar. If the caller is one of mesh's own workloads that accept outside
     /// traffic, the connection counts as an outside client even if `isMarkedOutside` is false. Sidecars of earlier releases don't
     /// mark every outside client.
-    package init(from caller: WorkloadName, to callee: WorkloadName, isMarkedOutside: Bool) {
+    package init(from peer: PeerName, to callee: WorkloadName, isMarkedOutside: Bool) {
+        // Another pool's workload has none of the special roles, whatever its name is.
+        guard let caller = peer.local else {
+            self = .peer
+            return
+        }
         switch caller {
         case .outsideClients: self = .ownPort
         case .gateway: self = .gateway
@@ -63,7 +69,8 @@ extension WorkloadConfiguration {
     /// The ports of other workloads to which this workload forwards outside clients. The callee sees this workload as the caller.
     package var forwardedPorts: [(callee: WorkloadName, port: ServicePort)] {
         publish.compactMap { line in
-            guard let callee = line.callee, ConnectionEntryPoint(of: self, to: callee, by: line) == .forwarder
+            guard let callee = line.callee?.local,
+                ConnectionEntryPoint(of: self, to: PeerName(callee), by: line) == .forwarder
             else {
                 return nil
             }

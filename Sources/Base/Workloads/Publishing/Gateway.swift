@@ -43,6 +43,10 @@ extension WorkloadConfiguration {
                 error = ConfigurationError(
                     "publish forwards to \(callee), which is this workload",
                     fix: "write \(line.port.port):\(line.target)")
+            } else if callee.isForeign, !isLocalOnlyPublishedPort(line) {
+                error = ConfigurationError(
+                    "publish forwards outside clients to \(callee), which is in another pool",
+                    fix: "publish the port in that pool, or use mesh forward")
             } else if !calls.contains(where: {
                 $0.target == callee && ($0.port ?? line.target) == line.target
             }) {

@@ -41,7 +41,7 @@ package enum GatewayConfigBuilder {
         for line in gateway.publish {
             guard
                 let call = line.callee.map({
-                    WorkloadConfiguration.OutboundAccessRule(target: $0, port: line.target)
+                    WorkloadConfiguration.OutboundAccessRule(peer: $0, port: line.target)
                 }),
                 !gateway.calls.contains(call)
             else { continue }
@@ -72,7 +72,7 @@ extension WorkloadSpec {
     package var gatewayPublications: [PortPublication] {
         published.map { publication in
             var line = publication
-            line.callee = workload
+            line.callee = PeerName(workload)
             return line
         }
     }

@@ -43,12 +43,13 @@ package struct PortForwardingTarget: Hashable, Sendable {
 }
 
 extension WorkloadConfiguration {
-    /// Returns the workload and port that a published port is forwarded to, or nil if the port isn't forwarded to another workload.
+    /// Returns the workload and port that a published port is forwarded to, or nil if the port isn't forwarded to another workload
+    /// of this domain.
     package func targetWorkloadAndPort(ofPublishedPort publication: PortPublication) -> PortForwardingTarget?
     {
         let port = ServicePort(publication.target, publication.port.protocol)
         if let callee = publication.callee {
-            return PortForwardingTarget(port: port, callee: callee, target: port.port)
+            return callee.local.map { PortForwardingTarget(port: port, callee: $0, target: port.port) }
         }
         guard isPortRelay else { return nil }
         return command.dropFirst(PortForwardingTarget.command.count).lazy.compactMap {
@@ -71,7 +72,7 @@ extension WorkloadConfiguration {
         direct.publish = publish.compactMap { publication in
             guard let way = targetWorkloadAndPort(ofPublishedPort: publication) else { return nil }
             var line = publication
-            line.callee = way.callee
+            line.callee = PeerName(way.callee)
             line.target = way.target
             return line
         }

@@ -65,6 +65,10 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var needsWideSyntax: Bool = false
     package static let wideSyntaxPath: String =
         "/dev/null/support for balance, wildcard segments and extension methods (needs mesh upgrade)"
+    /// Whether the config names a pool in `calls`, `accepts` or `names`, which earlier releases can't read. The flag is encoded
+    /// in the same way.
+    package var namesPools: Bool = false
+    package static let poolsPath: String = "/dev/null/support for calls between pools (needs mesh upgrade)"
     /// The small files, such as secrets, that are embedded in the spec and mounted as volumes.
     package var files: [EmbeddedFile] = []
     /// The config, compiled to its canonical form, so that the workload's host needn't start a process to compile it. Empty if
@@ -189,7 +193,7 @@ extension WorkloadSpec {
         if !labels.isEmpty { fields.known[Key.labels] = .texts(labels) }
         let required: [String] =
             paths + (hasHTTPPorts ? [Self.httpPortsPath] : [])
-            + (needsWideSyntax ? [Self.wideSyntaxPath] : [])
+            + (needsWideSyntax ? [Self.wideSyntaxPath] : []) + (namesPools ? [Self.poolsPath] : [])
         if !required.isEmpty { fields.known[Key.paths] = .texts(required) }
         if !files.isEmpty { fields.known[Key.files] = .array(files.map(\.item)) }
         if schedule != Schedule() { fields.known[Key.schedule] = schedule.item }
@@ -262,7 +266,8 @@ extension WorkloadSpec {
             if fields.has(Key.paths) { paths = try fields.texts(Key.paths, "paths") }
             hasHTTPPorts = paths.contains(Self.httpPortsPath)
             needsWideSyntax = paths.contains(Self.wideSyntaxPath)
-            paths.removeAll { $0 == Self.httpPortsPath || $0 == Self.wideSyntaxPath }
+            namesPools = paths.contains(Self.poolsPath)
+            paths.removeAll { [Self.httpPortsPath, Self.wideSyntaxPath, Self.poolsPath].contains($0) }
             files = try fields.optionalArray(Key.files, "files").map(EmbeddedFile.init)
             published = try Self.decodePublishedPorts(fields)
             if let item = fields[Key.addressing] { addressing = try InstanceAddressingMode(item) }

@@ -7,7 +7,7 @@ import Workloads
 
 package struct MeshStatus {
     package struct Peer {
-        package var workload: WorkloadName
+        package var workload: PeerName
         package var link: LinkID
         package var state: String
         package var flows: Int
@@ -37,7 +37,7 @@ package struct MeshStatus {
 
     package struct CalleeStatus {
         package var instances: [CalleeInstance] = []
-        package var target: WorkloadName
+        package var target: PeerName
         package var address: IPAddress
         package var state: String
         package var verdicts: [PortAccessDecisions.Port]
@@ -110,10 +110,10 @@ extension SidecarCore {
         case .dialling(let name, _), .awaitingCallback(let name, _):
             return .init(workload: name, link: id, state: "dialing", flows: 0)
         case .diallingReplica:
-            return .init(workload: configuration.workload, link: id, state: "dialing", flows: 0)
+            return .init(workload: PeerName(configuration.workload), link: id, state: "dialing", flows: 0)
         case .diallingSubscriber(let instance):
             let workload = channels.subscribers[instance]?.provider.certificate.identity?.workload
-            return workload.map { .init(workload: $0, link: id, state: "dialing", flows: 0) }
+            return workload.map { .init(workload: PeerName($0), link: id, state: "dialing", flows: 0) }
         case .established:
             return link.peer.map {
                 .init(
@@ -123,7 +123,7 @@ extension SidecarCore {
         }
     }
 
-    func calleeStatus(_ name: WorkloadName) -> MeshStatus.CalleeStatus {
+    func calleeStatus(_ name: PeerName) -> MeshStatus.CalleeStatus {
         let callee = callees[name]
         let state: String =
             if hasPortVerdictsFromAnyInstance(of: name) {

@@ -20,7 +20,7 @@ package struct PeerWorkloadStatus: Sendable {
         package let age: MonotonicTime.Duration
         package let certificate: Certificate
         package let flowCount: Int
-        /// Whether the peer has reported the same policy version (head) as this sidecar.
+        /// Whether the peer has reported the same policy version (head) as this sidecar, or any head if it is in another pool.
         package let isHeadEqual: Bool
         package let path: SessionConnectionKind
         /// The reason why the session isn't a direct connection. Nil unless this sidecar opened the session to call the peer.
@@ -58,7 +58,8 @@ package struct PeerWorkloadStatus: Sendable {
 
 extension SidecarCore {
     /// Returns what this sidecar knows about the workload `name`, or nil if `name` is this sidecar's own workload.
-    package func peerWorkloadStatus(of name: WorkloadName, at now: Now) -> PeerWorkloadStatus? {
+    package func peerWorkloadStatus(of written: PeerName, at now: Now) -> PeerWorkloadStatus? {
+        let name: PeerName = resolved(written)
         guard name != configuration.workload else { return nil }
         var asked = self
         asked.now = now
@@ -83,7 +84,7 @@ extension SidecarCore {
                     ?? authorizer.authorizeInboundByConfig(from: name, port: port)
                 return PeerWorkloadStatus.PortAccess(
                     port: port, verdict: decision.isAllowed ? .allow : .deny, rule: decision.rule)
-            }, problem: callee?.problem)
+            }, problem: callee?.problem ?? (link == nil ? name.pool.flatMap(obstacle(to:)) : nil))
     }
 
     private func sessionStatus(_ id: LinkID) -> PeerWorkloadStatus.SessionStatus? {
@@ -91,12 +92,13 @@ extension SidecarCore {
         return PeerWorkloadStatus.SessionStatus(
             link: id, isInitiator: session.isInitiator, age: now.monotonic - link.establishedAt,
             certificate: session.certificate, flowCount: link.flows.count,
-            isHeadEqual: link.peer?.head.map(authorizer.policyHeads.contains) ?? false, path: link.path,
+            isHeadEqual: link.peer?.head.map { session.pool != nil || authorizer.policyHeads.contains($0) }
+                ?? false, path: link.path,
             obstacle: link.obstacle)
     }
 
     /// Returns the callee's access decision for each port, overridden by any local denial.
-    private func outboundPorts(of name: WorkloadName, on link: LinkID) -> [PeerWorkloadStatus.PortAccess] {
+    private func outboundPorts(of name: PeerName, on link: LinkID) -> [PeerWorkloadStatus.PortAccess] {
         (links[link]?.verdicts?.ports ?? []).map { stated in
             let decision = authorizeFlow(.outbound, name, stated.port, on: link)
             return PeerWorkloadStatus.PortAccess(

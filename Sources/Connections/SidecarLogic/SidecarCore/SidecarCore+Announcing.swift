@@ -49,6 +49,10 @@ extension SidecarCore {
             persistVirtualAddressTable()
         }
         addresses?.alias = ranges.alias
+        if let bytes = pools.restoredAddresses.take(), let saved = try? ForeignAddressTable(canonical: bytes)
+        {
+            addresses?.foreign = saved
+        }
         assignInstanceAddress(in: domain)
     }
 
@@ -109,6 +113,7 @@ extension SidecarCore {
         }
         if topic == TopicName.serviceTopic(for: configuration.workload) {
             announcement.setInstanceAddressTag(statement?.tag)
+            if isOfferedToPools { announcement.capabilities |= Announcement.acceptsOtherPools }
         }
         announcement.set(zone: endpoints.zone)
         // Shrink the announcement until it fits. Drop the host's zone first. Then, if the instance has an address of its own

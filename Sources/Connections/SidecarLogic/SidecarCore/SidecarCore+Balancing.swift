@@ -43,7 +43,7 @@ extension SidecarCore {
     }
 
     fileprivate struct BalancedRouteKey: Hashable {
-        let workload: WorkloadName
+        let workload: PeerName
         let port: ServicePort
         let subset: InstanceSubset?
 

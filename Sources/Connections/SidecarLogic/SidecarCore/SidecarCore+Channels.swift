@@ -194,7 +194,9 @@ extension SidecarCore {
             subscriber.refusedEpoch == nil, !subscriber.isBackingOff
         else { return }
         guard now.monotonic < subscriber.provider.expiry else { return dropSubscriber(id) }
-        let sessions = links.keys.filter { links[$0]?.session?.certificate.instance == id }.sorted()
+        let sessions = links.keys.filter {
+            links[$0]?.session?.certificate.instance == id && links[$0]?.session?.pool == nil
+        }.sorted()
         if let link = sessions.first(where: { links[$0]?.isRetired == false }) ?? sessions.first {
             return openFlowToSubscriber(to: id, on: link)
         }
@@ -246,9 +248,9 @@ extension SidecarCore {
     private static let firstChannelFlow: UInt64 = 1 << 62
 
     private func makePubSubFlow(
-        _ direction: FlowDirection, with workload: WorkloadName, on link: LinkID, permit: FlowPermit
+        _ direction: FlowDirection, with workload: PeerName, on link: LinkID, permit: FlowPermit
     ) -> Flow {
-        let publisher = direction == .outbound ? configuration.workload : workload
+        let publisher = direction == .outbound ? PeerName(configuration.workload) : workload
         let address = addresses?.address(of: publisher).map { IPAddress(v4: $0) }
         return Flow(
             direction: direction, workload: workload, port: .channels,

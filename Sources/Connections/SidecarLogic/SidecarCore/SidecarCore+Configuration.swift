@@ -8,7 +8,9 @@ import Workloads
 extension SidecarCore {
     /// Applies a new configuration, which must not differ from the current one in a key that requires a restart.
     mutating func applyConfiguration(_ configuration: WorkloadConfiguration) {
-        let announcedBefore = (self.configuration.serves, self.configuration.servesDetectedPorts)
+        let announcedBefore = (
+            self.configuration.serves, self.configuration.servesDetectedPorts, isOfferedToPools
+        )
         let wasServer = self.configuration.isServer
         let wasUnrecordable = isBlockedByRecordQueue
         authorizer.setConfiguration(configuration)
@@ -17,11 +19,14 @@ extension SidecarCore {
         if isBlockedByRecordQueue != wasUnrecordable { updateWhetherNewEgressIsAllowed() }
         removeUnconfiguredCallees()
         notifyCalleesOfChangedCalledPorts()
+        followNamedPools()
         setUpCalleeAddressesAndListeners()
         downPorts.formIntersection(servedPorts)
         startingPorts = startingPorts.filter { servedPorts.contains($0.key) }
         sendPortVerdictsToAllCallers()
-        if announcedBefore != (configuration.serves, configuration.servesDetectedPorts) { registerWithNode() }
+        if announcedBefore != (configuration.serves, configuration.servesDetectedPorts, isOfferedToPools) {
+            registerWithNode()
+        }
         if !wasServer, certificateLacksServiceTopic { requestCertificateRenewal() }
         updateSubscriberDiscoveryTopics()
         requestPortScan()
@@ -48,6 +53,7 @@ extension SidecarCore {
                 effects.append(.answer(query, .nameError))
             }
             if let topic = callee.topic { effects.append(.unsubscribe(topic)) }
+            if callee.isWanted { setSubscription(to: name, isWanted: false) }
             for instance in callee.providers.keys {
                 timers.remove(.redial(name, instance))
                 timers.remove(.call(name, instance))

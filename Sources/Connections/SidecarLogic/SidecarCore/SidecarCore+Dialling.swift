@@ -7,16 +7,19 @@ import Workloads
 
 extension SidecarCore {
     /// Subscribes to a callee's topic and connects to its instances. The sidecar then stays connected while the callee is configured.
-    mutating func subscribeAndConnectToCallee(_ name: WorkloadName) {
-        guard callees[name] != nil else { return }
+    mutating func subscribeAndConnectToCallee(_ name: PeerName) {
+        guard let wasWanted = callees[name]?.isWanted else { return }
         callees[name]?.isWanted = true
+        if !wasWanted { setSubscription(to: name, isWanted: true) }
         subscribeToCallee(name)
         connectToCalleeInstances(of: name)
     }
 
-    mutating func subscribeToCallee(_ name: WorkloadName) {
-        guard let callee = callees[name], callee.isWanted, callee.topic == nil, let credential else { return }
-        let topic = TopicID(name: TopicName.serviceTopic(for: name), key: credential.discoveryKey)
+    mutating func subscribeToCallee(_ name: PeerName) {
+        guard let callee = callees[name], callee.isWanted, callee.topic == nil, let credential,
+            let local = name.local
+        else { return }
+        let topic = TopicID(service: local, discoveryKey: credential.discoveryKey)
         callees[name]?.topic = topic
         if isNodeConnected { effects.append(.subscribe(topic)) }
     }
@@ -26,6 +29,7 @@ extension SidecarCore {
         registerWithNode()
         syncPolicyWithNode()
         resubscribeToAllTopics()
+        followPoolsAgain()
     }
 
     /// Subscribes to all discovery topics again. The node then resends every instance announcement, so that this sidecar
@@ -41,7 +45,7 @@ extension SidecarCore {
 
     /// Connects to the called workload `name`, reusing existing sessions. Dials the remaining instances, normally up to the
     /// session limit. Skips an instance if a dial is in progress or its retry delay hasn't passed.
-    mutating func connectToCalleeInstances(of name: WorkloadName) {
+    mutating func connectToCalleeInstances(of name: PeerName) {
         guard !isStopping, !authorizer.isOwnCertificateRevoked, let callee = callees[name], callee.isWanted
         else {
             return
@@ -51,27 +55,33 @@ extension SidecarCore {
                 useSessionForCallee(id, for: name)
             }
         }
-        guard !isOwnCertificateExpired, let topic = callee.topic else { return }
-        for instance in instancesToDial(name) { dial(instance, of: name, on: topic) }
+        guard !isOwnCertificateExpired else { return }
+        for instance in instancesToDial(name) { dial(instance, of: name) }
     }
 
     /// Dials one instance of the callee `name`.
     ///
     /// - Parameter isDirect: whether to skip relays.
     mutating func dial(
-        _ instance: InstanceID, of name: WorkloadName, on topic: TopicID, isDirect: Bool = false
+        _ instance: InstanceID, of name: PeerName, isDirect: Bool = false
     ) {
-        guard let provider = callees[name]?.providers[instance] else { return }
+        let link: PoolLink? = link(to: name)
+        guard let provider = callees[name]?.providers[instance], name.isForeign == (link != nil) else {
+            return
+        }
         let announcement = provider.announcement
         lastLink += 1
         let id = LinkID(number: lastLink)
         links[id] = PeerConnectionState(phase: .dialling(name, instance), establishedAt: now.monotonic)
         callees[name]?.providers[instance]?.link = id
         var target = PeerDialTarget(
-            endpoints: announcement.ownEndpoints, staticKey: announcement.staticKey, workload: name,
-            topic: topic, versions: announcement.versions)
+            endpoints: announcement.ownEndpoints, staticKey: announcement.staticKey,
+            workload: name.nameInPool,
+            topic: announcement.topic, versions: announcement.versions)
         target.instance = instance
-        if !isDirect {
+        if let link {
+            restrict(&target, to: link, announced: announcement.relays, isDirect: isDirect)
+        } else if !isDirect {
             target.relays = relayEndpointsToTry(for: provider, failedDials: provider.failures)
             target.awaitsCall = canRequestCallbackConnection(from: provider)
             target.relayTimeout = target.awaitsCall ? Limits.relayTimeout : Limits.callTimeout
@@ -81,7 +91,7 @@ extension SidecarCore {
     }
 
     /// Returns the instances to dial. They are dialled in parallel, so a hung instance delays no others.
-    private func instancesToDial(_ name: WorkloadName) -> [InstanceID] {
+    private func instancesToDial(_ name: PeerName) -> [InstanceID] {
         guard let callee = callees[name] else { return [] }
         let reached = Set(
             callee.sessions.compactMap { id in
@@ -89,7 +99,7 @@ extension SidecarCore {
             })
         let dials = callee.providers.values.count { $0.link != nil }
         let room =
-            Limits.calleeSessionsMaximum - dials
+            (name.isForeign ? Limits.foreignCalleeSessionsMaximum : Limits.calleeSessionsMaximum) - dials
             - callee.sessions.count {
                 !instanceAllowsNoPorts(onSession: $0) && links[$0]?.liveness.isUnresponsive != true
             }
@@ -103,7 +113,7 @@ extension SidecarCore {
     }
 
     /// Schedules a redial with exponential backoff after a failed dial or a lost session.
-    mutating func scheduleRedial(_ name: WorkloadName, _ instance: InstanceID) {
+    mutating func scheduleRedial(_ name: PeerName, _ instance: InstanceID) {
         guard let provider = callees[name]?.providers[instance], !isStopping else { return }
         callees[name]?.providers[instance]?.failures &+= 1
         let delay = min(
@@ -113,13 +123,13 @@ extension SidecarCore {
 
     /// Marks the dial to a callee's instance as finished, whether it succeeded or failed.
     mutating func clearPendingDial(
-        connection id: LinkID, to dialled: (name: WorkloadName, instance: InstanceID)?
+        connection id: LinkID, to dialled: (name: PeerName, instance: InstanceID)?
     ) {
         guard let dialled, callees[dialled.name]?.providers[dialled.instance]?.link == id else { return }
         callees[dialled.name]?.providers[dialled.instance]?.link = nil
     }
 
-    func dialledInstance(of id: LinkID) -> (name: WorkloadName, instance: InstanceID)? {
+    func dialledInstance(of id: LinkID) -> (name: PeerName, instance: InstanceID)? {
         if case .dialling(let name, let instance)? = links[id]?.phase { return (name, instance) }
         return nil
     }
@@ -134,7 +144,7 @@ extension SidecarCore {
             let callee = callees.first { $0.value.topic == announcement.topic }
             let namespace = channels.topics[announcement.topic]
             guard isReplica || callee != nil || namespace != nil else { return }
-            let name = callee?.key ?? configuration.workload
+            let name: WorkloadName = callee?.key.local ?? configuration.workload
             guard certificates.count == 2 else {
                 return log(
                     .warning, "ignoring announcement for \(name): expected leaf and issuer certificates")
@@ -156,17 +166,17 @@ extension SidecarCore {
                     + announcement.remainingLifetime(under: verified.certificate, at: now.wall))
             if namespace != nil { return handleSubscriberAnnouncement(provider) }
             if isReplica { handleReplicaAnnouncement(provider) }
-            if let callee { recordAnnouncedInstance(provider, of: name, callee: callee.value) }
+            if let callee { recordAnnouncedInstance(provider, of: callee.key, callee: callee.value) }
         } catch {
             log(.warning, "announcement refused: \(error)")
         }
     }
 
-    private mutating func recordAnnouncedInstance(
-        _ provider: DiscoveredInstance, of name: WorkloadName, callee: CalleeState
+    mutating func recordAnnouncedInstance(
+        _ provider: DiscoveredInstance, of name: PeerName, callee: CalleeState
     ) {
         let id = provider.announcement.instance
-        guard id != instance else { return }
+        guard id != instance || name.isForeign else { return }
         guard let subject = provider.subject, !authorizer.isRevoked(subject) else {
             return log(.warning, "ignoring announcement from \(name): its certificate is revoked")
         }
@@ -192,7 +202,7 @@ extension SidecarCore {
     }
 
     /// Evicts an expired or unreachable instance if the table is full. Returns whether there is room for a new instance.
-    private mutating func evictInstanceIfTableFull(of name: WorkloadName) -> Bool {
+    private mutating func evictInstanceIfTableFull(of name: PeerName) -> Bool {
         guard let callee = callees[name], callee.providers.count >= Limits.providersMaximum else {
             return true
         }
@@ -212,16 +222,18 @@ extension SidecarCore {
         guard let tombstone = try? Tombstone(canonical: bytes) else {
             return log(.warning, "ignoring malformed tombstone")
         }
-        for name in callees.keys {
-            guard let provider = callees[name]?.providers[tombstone.instance],
-                (try? tombstone.verify(certificate: provider.certificate)) != nil,
-                tombstone.cancels(provider.announcement)
-            else { continue }
-            callees[name]?.providers[tombstone.instance] = nil
-            timers.remove(.redial(name, tombstone.instance))
-            timers.remove(.call(name, tombstone.instance))
-        }
+        for name in callees.keys where !name.isForeign { applyTombstone(tombstone, toCallee: name) }
         applyReplicaTombstone(tombstone)
         applySubscriberTombstone(tombstone)
+    }
+
+    mutating func applyTombstone(_ tombstone: Tombstone, toCallee name: PeerName) {
+        guard let provider = callees[name]?.providers[tombstone.instance],
+            (try? tombstone.verify(certificate: provider.certificate)) != nil,
+            tombstone.cancels(provider.announcement)
+        else { return }
+        callees[name]?.providers[tombstone.instance] = nil
+        timers.remove(.redial(name, tombstone.instance))
+        timers.remove(.call(name, tombstone.instance))
     }
 }

@@ -17,6 +17,8 @@ extension SidecarCore {
         /// Ask the issuer for a new certificate.
         case renewCredential
         case persistAddresses([UInt8])
+        /// Store the addresses of workloads in other pools, for `restoreForeignAddresses`.
+        case persistForeignAddresses([UInt8])
         /// Parse these bytes into a `ParsedPolicy` in the background, and reply with `policyRead`.
         case readPolicy([UInt8], as: PolicyEpochAndHash)
         /// Store this signed policy, to be passed back as `Input.policy` to a replacement sidecar. If several policies are in
@@ -24,6 +26,10 @@ extension SidecarCore {
         case persistPolicy([UInt8])
         /// Send a policy message to the host's node process. Any reply arrives as `Input.nodePolicy`.
         case tellNode(PolicyMessage)
+        /// Send the node a message about a linked pool. Any reply arrives as `Input.nodePool`.
+        indirect case tellNodeOfPool(PoolMessage)
+        /// Verify the handshakes of this pool's workloads with this trust bundle from now on. With nil, refuse them.
+        indirect case trustPool(PoolName, TrustBundle?)
         case answer(DNSQueryID, NameServiceAnswer)
         /// Resolve a name that `egress` permits with the host's resolver, and reply with `lookedUp`.
         case lookUp(String)

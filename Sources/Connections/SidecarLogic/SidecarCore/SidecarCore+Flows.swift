@@ -13,7 +13,7 @@ extension SidecarCore {
     ) {
         let port = ServicePort(destination.port, flowProtocol)
         guard !isStopping, let address = addresses?.ipv4Address(for: destination.address),
-            let name = addresses?.workload(at: address),
+            let name = addresses?.peer(at: address),
             callees[name] != nil
         else { return effects.append(.cut(id, .policy)) }
         var flow = Flow(
@@ -43,7 +43,7 @@ extension SidecarCore {
 
     /// Returns whether this sidecar has finished discovering the instances of the callee `name`, and has at least as many
     /// sessions with the callee as there are announced instances.
-    private func isConnectedToAllInstances(of name: WorkloadName) -> Bool {
+    private func isConnectedToAllInstances(of name: PeerName) -> Bool {
         guard let callee = callees[name] else { return false }
         return callee.isWanted && callee.isSettled && callee.providers.count <= callee.sessions.count
     }
@@ -117,6 +117,10 @@ extension SidecarCore {
         guard !isStopping, let peer = links[link]?.peer else {
             return effects.append(.send(link, .reset(stream, .shutdown)))
         }
+        // Channels and the forwarding of outside clients end at the pool.
+        guard !peer.workload.isForeign || open.port != .channels && open.client == nil else {
+            return effects.append(.send(link, .reset(stream, .policy)))
+        }
         if open.port == .channels { return handlePublisherFlowRequest(id, on: link, stream: stream) }
         guard !isWithheld else {
             return effects.append(.send(link, .reset(stream, .workloadRefused)))
@@ -129,9 +133,8 @@ extension SidecarCore {
         }
         let decision = authorizeFlow(.inbound, peer.workload, open.port, on: link)
         guard let permit = authorizer.makeFlowPermit(for: decision), let own = ownAddress,
-            let (shared, isNew) = addresses?.assignAddress(toPeer: peer.workload)
+            let shared = assignAndPersistAddress(toPeer: peer.workload)
         else { return denyInboundFlow(stream, open, decision, on: link) }
-        if isNew { persistVirtualAddressTable() }
         if callers[peer.workload] == nil { callers[peer.workload] = shared }
         let address: UInt32 =
             assignVIPToPeerInstance(tag: links[link]?.route.statement?.tag, workload: peer.workload)
@@ -282,7 +285,7 @@ extension SidecarCore {
         effects.append(.cut(id, reason))
     }
 
-    mutating func cutOutboundFlows(to name: WorkloadName, port: UInt16?) {
+    mutating func cutOutboundFlows(to name: PeerName, port: UInt16?) {
         let open = flowsAndBalancedConnections {
             $0.direction == .outbound && $0.workload == name && $0.port.port == port ?? $0.port.port
         }
@@ -316,7 +319,7 @@ extension SidecarCore {
     // MARK: Authorization
 
     func authorizeFlow(
-        _ direction: FlowDirection, _ workload: WorkloadName, _ port: ServicePort, on link: LinkID
+        _ direction: FlowDirection, _ workload: PeerName, _ port: ServicePort, on link: LinkID
     ) -> Decision {
         guard let peer = links[link]?.peer, peer.workload == workload else {
             return .deny("no session", .sessionLost)

@@ -22,6 +22,8 @@ extension SidecarCore {
         indirect case policyRead(Result<ParsedPolicy, PolicyError>, as: PolicyEpochAndHash)
         /// A message about the signed policy has arrived from this host's node. Other sidecars send the same messages as frames.
         indirect case nodePolicy(PolicyMessage)
+        /// A message about a linked pool has arrived from this host's node.
+        indirect case nodePool(PoolMessage)
         /// The endpoints at which other sidecars can connect to this one. The sidecar announces these endpoints.
         ///
         /// - relays: the endpoints that belong to other hosts, which forward the traffic.
@@ -46,7 +48,7 @@ extension SidecarCore {
         case callRequested([UInt8], issuerKeyID: [UInt8], endpoints: [Endpoint])
         case nameQuery(DNSQueryID, NameServiceQuery)
         /// A user has asked this sidecar to connect to the named workload, as if the program had looked up that workload's name.
-        case wanted(WorkloadName)
+        case wanted(PeerName)
         /// The workload connected to one of the sidecar's listeners, or sent the first datagram of a UDP exchange.
         case workloadDialled(FlowHandle, source: Endpoint, destination: Endpoint, FlowProtocol)
         indirect case linkEstablished(LinkID, SessionPeer, SessionConnectionKind = .direct)
@@ -113,7 +115,7 @@ extension SidecarCore {
         case programExited
         /// Close this workload's connections to the named workload and port. A nil port means all ports. This is requested when
         /// the clients that the program serves have lost their access to the named workload.
-        case cutCalls(WorkloadName, UInt16?)
+        case cutCalls(PeerName, UInt16?)
         /// Whether entries of the connection log may soon be dropped, because their queue is filling up or the disk refuses writes.
         case recordsPressed(Bool)
         /// Whether the program is ready for callers.

@@ -27,10 +27,11 @@ extension SidecarCore {
     /// if the address is taken. For example, the result is nil for this instance's predecessor, which has the same tag as this
     /// instance.
     @discardableResult
-    mutating func assignVIPToPeerInstance(tag: InstanceAddressHashInput?, workload name: WorkloadName)
+    mutating func assignVIPToPeerInstance(tag: InstanceAddressHashInput?, workload name: PeerName)
         -> UInt32?
     {
-        guard let tag, let address = addresses?.assignAddress(to: name, instance: tag),
+        guard let tag, let local = name.local,
+            let address = addresses?.assignAddress(to: local, instance: tag),
             address != ownInstanceAddress
         else { return nil }
         if callees[name]?.routes.subsets[.instance(tag)] == nil {
@@ -49,7 +50,7 @@ extension SidecarCore {
     }
 
     /// Returns the tags (the inputs of the address hash) of those instances of `name` that accept connections, or are expected to.
-    private func liveInstanceTags(of name: WorkloadName) -> [InstanceAddressHashInput] {
+    private func liveInstanceTags(of name: PeerName) -> [InstanceAddressHashInput] {
         guard let callee = callees[name] else { return [] }
         var providers: [InstanceID: DiscoveredInstance] = callee.providers
         var tags: Set<InstanceAddressHashInput> = []
@@ -69,7 +70,7 @@ extension SidecarCore {
     }
 
     private mutating func assignVIPAndStartUsingInstance(
-        _ tag: InstanceAddressHashInput, of name: WorkloadName
+        _ tag: InstanceAddressHashInput, of name: PeerName
     )
         -> UInt32?
     {
@@ -83,35 +84,35 @@ extension SidecarCore {
     /// Parses a DNS name that refers to one instance, or to a list of a workload's instances. Returns nil for an external name.
     /// Called after the name has matched no workload and no `egress` entry.
     func parseInstanceDNSName(_ asked: String, _ query: DNSQueryID) -> (
-        name: WorkloadName, subject: PendingNameQuery.QueriedName
+        name: PeerName, subject: PendingNameQuery.QueriedName
     )? {
         let namespace: String = configuration.workload.namespace
         if asked.hasPrefix(MeshDNSNames.listPrefix) {
             let rest: String = expandShortDNSName(
                 String(asked.dropFirst(MeshDNSNames.listPrefix.count)), query)
             guard case .workload(let name) = MeshDNSNames.parse(rest, namespace: namespace),
-                isKnownWorkload(name)
+                isKnownWorkload(PeerName(name))
             else {
                 return nil
             }
-            return (name, .list)
+            return (PeerName(name), .list)
         }
         for (name, label, hasProject) in MeshDNSNames.candidateInstances(
             forHostName: asked, namespace: namespace)
-        where isKnownWorkload(name) {
+        where isKnownWorkload(PeerName(name)) {
             // Accept the name only if it ends with a known instance's number or host name, or if it has a project prefix and ends
             // with a number. Any other name, such as `db-backup`, may be a machine on the local network. Its lookup must not wait
             // for the workload `db`.
             let isKnown: Bool =
                 addresses?.latestInstanceTag(of: name, label: label) != nil
                 || hasProject && UInt16(label) != nil
-            if isKnown { return (name, .instance(label, otherwise: asked)) }
+            if isKnown { return (PeerName(name), .instance(label, otherwise: asked)) }
         }
         return nil
     }
 
     /// Returns the addresses of all instances: this one first, then the others in rotating order.
-    mutating func instanceAddresses(of name: WorkloadName, _ query: DNSQueryID) -> [UInt32] {
+    mutating func instanceAddresses(of name: PeerName, _ query: DNSQueryID) -> [UInt32] {
         let others: [UInt32] = liveInstanceTags(of: name).compactMap {
             assignVIPAndStartUsingInstance($0, of: name)
         }
@@ -123,7 +124,7 @@ extension SidecarCore {
     /// Returns whether the DNS name `asked` resolves to a list of all instances of the workload `name`. Another workload's
     /// instances declare which names do so. For this sidecar's own workload, names do so if this instance has its own address.
     /// The result is false for names ending in `.mesh`, and `tasks.` names are handled elsewhere.
-    func resolvesToAllInstances(_ asked: String, of name: WorkloadName) -> Bool {
+    func resolvesToAllInstances(_ asked: String, of name: PeerName) -> Bool {
         guard !asked.hasSuffix(".mesh") else { return false }
         if name == configuration.workload { return statement != nil }
         return callees[name]?.sessions.contains {
@@ -134,10 +135,10 @@ extension SidecarCore {
 
     /// Returns the address of the instance with this label, or nil if the instance is unknown or has no address. A sole instance
     /// has the label 1.
-    mutating func address(ofInstance label: String, of name: WorkloadName) -> UInt32? {
+    mutating func address(ofInstance label: String, of name: PeerName) -> UInt32? {
         if name == configuration.workload, label == statement?.tag.label ?? "1" { return ownAddress?.v4 }
         let live: InstanceAddressHashInput? = liveInstanceTags(of: name).first { $0.label == label }
-        if let tag = live ?? addresses?.latestInstanceTag(of: name, label: label) {
+        if let tag = live ?? name.local.flatMap({ addresses?.latestInstanceTag(of: $0, label: label) }) {
             guard let address = assignVIPAndStartUsingInstance(tag, of: name) else { return nil }
             // If the program saw connections from that workload arrive from a loopback address, return the instance's loopback
             // address too. The two must match, because programs often check a reverse DNS lookup with a forward lookup.
@@ -158,10 +159,10 @@ extension SidecarCore {
     /// or if too many attempts are paused.
     mutating func pauseDialUntilInstanceConnects(_ id: HeldConnectionAttemptID, at address: UInt32) -> Bool {
         guard instanceDials.count < Limits.heldDialsMaximum else { return false }
-        if addresses?.workload(at: address) == nil {
+        if addresses?.peer(at: address) == nil {
             // The address is unknown, but may belong to an instance of a workload that this sidecar hasn't looked up yet. So look
             // up all such workloads that the program may call.
-            let unasked: [WorkloadName] = callees.filter { !$0.value.isWanted }.keys.sorted()
+            let unasked: [PeerName] = callees.filter { !$0.value.isWanted && !$0.key.isForeign }.keys.sorted()
             guard addresses?.isAssignable(address) == true, !unasked.isEmpty else { return false }
             for name in unasked { subscribeAndConnectToCallee(name) }
         } else if !startConnectingToInstance(at: address) {
@@ -175,7 +176,7 @@ extension SidecarCore {
     /// Starts connecting to the instance at this address. Returns true if the instance is announced but hasn't sent its per-port
     /// access decisions yet.
     private mutating func startConnectingToInstance(at address: UInt32) -> Bool {
-        guard let name = addresses?.workload(at: address), let subset = instanceSubset(forAddress: address),
+        guard let name = addresses?.peer(at: address), let subset = instanceSubset(forAddress: address),
             subset.isInstance
         else { return false }
         markSubsetInUseAndConnect(subset, of: name)
@@ -187,7 +188,7 @@ extension SidecarCore {
     /// which of its ports this caller may use.
     mutating func resumeDialsToReadyInstances() {
         for (id, address) in instanceDials.sorted(by: { $0.key.number < $1.key.number })
-        where addresses?.workload(at: address) != nil && !startConnectingToInstance(at: address) {
+        where addresses?.peer(at: address) != nil && !startConnectingToInstance(at: address) {
             resumePausedInstanceDial(id)
         }
     }

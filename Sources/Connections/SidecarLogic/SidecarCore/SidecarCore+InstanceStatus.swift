@@ -6,7 +6,7 @@ import SidecarProtocol
 
 extension SidecarCore {
     /// Returns the status of the callee's connected instances. Each status has the highest latency and the summed counts of all ports.
-    func connectedInstanceStatuses(of name: WorkloadName) -> [MeshStatus.CalleeInstance] {
+    func connectedInstanceStatuses(of name: PeerName) -> [MeshStatus.CalleeInstance] {
         guard let callee = callees[name] else { return [] }
         return callee.sessions.compactMap { id in
             guard let session = links[id]?.session, let instance = session.certificate.instance else {
@@ -24,7 +24,7 @@ extension SidecarCore {
     }
 
     /// Returns the instances of the called workload `name` that have announced themselves, but have no session with this sidecar.
-    func unconnectedInstances(of name: WorkloadName) -> [PeerWorkloadStatus.UnconnectedInstance] {
+    func unconnectedInstances(of name: PeerName) -> [PeerWorkloadStatus.UnconnectedInstance] {
         guard let callee = callees[name] else { return [] }
         let connected = Set(callee.sessions.compactMap { links[$0]?.session?.certificate.instance })
         return callee.providers.filter { !connected.contains($0.key) && now.monotonic < $0.value.expiry }

@@ -81,7 +81,7 @@ extension SidecarCore {
     }
 
     /// Returns a callee's ports, each with the most permissive verdict (allow, down or deny) that any of its instances has sent.
-    func mostPermissivePortVerdicts(of name: WorkloadName, in subset: InstanceSubset? = nil)
+    func mostPermissivePortVerdicts(of name: PeerName, in subset: InstanceSubset? = nil)
         -> [PortAccessDecisions.Port]
     {
         let spoken = calleeSessionIDs(of: name, in: subset).compactMap { links[$0]?.verdicts?.ports }
@@ -94,7 +94,7 @@ extension SidecarCore {
         return best.values.sorted { $0.port < $1.port }
     }
 
-    func hasPortVerdictsFromAnyInstance(of name: WorkloadName) -> Bool {
+    func hasPortVerdictsFromAnyInstance(of name: PeerName) -> Bool {
         callees[name]?.sessions.contains { links[$0]?.verdicts != nil } == true
     }
 
@@ -103,6 +103,7 @@ extension SidecarCore {
     package enum PeerDiscoveryProgress: Comparable { case complete, unannounced, meeting }
 
     package var calleeDiscovery: PeerDiscoveryProgress {
+        guard !isAwaitingPoolNames else { return .meeting }
         // If this workload calls itself, don't wait for its other instances until one of them has announced itself. Otherwise
         // instances that start together would wait for each other.
         let unknown = callees.filter { name, callee in
@@ -115,7 +116,7 @@ extension SidecarCore {
 
     /// Returns whether `name` is this sidecar's own workload, and each of its instances has its own address. In that case, a call
     /// to `name` goes to the other instances.
-    func isOwnWorkloadWithInstanceAddresses(_ name: WorkloadName) -> Bool {
+    func isOwnWorkloadWithInstanceAddresses(_ name: PeerName) -> Bool {
         statement != nil && name == configuration.workload
     }
 
@@ -123,7 +124,7 @@ extension SidecarCore {
 
     /// Resumes the DNS queries and flows that wait for the called workload `name`. A query or flow keeps waiting while a better
     /// instance of that workload may still respond.
-    mutating func resumeDNSQueriesAndFlows(waitingFor name: WorkloadName) {
+    mutating func resumeDNSQueriesAndFlows(waitingFor name: PeerName) {
         guard let callee = callees[name], hasPortVerdictsFromAnyInstance(of: name) else { return }
         if !callee.isSettled {
             if !isAwaitingPortVerdicts(from: callee) || areAllConfiguredPortsOpen(on: callee, named: name) {
@@ -139,7 +140,7 @@ extension SidecarCore {
 
     /// Returns whether the called workload has no open port yet, and its program is still starting on every port that it allows.
     /// DNS queries for that workload can be delayed until a port opens. Always false if `calls` names only specific ports.
-    func isCalleeStarting(_ name: WorkloadName) -> Bool {
+    func isCalleeStarting(_ name: PeerName) -> Bool {
         guard let callee = callees[name], callee.interest == .anyPort, callee.listeners.isEmpty,
             !isOwnWorkloadWithInstanceAddresses(name)
         else {
@@ -149,7 +150,7 @@ extension SidecarCore {
         return !allowed.isEmpty && allowed.allSatisfy(\.isStarting)
     }
 
-    mutating func handleDiscoveryTimeout(_ name: WorkloadName) {
+    mutating func handleDiscoveryTimeout(_ name: PeerName) {
         guard hasPortVerdictsFromAnyInstance(of: name) else { return }
         callees[name]?.isSettled = true
         if !isCalleeStarting(name) { answerPendingNameQueries(about: name) }
@@ -158,7 +159,7 @@ extension SidecarCore {
 
     /// Returns whether the called workload has opened all the ports that the config's `calls` lists for it. False if `calls`
     /// lists no ports, because any instance may then still report another port.
-    private func areAllConfiguredPortsOpen(on callee: CalleeState, named name: WorkloadName) -> Bool {
+    private func areAllConfiguredPortsOpen(on callee: CalleeState, named name: PeerName) -> Bool {
         // Return false if the policy splits traffic between versions of the called workload, because splitting requires knowing
         // all of those versions.
         guard case .ports(let numbers) = callee.interest, splits[name] == nil else { return false }
@@ -169,7 +170,7 @@ extension SidecarCore {
     // MARK: Flows
 
     /// Tries again to route each flow that is waiting for the callee `name`.
-    mutating func routeWaitingFlows(for name: WorkloadName) {
+    mutating func routeWaitingFlows(for name: PeerName) {
         guard hasPortVerdictsFromAnyInstance(of: name) else { return }
         let waiting = callees[name]?.waiting ?? []
         callees[name]?.waiting = []
@@ -205,7 +206,7 @@ extension SidecarCore {
     }
 
     /// Whether the callee has several instances, so that a new flow could be retried on another.
-    func hasMultipleInstances(_ name: WorkloadName) -> Bool {
+    func hasMultipleInstances(_ name: PeerName) -> Bool {
         guard let callee = callees[name] else { return false }
         return callee.sessions.count > 1 || callee.providers.count > 1
     }

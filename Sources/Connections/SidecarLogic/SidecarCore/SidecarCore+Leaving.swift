@@ -51,7 +51,7 @@ extension SidecarCore {
 
     /// Recomputes which ports of the workload `name` are waiting for a replacement instance. Called after one of its instances
     /// reports the status of its ports, or disconnects.
-    mutating func updatePortsAwaitingReplacement(of name: WorkloadName) {
+    mutating func updatePortsAwaitingReplacement(of name: PeerName) {
         guard let callee = callees[name] else { return }
         let awaited: Set<ServicePort> = recomputePortsAwaitingReplacement(
             previous: callee.awaited, of: name, in: nil)
@@ -64,7 +64,7 @@ extension SidecarCore {
     }
 
     private mutating func recomputePortsAwaitingReplacement(
-        previous before: Set<ServicePort>, of name: WorkloadName, in subset: InstanceSubset?
+        previous before: Set<ServicePort>, of name: PeerName, in subset: InstanceSubset?
     )
         -> Set<ServicePort>
     {
@@ -105,7 +105,7 @@ extension SidecarCore {
         }
     }
 
-    mutating func stopWaitingForReplacement(of name: WorkloadName, in subset: InstanceSubset?) {
+    mutating func stopWaitingForReplacement(of name: PeerName, in subset: InstanceSubset?) {
         if let subset {
             callees[name]?.routes.subsets[subset]?.awaited = []
         } else {

@@ -10,9 +10,15 @@ extension SidecarCore {
     mutating func handleSessionEstablished(
         _ id: LinkID, peer session: SessionPeer, connectionPath path: SessionConnectionKind
     ) {
-        guard !isStopping, let subject = PolicySubject(session.certificate, issuer: session.issuer),
-            trustError(of: session) == nil
+        guard !isStopping, let subject = session.subject, trustError(of: session) == nil
         else { return rejectNewSession(id, reason: .untrusted) }
+        if let refusal = refusal(ofForeign: session) {
+            log(.warning, "session with \(subject.workload) refused: \(refusal)")
+            return rejectNewSession(id, reason: authorizer.isRevoked(subject) ? .revocation : .untrusted)
+        }
+        guard session.pool == nil || !hasNoRoomForForeignSession else {
+            return rejectNewSession(id, reason: .limit)
+        }
         guard !isOwnCertificateExpired else { return rejectNewSession(id, reason: .expiry) }
         let workload = subject.workload
         if authorizer.isRevoked(subject) || authorizer.isOwnCertificateRevoked {
@@ -46,10 +52,7 @@ extension SidecarCore {
         links[id] = link
         timers.set(.lease(id), at: now.monotonic + Limits.lease)
         schedulePeerExpiry(of: id)
-        if let statement { effects.append(.send(id, .instance(statement))) }
-        sendPolicyVersions(on: id)
-        sendTrustBundleSequenceNumber(on: id)
-        if let beacon = exchange?.freshness.beacon { effects.append(.send(id, .policy(.beacon(beacon)))) }
+        sendOpeningFrames(on: id, isForeign: workload.isForeign)
         log(.info, "session with \(workload) established\(path == .direct ? "" : ", \(path.rawValue)")")
         scheduleDirectPathRetry(for: id)
         if let rival, isUpgradeFromRelayedPath(path, replacing: rival) {
@@ -66,6 +69,14 @@ extension SidecarCore {
             useSessionForCallee(id, for: workload)
         }
         reauthorizeReplicas()
+    }
+
+    private mutating func sendOpeningFrames(on id: LinkID, isForeign: Bool) {
+        guard !isForeign else { return sendPolicyVersions(on: id) }
+        if let statement { effects.append(.send(id, .instance(statement))) }
+        sendPolicyVersions(on: id)
+        sendTrustBundleSequenceNumber(on: id)
+        if let beacon = exchange?.freshness.beacon { effects.append(.send(id, .policy(.beacon(beacon)))) }
     }
 
     /// Returns another active session with the same instance.
@@ -145,21 +156,24 @@ extension SidecarCore {
     }
 
     /// Makes a session available for flows to `name`.
-    mutating func useSessionForCallee(_ id: LinkID, for name: WorkloadName) {
+    mutating func useSessionForCallee(_ id: LinkID, for name: PeerName) {
         guard let callee = callees[name] else { return }
         if !callee.sessions.contains(id) { callees[name]?.sessions.append(id) }
         assignVIPToPeerInstance(tag: links[id]?.route.statement?.tag, workload: name)
         callees[name]?.problem = nil
         callees[name]?.isWanted = true
+        if !callee.isWanted { setSubscription(to: name, isWanted: true) }
         sendCalledPorts(onNewSession: id, toCallee: name)
     }
 
     mutating func handlePeerReauthenticated(on id: LinkID, peer session: SessionPeer) {
         guard links[id]?.peer != nil else { return }
-        guard trustError(of: session) == nil else { return closeSession(id, .untrusted) }
+        guard trustError(of: session) == nil, refusal(ofForeign: session) == nil else {
+            return closeSession(id, .untrusted)
+        }
         links[id]?.session = session
         links[id]?.peer?.notAfter = session.notAfter
-        if let subject = PolicySubject(session.certificate, issuer: session.issuer) {
+        if let subject = session.subject {
             links[id]?.peer?.subject = subject
             if authorizer.isRevoked(subject) { return closeSession(id, .revocation) }
         }
@@ -279,6 +293,11 @@ extension SidecarCore {
     mutating func handleFrame(_ frame: ControlFrame, on id: LinkID) {
         guard links[id]?.peer != nil else { return }
         recordPeerActivity(on: id)
+        guard let pool = links[id]?.session?.pool else { return handleAdmittedFrame(frame, on: id) }
+        if let admitted = admit(frame, fromPool: pool, on: id) { handleAdmittedFrame(admitted, on: id) }
+    }
+
+    private mutating func handleAdmittedFrame(_ frame: ControlFrame, on id: LinkID) {
         switch frame {
         case .head(let head): handlePeerPolicyVersion(head, on: id)
         case .policy(.head(let head)): handlePeerPolicyVersion(head, on: id)

@@ -177,7 +177,7 @@ extension SidecarCore {
     // MARK: Address changes
 
     /// Probes the sessions with an instance whose announced addresses have changed.
-    mutating func handleInstanceAddressChange(_ instance: InstanceID, _ name: WorkloadName) {
+    mutating func handleInstanceAddressChange(_ instance: InstanceID, _ name: PeerName) {
         // Cancel any pending dial to the old address, because it would block the new dial.
         if let dial = callees[name]?.providers[instance]?.link {
             callees[name]?.providers[instance]?.link = nil

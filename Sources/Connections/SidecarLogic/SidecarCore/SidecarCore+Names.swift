@@ -23,10 +23,12 @@ extension SidecarCore {
             return effects.append(.answer(query, question.kind == .a ? address : .noData))
         }
         switch MeshDNSNames.parse(question.name, namespace: namespace) {
-        case .workload(let name): handleNameQuery(query, question, about: name, .workload(spoken))
-        case .version(let name, let version): handleNameQuery(query, question, about: name, .version(version))
+        case .workload(let name): handleNameQuery(query, question, about: PeerName(name), .workload(spoken))
+        case .foreign(let name): handleNameQuery(query, question, about: resolved(name), .workload(spoken))
+        case .version(let name, let version):
+            handleNameQuery(query, question, about: PeerName(name), .version(version))
         case .instance(let name, let label):
-            handleNameQuery(query, question, about: name, .instance(label, otherwise: nil))
+            handleNameQuery(query, question, about: PeerName(name), .instance(label, otherwise: nil))
         case .meshOther:
             effects.append(.answer(query, question.name == "mesh" ? .noData : .nameError))
         case .reverse(let address) where !isInMesh(address):
@@ -46,7 +48,7 @@ extension SidecarCore {
     }
 
     private mutating func resolveVirtualAddressToName(_ address: IPAddress) -> NameServiceAnswer {
-        guard let asked = addresses?.ipv4Address(for: address), let workload = addresses?.workload(at: asked)
+        guard let asked = addresses?.ipv4Address(for: address), let workload = addresses?.peer(at: asked)
         else {
             return .nameError
         }
@@ -79,7 +81,7 @@ extension SidecarCore {
         if configuration.hasState, full == MeshDNSNames.state { return full }
         if case .workload(let workload) = MeshDNSNames.parse(
             full, namespace: configuration.workload.namespace),
-            isKnownWorkload(workload)
+            isKnownWorkload(PeerName(workload))
         {
             return full
         }
@@ -88,7 +90,7 @@ extension SidecarCore {
 
     /// Looks up a name in `names`. Rotates among multiple targets, preferring workloads with open ports.
     private func aliasTarget(of name: String, _ query: DNSQueryID) -> NameAlias.Target? {
-        let known = configuration.names.filter { $0.name == name }.map(\.target)
+        let known = authorizer.resolvedConfiguration.names.filter { $0.name == name }.map(\.target)
         guard known.count > 1 else { return known.first }
         let open = known.filter { target in
             guard case .workload(let workload) = target else { return true }
@@ -111,9 +113,10 @@ extension SidecarCore {
         -> NameServiceAnswer?
     {
         let wantsV6 = question.kind == .aaaa && hasIPv6 && !question.isPaired
-        let targets = configuration.names.filter { $0.name == question.name }.map(\.target)
+        let names: [NameAlias] = authorizer.resolvedConfiguration.names
+        let targets = names.filter { $0.name == question.name }.map(\.target)
         guard question.kind == .a || wantsV6, targets.count > 1, let addresses else { return nil }
-        let below = configuration.names.filter { $0.name.drop { $0 != "." }.dropFirst() == question.name }
+        let below = names.filter { $0.name.drop { $0 != "." }.dropFirst() == question.name }
         guard Set(below.map(\.target)).isSuperset(of: targets) else { return nil }
         var found: [IPAddress] = []
         for case .workload(let name) in targets
@@ -137,12 +140,12 @@ extension SidecarCore {
         }
     }
 
-    func isKnownWorkload(_ name: WorkloadName) -> Bool {
+    func isKnownWorkload(_ name: PeerName) -> Bool {
         name == configuration.workload || callees[name] != nil || callers[name] != nil
     }
 
     private mutating func handleNameQuery(
-        _ query: DNSQueryID, _ question: NameServiceQuery, about name: WorkloadName,
+        _ query: DNSQueryID, _ question: NameServiceQuery, about name: PeerName,
         _ subject: PendingNameQuery.QueriedName
     ) {
         guard isKnownWorkload(name) else {
@@ -173,7 +176,7 @@ extension SidecarCore {
     }
 
     private mutating func answerNameQuery(_ query: DNSQueryID, _ held: PendingNameQuery) {
-        let name: WorkloadName = held.name
+        let name: PeerName = held.name
         var found: [UInt32] = []
         switch held.subject {
         case .workload(let spoken):
@@ -206,14 +209,14 @@ extension SidecarCore {
     }
 
     /// Returns the virtual address that stands for a workload as a whole, or nil if the workload has none.
-    private func primaryAddress(of name: WorkloadName) -> UInt32? {
+    private func primaryAddress(of name: PeerName) -> UInt32? {
         guard name == configuration.workload else {
             return callees[name]?.address ?? callers[name] ?? addresses?.address(of: name)
         }
         return (isOwnWorkloadWithInstanceAddresses(name) ? nil : callees[name]?.address) ?? ownAddress?.v4
     }
 
-    mutating func answerPendingNameQueries(about name: WorkloadName) {
+    mutating func answerPendingNameQueries(about name: PeerName) {
         let held = callees[name]?.queries ?? []
         callees[name]?.queries = []
         callees[name]?.askedAt = nil
@@ -234,7 +237,7 @@ extension SidecarCore {
     // MARK: Listeners on the callees' addresses
 
     /// Opens and closes the listeners on the virtual address of a called workload, to match the ports that this callee allows.
-    mutating func refreshListeners(of name: WorkloadName) {
+    mutating func refreshListeners(of name: PeerName) {
         guard let callee = callees[name] else { return }
         let wanted = isStopping ? [] : portsThatNeedListeners(for: callee, named: name).union(callee.awaited)
         openAndCloseListeners(at: callee.address, from: callee.listeners, to: wanted)
@@ -259,7 +262,7 @@ extension SidecarCore {
 
     /// Returns whether `address` belongs to a workload listed in `calls`.
     package func isCalleeAddress(_ address: IPAddress) -> Bool {
-        addresses?.ipv4Address(for: address).flatMap { addresses?.workload(at: $0) }.flatMap { callees[$0] }
+        addresses?.ipv4Address(for: address).flatMap { addresses?.peer(at: $0) }.flatMap { callees[$0] }
             != nil
     }
 
@@ -282,8 +285,7 @@ extension SidecarCore {
         }
     }
 
-    private func portsThatNeedListeners(for callee: CalleeState, named name: WorkloadName) -> Set<ServicePort>
-    {
+    private func portsThatNeedListeners(for callee: CalleeState, named name: PeerName) -> Set<ServicePort> {
         if hasPortVerdictsFromAnyInstance(of: name) {
             // If `calls` names the callee without ports, listen only on ports that the callee's program has already opened, so
             // that connections to other ports are refused. But keep an existing listener while another callee instance starts.
@@ -302,6 +304,15 @@ extension SidecarCore {
     mutating func setUpCalleeAddressesAndListeners() {
         guard addresses != nil else { return }
         var hasNew = false
+        // The foreign names that the config spells out come first, so that callers under a wildcard can't use up the addresses.
+        for name in authorizer.resolvedConfiguration.spelledOutPeers where name.isForeign {
+            if assignAndPersistAddress(toPeer: name) == nil {
+                log(
+                    .error,
+                    "\(name) has no address, because \(Limits.foreignNamesMaximum) are in use: restart this workload"
+                )
+            }
+        }
         for (name, interest) in calledPorts where callees[name] == nil {
             guard let (address, isNew) = addresses?.assignAddress(toPeer: name) else { continue }
             hasNew = hasNew || isNew
@@ -312,7 +323,7 @@ extension SidecarCore {
             refreshListeners(of: name)
             // Connect to some callees now instead of on the first DNS query, because a program may use a cached address. For
             // example, if `calls` names a callee without ports, the sidecar must connect to learn that callee's ports.
-            let isPublished = configuration.publish.contains { $0.callee == name }
+            let isPublished = configuration.publish.contains { $0.callee.map(resolved) == name }
             if configuration.publish.contains(where: { $0.callee == name && $0.isOnOwnHost }),
                 callees[name]?.routes.subsets[.ownHost] == nil
             {
@@ -325,13 +336,25 @@ extension SidecarCore {
         }
     }
 
+    /// Returns a peer's address, and saves the table if the address is new. Returns nil if every address is taken.
+    mutating func assignAndPersistAddress(toPeer name: PeerName) -> UInt32? {
+        guard let (address, isNew) = addresses?.assignAddress(toPeer: name) else { return nil }
+        if isNew, name.isForeign, let bytes = savedForeignAddresses {
+            effects.append(.persistForeignAddresses(bytes))
+        } else if isNew {
+            persistVirtualAddressTable()
+        }
+        return address
+    }
+
     mutating func persistVirtualAddressTable() {
         if let addresses { effects.append(.persistAddresses(addresses.encoded())) }
     }
 
     /// The ports that this workload may call on each callee, derived from `calls`. An entry without a port means all ports.
-    var calledPorts: [WorkloadName: CallerDeclaredPorts] {
-        var interests: [WorkloadName: CallerDeclaredPorts] = [:]
+    var calledPorts: [PeerName: CallerDeclaredPorts] {
+        var interests: [PeerName: CallerDeclaredPorts] = [:]
+        let configuration: WorkloadConfiguration = authorizer.resolvedConfiguration
         let callsOwn: Bool = configuration.callsOwnInstances || statement != nil
         for call in configuration.calls where call.target != configuration.workload || callsOwn {
             switch (interests[call.target], call.port) {

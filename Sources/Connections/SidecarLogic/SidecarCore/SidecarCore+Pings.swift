@@ -17,7 +17,7 @@ extension SidecarCore {
         let twin = IPAddress(v4: number)
         if twin == ranges.own.nameService.address { return true }
         if twin == ranges.own.stateEndpoint.address { return configuration.hasState }
-        guard let name = addresses?.workload(at: number) else { return false }
+        guard let name = addresses?.peer(at: number) else { return false }
         return calleeSessionIDs(of: name, in: instanceSubset(forAddress: number)).contains { id in
             guard let link = links[id], !link.liveness.isUnresponsive, let ports = link.verdicts?.ports else {
                 return false
@@ -30,7 +30,7 @@ extension SidecarCore {
     /// show whether that workload is up.
     mutating func probeCalleeForPing(to address: IPAddress) {
         guard !isStopping, let number = addresses?.ipv4Address(for: address),
-            let name = addresses?.workload(at: number),
+            let name = addresses?.peer(at: number),
             let callee = callees[name]
         else { return }
         if callee.sessions.isEmpty { subscribeAndConnectToCallee(name) }

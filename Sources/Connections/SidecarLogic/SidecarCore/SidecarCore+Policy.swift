@@ -191,7 +191,7 @@ extension SidecarCore {
     /// Sends a policy message to a peer. A message that states the policy version is always sent as an ordinary HEAD frame, even
     /// in a reply.
     private mutating func send(_ message: PolicyMessage, on id: LinkID) {
-        guard links[id]?.peer != nil else { return }
+        guard links[id]?.peer?.workload.isForeign == false else { return }
         if case .head(let head) = message {
             effects.append(.send(id, .head(head)))
         } else {
@@ -240,6 +240,7 @@ extension SidecarCore {
 
     private mutating func enforceAndAnnouncePolicyChange() {
         applyTrafficSplits()
+        adoptPoolsOfPolicy()
         reauthorizeFlows()
         closeRevokedSessions()
         renewLeasesOfPeersWithSamePolicy()
@@ -292,7 +293,11 @@ extension SidecarCore {
     mutating func renewLeaseIfPoliciesMatch(
         peerHead head: PolicyEpochAndHash, statedAt: MonotonicTime, on id: LinkID
     ) {
-        guard let peer = links[id]?.peer, policyHeads.contains(head) else { return }
+        if policyHeads.contains(head) { renewLease(statedAt: statedAt, on: id) }
+    }
+
+    mutating func renewLease(statedAt: MonotonicTime, on id: LinkID) {
+        guard let peer = links[id]?.peer else { return }
         links[id]?.peer?.hasAgreed = true
         let end = max(peer.leaseEnd, statedAt + Limits.lease)
         links[id]?.peer?.leaseEnd = end
@@ -302,7 +307,7 @@ extension SidecarCore {
     // MARK: Time-dependent policy changes
 
     mutating func schedulePolicyChangeTimer() {
-        if let next = authorizer.policy?.nextVerdictChangeTime(after: now) {
+        if let next = authorizer.nextVerdictChangeTime(after: now) {
             timers.set(.policyChange, at: next)
         } else {
             timers.remove(.policyChange)

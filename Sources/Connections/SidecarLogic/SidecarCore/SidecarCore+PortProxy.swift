@@ -37,7 +37,7 @@ extension SidecarCore {
     ) {
         let decision = portProxyRules.clientAdmissionDecision(line, client: client.address)
         guard decision.isAllowed else { return effects.append(.cut(id, decision.reason)) }
-        guard !isStopping, let name = line.callee, let callee = callees[name] else {
+        guard !isStopping, let name = line.callee.map(resolved), let callee = callees[name] else {
             return effects.append(.cut(id, .policy))
         }
         var flow = Flow(
@@ -51,7 +51,7 @@ extension SidecarCore {
 
     mutating func handlePortProxyReports(_ reports: [OutsideClientEventReport]) {
         for report in reports {
-            if let record = flowRecord(for: report, at: now) { effects.append(.record(record)) }
+            if let record = flowRecord(for: report, at: now) { emit(record) }
         }
     }
 
@@ -60,14 +60,10 @@ extension SidecarCore {
     package func flowRecord(for report: OutsideClientEventReport, at now: Now) -> FlowRecord? {
         guard let credential else { return nil }
         let own = credential.certificate
-        let way =
-            report.callee.map {
-                PortForwardingTarget(port: report.port, callee: $0, target: report.port.port)
-            }
-            ?? portProxyRules.forwardingTarget(of: report.port)
-        let callee = way.map {
-            SPIFFEIdentity(trustDomain: own.contents.trustDomain, subject: .workload($0.callee)).description
-        }
+        let way: PortForwardingTarget? =
+            report.callee == nil ? portProxyRules.forwardingTarget(of: report.port) : nil
+        let callee: PeerName? = report.callee.map(resolved) ?? way.map { PeerName($0.callee) }
+        let endpoint: Endpoint? = ownAddress.map { Endpoint($0, report.port.port) }
         let port = way.map { ServicePort($0.target, report.port.protocol) } ?? report.port
         let (event, reason): (FlowRecord.Event, CloseReason?) =
             switch report.event {
@@ -78,9 +74,9 @@ extension SidecarCore {
         return FlowRecord(
             time: now.wall, event: event, flow: nil, direction: .inbound, port: port,
             source: FlowRecord.CallerOrCallee(identity: "", version: "", endpoint: report.client),
-            destination: FlowRecord.CallerOrCallee(
-                identity: callee ?? own.subjectText, version: callee == nil ? own.workloadVersion : "",
-                endpoint: ownAddress.map { Endpoint($0, report.port.port) }),
+            destination: callee.map { recordEnd(of: $0, certificate: nil, endpoint: endpoint) }
+                ?? FlowRecord.CallerOrCallee(
+                    identity: own.subjectText, version: own.workloadVersion, endpoint: endpoint),
             isAllowed: event != .denied, rule: report.rule,
             head: policyHead ?? credential.policyHead, decisionEpoch: decisionEpoch.number,
             bytesSent: report.sent, bytesReceived: report.received,

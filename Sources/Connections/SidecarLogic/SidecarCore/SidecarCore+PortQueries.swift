@@ -42,7 +42,7 @@ extension SidecarCore {
             return effects.append(.releaseDial(id))
         }
         if pauseDialUntilInstanceConnects(id, at: address) { return }
-        guard let name = addresses?.workload(at: address), let callee = callees[name],
+        guard let name = addresses?.peer(at: address), let callee = callees[name],
             callee.interest.includesPort(port),
             !calleeSessionIDs(of: name, in: instanceSubset(forAddress: address)).isEmpty,
             !hasListener(port, of: callee, at: address),
@@ -59,7 +59,7 @@ extension SidecarCore {
         return callee.routes.subsets.values.contains { $0.address == address && $0.listeners.contains(port) }
     }
 
-    private mutating func startPortQuery(forCallee name: WorkloadName) {
+    private mutating func startPortQuery(forCallee name: PeerName) {
         guard let callee = callees[name], !callee.held.next.isEmpty else { return }
         lastPortQuery += 1
         callees[name]?.held = PausedConnectionAttempts(
@@ -73,7 +73,7 @@ extension SidecarCore {
 
     /// Tells a newly connected instance which ports this workload wants to call (a CALLS frame). If a query for open ports is
     /// pending, the instance is asked that query too.
-    mutating func sendCalledPorts(onNewSession id: LinkID, toCallee name: WorkloadName) {
+    mutating func sendCalledPorts(onNewSession id: LinkID, toCallee name: PeerName) {
         guard let callee = callees[name] else { return }
         guard !callee.held.asked.isEmpty else { return effects.append(.send(id, .calls(callee.interest))) }
         callees[name]?.held.awaited.formIntersection(callee.sessions)
@@ -97,7 +97,7 @@ extension SidecarCore {
     /// Handles an instance's reply to the pending query for its open ports. Before calling this, update this sidecar's listeners
     /// to match the ports in the reply.
     mutating func handlePortQueryReply(
-        queryNumber question: UInt64?, from id: LinkID, callee name: WorkloadName
+        queryNumber question: UInt64?, from id: LinkID, callee name: PeerName
     ) {
         guard let callee = callees[name], !callee.held.asked.isEmpty else { return }
         resumeAttemptsWithListener(forCallee: name)
@@ -111,7 +111,7 @@ extension SidecarCore {
     }
 
     /// Stops waiting for an instance that has replied or disconnected.
-    mutating func stopAwaitingPortQueryReply(from id: LinkID, callee name: WorkloadName) {
+    mutating func stopAwaitingPortQueryReply(from id: LinkID, callee name: PeerName) {
         guard callees[name]?.held.awaited.remove(id) != nil, callees[name]?.held.awaited.isEmpty == true
         else {
             return
@@ -120,7 +120,7 @@ extension SidecarCore {
     }
 
     /// Resumes the current query's paused connection attempts whose destination port now has a listener.
-    private mutating func resumeAttemptsWithListener(forCallee name: WorkloadName) {
+    private mutating func resumeAttemptsWithListener(forCallee name: PeerName) {
         guard let callee = callees[name] else { return }
         let heard: [HeldConnectionAttemptID] = callee.held.asked.filter {
             hasListener($0.port, of: callee, at: $0.address)
@@ -134,7 +134,7 @@ extension SidecarCore {
 
     /// Resumes the connection attempts that waited for the current query for open ports, and starts the next query. Called once
     /// all instances have replied or timed out, or no attempt is left waiting.
-    mutating func finishPortQuery(forCallee name: WorkloadName) {
+    mutating func finishPortQuery(forCallee name: PeerName) {
         timers.remove(.question(name))
         for dial in callees[name]?.held.asked ?? [] { effects.append(.releaseDial(dial.id)) }
         callees[name]?.held.asked = []

@@ -32,14 +32,15 @@ extension SidecarCore {
     // MARK: Requesting callbacks
 
     /// Returns whether the instance can be asked to connect back to this sidecar. Instances on this host are never asked, because
-    /// they are directly reachable.
+    /// they are directly reachable. Callback requests don't cross pools.
     func canRequestCallbackConnection(from provider: DiscoveredInstance) -> Bool {
-        isNodeConnected && (endpoints.relays.isEmpty || detours.isOpen) && !endpoints.callable.isEmpty
+        provider.pool == nil && isNodeConnected && (endpoints.relays.isEmpty || detours.isOpen)
+            && !endpoints.callable.isEmpty
             && provider.certificate.issuerKeyID != credential?.certificate.issuerKeyID
     }
 
     /// Schedules a callback request, with backoff, for a dial that has just started.
-    mutating func scheduleCallbackRequest(workload name: WorkloadName, instance: InstanceID) {
+    mutating func scheduleCallbackRequest(workload name: PeerName, instance: InstanceID) {
         guard let provider = callees[name]?.providers[instance], canRequestCallbackConnection(from: provider),
             timers[.call(name, instance)] == nil
         else { return }
@@ -47,7 +48,7 @@ extension SidecarCore {
         timers.set(.call(name, instance), at: now.monotonic + pause)
     }
 
-    mutating func handleCallbackRequestTimer(_ name: WorkloadName, _ instance: InstanceID) {
+    mutating func handleCallbackRequestTimer(_ name: PeerName, _ instance: InstanceID) {
         guard !isStopping, let callee = callees[name], let provider = callee.providers[instance],
             canRequestCallbackConnection(from: provider), now.monotonic < provider.expiry,
             !callee.sessions.contains(where: { isDirectSession($0, to: instance) })
@@ -57,7 +58,7 @@ extension SidecarCore {
     }
 
     private mutating func requestCallbackConnection(
-        from instance: InstanceID, of name: WorkloadName, announced provider: DiscoveredInstance
+        from instance: InstanceID, of name: PeerName, announced provider: DiscoveredInstance
     ) {
         guard let topic = callees[name]?.topic else { return }
         lastLink += 1
@@ -70,7 +71,7 @@ extension SidecarCore {
             .askForCall(
                 id,
                 PeerDialTarget(
-                    endpoints: [], staticKey: announcement.staticKey, workload: name, topic: topic,
+                    endpoints: [], staticKey: announcement.staticKey, workload: name.nameInPool, topic: topic,
                     versions: announcement.versions)))
     }
 
@@ -105,14 +106,14 @@ extension SidecarCore {
     }
 
     /// If the connection `id` is waiting for an instance to connect back to this sidecar, returns that instance.
-    func instanceExpectedToCallBack(on id: LinkID) -> (name: WorkloadName, instance: InstanceID)? {
+    func instanceExpectedToCallBack(on id: LinkID) -> (name: PeerName, instance: InstanceID)? {
         if case .awaitingCallback(let name, let instance)? = links[id]?.phase { return (name, instance) }
         return nil
     }
 
     /// Cancels the other connection attempts to an instance once one has succeeded.
     mutating func cancelOtherConnectionAttempts(
-        besides id: LinkID, to instance: InstanceID, of name: WorkloadName
+        besides id: LinkID, to instance: InstanceID, of name: PeerName
     ) {
         callees[name]?.providers[instance]?.requests = 0
         timers.remove(.call(name, instance))
@@ -130,7 +131,7 @@ extension SidecarCore {
 
     /// Describes why the direct path failed. Returns nil for a direct session.
     func describeWhyDirectPathFailed(
-        to instance: InstanceID, of name: WorkloadName, currentPath path: SessionConnectionKind
+        to instance: InstanceID, of name: PeerName, currentPath path: SessionConnectionKind
     ) -> String? {
         guard path != .direct, let callee = callees[name] else { return nil }
         let endpoints = callee.providers[instance]?.announcement.ownEndpoints.filter {
@@ -156,10 +157,11 @@ extension SidecarCore {
             let name = link.peer?.workload, let instance = link.session?.certificate.instance
         else { return }
         scheduleDirectPathRetry(for: id)
-        guard let provider = callees[name]?.providers[instance], let topic = callees[name]?.topic else {
-            return dialReplicaDirectly(instance)
+        guard let provider = callees[name]?.providers[instance] else {
+            if !name.isForeign { dialReplicaDirectly(instance) }
+            return
         }
-        if provider.link == nil { dial(instance, of: name, on: topic, isDirect: true) }
+        if provider.link == nil { dial(instance, of: name, isDirect: true) }
         if canRequestCallbackConnection(from: provider) {
             requestCallbackConnection(from: instance, of: name, announced: provider)
         }
@@ -222,18 +224,21 @@ extension SidecarCore {
 
     /// Throws unless the certificate of the workload that requests a callback is valid, and this workload accepts it.
     private func validateCallbackRequester(_ caller: VerifiedIdentity) throws(CallbackRefusal) {
-        guard let subject = PolicySubject(caller.certificate, issuer: caller.chain.issuer) else {
+        guard let subject = PolicySubject(caller.certificate, issuer: caller.chain.issuer),
+            let workload = subject.workload.local
+        else {
             throw .untrusted("not a workload certificate")
         }
         let name = subject.workload
         guard !authorizer.isRevoked(subject), !authorizer.isOwnCertificateRevoked else {
-            throw .revoked(name)
+            throw .revoked(workload)
         }
         guard name != configuration.workload || !isReplica else { return }
         let isAccepted =
             servedPorts.contains { authorizer.authorizeInboundByConfig(from: name, port: $0).isAllowed }
-            || configuration.servesDetectedPorts && configuration.accepts.contains { $0.from.matches(name) }
-        guard isAccepted else { throw .notAccepted(name) }
+            || configuration.servesDetectedPorts
+                && authorizer.resolvedConfiguration.accepts.contains { $0.from.matches(name) }
+        guard isAccepted else { throw .notAccepted(workload) }
     }
 
     private func validateCallbackEndpoint(_ endpoint: Endpoint, callerHostEndpoints endpoints: [Endpoint])
@@ -245,18 +250,6 @@ extension SidecarCore {
             throw .near(endpoint)
         }
         guard endpoints.contains(where: { $0.address == endpoint.address }) else { throw .foreign(endpoint) }
-    }
-}
-
-extension IPAddress {
-    /// Whether another host may have this address: not loopback, link-local, multicast, or a cloud's metadata
-    /// service.
-    var canBelongToRemoteHost: Bool {
-        if let v4 {
-            let number = IPv4Address(number: v4)
-            return EgressAddressClass(number) != .never && !number.isLinkLocalOrMetadata
-        }
-        return !isLoopback && !(high == 0 && low == 0) && high >> 54 != 0x3FA && high >> 56 != 0xFF
     }
 }
 

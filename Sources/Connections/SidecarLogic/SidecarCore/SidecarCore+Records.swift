@@ -47,31 +47,27 @@ extension SidecarCore {
     }
 
     mutating func emitFlowRecord(
-        _ event: FlowRecord.Event, direction: FlowDirection, port: ServicePort, workload: WorkloadName,
+        _ event: FlowRecord.Event, direction: FlowDirection, port: ServicePort, workload: PeerName,
         link: LinkID?, flow: FlowID?, source: Endpoint?, destination: Endpoint?, rule: String,
         isAllowed: Bool, reason: CloseReason?, permit: FlowPermit?, since: MonotonicTime
     ) {
         guard let own = credential?.certificate, let head = policyHead ?? credential?.policyHead else {
             return
         }
-        let certificate = link.flatMap { links[$0]?.session?.certificate }
-        let ownEnd = (own.subjectText, own.workloadVersion)
-        let peerEnd = (
-            certificate?.subjectText
-                ?? SPIFFEIdentity(trustDomain: own.trustDomain, subject: .workload(workload)).description,
-            certificate?.workloadVersion ?? ""
-        )
-        let (from, to) = direction == .outbound ? (ownEnd, peerEnd) : (peerEnd, ownEnd)
-        effects.append(
-            .record(
-                FlowRecord(
-                    time: now.wall, event: event, flow: flow, direction: direction, port: port,
-                    source: FlowRecord.CallerOrCallee(identity: from.0, version: from.1, endpoint: source),
-                    destination: FlowRecord.CallerOrCallee(
-                        identity: to.0, version: to.1, endpoint: destination),
-                    isAllowed: isAllowed, rule: rule, head: head,
-                    decisionEpoch: decisionEpoch.number, bytesSent: permit?.bytesSent ?? 0,
-                    bytesReceived: permit?.bytesReceived ?? 0,
-                    durationMilliseconds: (now.monotonic - since).milliseconds, reason: reason)))
+        let isOutbound: Bool = direction == .outbound
+        let ownEnd = FlowRecord.CallerOrCallee(
+            identity: own.subjectText, version: own.workloadVersion,
+            endpoint: isOutbound ? source : destination)
+        let peerEnd: FlowRecord.CallerOrCallee = recordEnd(
+            of: workload, certificate: link.flatMap { links[$0]?.session?.certificate },
+            endpoint: isOutbound ? destination : source)
+        emit(
+            FlowRecord(
+                time: now.wall, event: event, flow: flow, direction: direction, port: port,
+                source: isOutbound ? ownEnd : peerEnd, destination: isOutbound ? peerEnd : ownEnd,
+                isAllowed: isAllowed, rule: rule, head: head,
+                decisionEpoch: decisionEpoch.number, bytesSent: permit?.bytesSent ?? 0,
+                bytesReceived: permit?.bytesReceived ?? 0,
+                durationMilliseconds: (now.monotonic - since).milliseconds, reason: reason))
     }
 }

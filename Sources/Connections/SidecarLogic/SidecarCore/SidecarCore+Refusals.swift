@@ -26,7 +26,7 @@ extension SidecarCore {
     }
 
     /// Records a refused DNS query for a workload that the config's `calls` doesn't list.
-    mutating func recordRefusedWorkloadDNSQuery(for name: WorkloadName, query question: NameServiceQuery) {
+    mutating func recordRefusedWorkloadDNSQuery(for name: PeerName, query question: NameServiceQuery) {
         recordRefusedLookupOrConnection(
             name: MeshDNSNames.dnsName(name, namespace: configuration.workload.namespace),
             port: ServicePort(0, .tcp), rule: authorizer.authorizeOutboundByConfig(to: name, port: 0).rule,
@@ -41,7 +41,7 @@ extension SidecarCore {
             return recordRefusedMulticastDatagram(dial)
         }
         guard let address = addresses?.ipv4Address(for: dial.destination.address),
-            let name = addresses?.workload(at: address), name != configuration.workload,
+            let name = addresses?.peer(at: address), name != configuration.workload,
             callees[name]?.listeners.contains(port) != true
         else { return }
         let rule = reasonForMissingListener(of: name, port: port)
@@ -73,7 +73,7 @@ extension SidecarCore {
     }
 
     /// Returns the explanation of why a port of the workload `name` has no listener.
-    private func reasonForMissingListener(of name: WorkloadName, port: ServicePort) -> String {
+    private func reasonForMissingListener(of name: PeerName, port: ServicePort) -> String {
         let named = authorizer.authorizeOutboundByConfig(to: name, port: port.port)
         guard named.isAllowed, callees[name] != nil else { return named.rule }
         guard hasPortVerdictsFromAnyInstance(of: name) else { return reasonForMissingSession(with: name) }
@@ -89,35 +89,34 @@ extension SidecarCore {
     }
 
     /// Returns the explanation of why there is no session with a callee.
-    func reasonForMissingSession(with name: WorkloadName) -> String {
-        callees[name]?.providers.isEmpty == false ? RefusalAdvice.notReached : RefusalAdvice.notRunning
+    func reasonForMissingSession(with name: PeerName) -> String {
+        guard callees[name]?.providers.isEmpty != false else { return RefusalAdvice.notReached }
+        return name.pool.flatMap(obstacle(to:)) ?? RefusalAdvice.notRunning
     }
 
     private mutating func recordRefusedLookupOrConnection(
-        name: String, port: ServicePort, rule: String, workload: WorkloadName?,
+        name: String, port: ServicePort, rule: String, workload: PeerName?,
         source: Endpoint? = nil, destination: Endpoint? = nil, isIPv6Query isSecondHalf: Bool = false
     ) {
         guard let credential else { return }
         let own = credential.certificate
         let link = workload.flatMap { callees[$0]?.sessions.first }
         let certificate = link.flatMap { links[$0]?.session?.certificate }
-        let identity = workload.map {
-            SPIFFEIdentity(trustDomain: own.trustDomain, subject: .workload($0)).description
-        }
         // Names are untrusted input, and are printed on a terminal.
         let visible = String(name.map { $0.isASCII && $0 > " " && $0 != "\u{7F}" ? $0 : "?" })
         let record = FlowRecord(
             time: now.wall, event: .denied, flow: nil, direction: .outbound, port: port,
             source: FlowRecord.CallerOrCallee(
                 identity: own.subjectText, version: own.workloadVersion, endpoint: source),
-            destination: FlowRecord.CallerOrCallee(
-                identity: identity ?? "", version: certificate?.workloadVersion ?? "", endpoint: destination),
+            destination: workload.map { recordEnd(of: $0, certificate: certificate, endpoint: destination) }
+                ?? FlowRecord.CallerOrCallee(identity: "", version: "", endpoint: destination),
             isAllowed: false, rule: rule, head: policyHead ?? credential.policyHead,
             decisionEpoch: decisionEpoch.number, bytesSent: 0, bytesReceived: 0, durationMilliseconds: 0,
-            reason: rule == RefusalAdvice.notRunning || rule == RefusalAdvice.notReached
+            reason: [RefusalAdvice.notRunning, RefusalAdvice.notReached, RefusalAdvice.poolNotReached]
+                .contains(rule)
                 ? .unreachable : .policy,
             attempt: FlowRecord.Attempt(visible))
-        if let new = refusals.countRefusal(record, isCompanionQuery: isSecondHalf) {
+        if let new = refusals.countRefusal(namingOwnPool(record), isCompanionQuery: isSecondHalf) {
             effects.append(.record(new))
         }
     }

@@ -131,13 +131,18 @@ extension SidecarCore {
     /// Sends the peer the sequence number of this sidecar's trust bundle (the list of trusted root keys). A dry run of a root key
     /// rotation uses the number to see which bundle each sidecar has.
     mutating func sendTrustBundleSequenceNumber(on id: LinkID) {
-        guard links[id]?.peer != nil, let number = credential?.bundle.sequence else { return }
+        guard links[id]?.peer?.workload.isForeign == false, let number = credential?.bundle.sequence else {
+            return
+        }
         effects.append(.send(id, .bundle(number)))
     }
 
     /// Returns why the current trust bundle rejects the peer. Returns nil if the bundle trusts the peer, or has already verified it.
+    /// `refusal(ofForeign:)` checks a peer of another pool instead.
     func trustError(of session: SessionPeer) -> TrustError? {
-        guard let bundle = credential?.bundle, bundle.sequence != session.bundle else { return nil }
+        guard session.pool == nil, let bundle = credential?.bundle, bundle.sequence != session.bundle else {
+            return nil
+        }
         do {
             _ = try bundle.verify(session.chain, at: now.wall)
             return nil

@@ -170,7 +170,7 @@ extension SidecarCore {
 
     /// Returns the replica at the other end of a session, or nil if the peer isn't another member of this instance's replica group.
     func replicaID(on id: LinkID) -> InstanceID? {
-        guard let link = links[id], link.peer?.workload == configuration.workload,
+        guard let link = links[id], link.peer?.workload.local == configuration.workload,
             let certificate = link.session?.certificate.contents, let own = credential?.certificate.contents,
             let theirs = certificate.replica, let ours = own.replica, theirs.group == ours.group,
             certificate.instance != instance

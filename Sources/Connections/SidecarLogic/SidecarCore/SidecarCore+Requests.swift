@@ -46,20 +46,18 @@ extension SidecarCore {
     mutating func recordRequestTimeout(of request: String, _ reason: String, on connection: FlowHandle) {
         guard let credential, let flow = balancing.connections[connection] else { return }
         let own = credential.certificate
-        let callee = SPIFFEIdentity(trustDomain: own.trustDomain, subject: .workload(flow.workload))
         let name: String = MeshDNSNames.dnsName(flow.workload, namespace: configuration.workload.namespace)
         let record = FlowRecord(
             time: now.wall, event: .denied, flow: nil, direction: .outbound, port: flow.port,
             source: FlowRecord.CallerOrCallee(
                 identity: own.subjectText, version: own.workloadVersion, endpoint: flow.source),
-            destination: FlowRecord.CallerOrCallee(
-                identity: "\(callee)", version: "", endpoint: flow.destination),
+            destination: recordEnd(of: flow.workload, certificate: nil, endpoint: flow.destination),
             isAllowed: false, rule: RequestRefusalReason.failure(reason).rule,
             head: policyHead ?? credential.policyHead,
             decisionEpoch: decisionEpoch.number, bytesSent: 0, bytesReceived: 0, durationMilliseconds: 0,
             reason: .limit,
             attempt: FlowRecord.Attempt("\(request) at \(name):\(flow.port.port)", request: request))
-        effects.append(.record(record))
+        emit(record)
     }
 
     /// Records an HTTP request that was refused, or that would have been refused outside audit mode.
@@ -68,9 +66,8 @@ extension SidecarCore {
     mutating func recordRefusedRequest(_ refused: RefusedRequestDetails, on id: FlowHandle?) {
         guard let credential else { return }
         let own = credential.certificate
-        let peer = SPIFFEIdentity(trustDomain: own.trustDomain, subject: .workload(refused.peer))
-        let version: String? = id.flatMap { flows[$0]?.link }.flatMap {
-            links[$0]?.session?.certificate.workloadVersion
+        let certificate: Certificate? = id.flatMap { flows[$0]?.link }.flatMap {
+            links[$0]?.session?.certificate
         }
         let name: String = MeshDNSNames.dnsName(
             configuration.workload, namespace: configuration.workload.namespace)
@@ -78,8 +75,9 @@ extension SidecarCore {
         let record = FlowRecord(
             time: now.wall, event: refused.isEnforced ? .denied : .minute, flow: nil, direction: .inbound,
             port: refused.port,
-            source: FlowRecord.CallerOrCallee(
-                identity: id == nil ? "" : "\(peer)", version: version ?? "", endpoint: refused.source),
+            source: id == nil
+                ? FlowRecord.CallerOrCallee(identity: "", version: "", endpoint: refused.source)
+                : recordEnd(of: refused.peer, certificate: certificate, endpoint: refused.source),
             destination: FlowRecord.CallerOrCallee(
                 identity: own.subjectText, version: own.workloadVersion,
                 endpoint: ownAddress.map { Endpoint($0, refused.port.port) }),
@@ -91,6 +89,6 @@ extension SidecarCore {
             reason: refused.isEnforced ? reason : nil,
             attempt: FlowRecord.Attempt(
                 "\(refused.request) at \(name):\(refused.port.port)", request: refused.request))
-        effects.append(.record(record))
+        emit(record)
     }
 }

@@ -85,7 +85,7 @@ extension SidecarCore {
     }
 
     func candidateInstance(
-        _ id: LinkID, _ name: WorkloadName, _ port: ServicePort
+        _ id: LinkID, _ name: PeerName, _ port: ServicePort
     ) -> InstanceSelector.Candidate? {
         guard let link = links[id], let instance = link.session?.certificate.instance else { return nil }
         let place = InstancePort(instance: instance, port: port)
@@ -110,7 +110,7 @@ extension SidecarCore {
         return experience
     }
 
-    mutating func nextTrafficSplitSelector(of name: WorkloadName) -> UInt64 {
+    mutating func nextTrafficSplitSelector(of name: PeerName) -> UInt64 {
         var spread = callees[name]?.routes.spread ?? makeTrafficSplitSequence(of: name)
         defer { callees[name]?.routes.spread = spread }
         return spread.nextPointOnCircle()
@@ -120,7 +120,7 @@ extension SidecarCore {
     /// its callers numbers, and this caller's number determines where the sequence starts. Each caller uses the number from the
     /// connected instance with the lowest ID, so that callers normally share one numbering. Without a number, the start is
     /// random.
-    private mutating func makeTrafficSplitSequence(of name: WorkloadName) -> TrafficSplitPointGenerator {
+    private mutating func makeTrafficSplitSequence(of name: PeerName) -> TrafficSplitPointGenerator {
         let numbers = (callees[name]?.sessions ?? []).compactMap { id -> (InstanceID, UInt32)? in
             guard let link = links[id], let reportedLoad = link.route.reportedLoad,
                 let instance = link.session?.certificate.instance
@@ -151,7 +151,7 @@ extension SidecarCore {
 
     /// Returns the sort key for dialling an instance: nearest first, then in an order that differs for each caller. Otherwise,
     /// short-lived callers would all send their only flow to the same instance.
-    func dialSortKey(of instance: InstanceID, _ name: WorkloadName) -> UInt64 {
+    func dialSortKey(of instance: InstanceID, _ name: PeerName) -> UInt64 {
         let provider = callees[name]?.providers[instance]
         let locality = locality(
             issuerKeyID: provider?.certificate.issuerKeyID, provider?.announcement.zone)

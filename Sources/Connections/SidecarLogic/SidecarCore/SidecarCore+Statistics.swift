@@ -6,7 +6,7 @@ import SidecarProtocol
 
 extension SidecarCore {
     mutating func updateInstanceStatistics(
-        of target: InstancePort, callee: WorkloadName,
+        of target: InstancePort, callee: PeerName,
         _ update: (inout InstanceStatistics, MonotonicTime) -> Void
     ) {
         callees.modifyValue(callee) { [now] in
@@ -33,7 +33,7 @@ extension SidecarCore {
         }
     }
 
-    private mutating func pruneInstanceStatistics(ofCallee name: WorkloadName) {
+    private mutating func pruneInstanceStatistics(ofCallee name: PeerName) {
         guard let callee = callees[name] else { return }
         let connected = Set(callee.sessions.compactMap { links[$0]?.session?.certificate.instance })
         callees[name]?.routes.statistics = callee.routes.statistics.filter { target, experience in

@@ -65,7 +65,7 @@ extension SidecarCore {
 
     /// Returns the sessions with the callee's instances in `subset`, or with all its instances if `subset` is nil. If `subset`
     /// names a single instance and several sessions match, they are sorted by instance ID.
-    func calleeSessionIDs(of name: WorkloadName, in subset: InstanceSubset?) -> [LinkID] {
+    func calleeSessionIDs(of name: PeerName, in subset: InstanceSubset?) -> [LinkID] {
         let all: [LinkID] = callees[name]?.sessions ?? []
         guard let subset else { return all }
         let members: [LinkID] = all.filter { subsetContains(subset, session: $0) }
@@ -77,7 +77,7 @@ extension SidecarCore {
     }
 
     /// Whether any instance in the subset is announced or connected.
-    func hasInstance(in subset: InstanceSubset, of name: WorkloadName) -> Bool {
+    func hasInstance(in subset: InstanceSubset, of name: PeerName) -> Bool {
         guard let callee = callees[name] else { return false }
         return callee.sessions.contains { subsetContains(subset, session: $0) }
             || callee.providers.values.contains { subsetContains(subset, announcedInstance: $0) }
@@ -86,7 +86,7 @@ extension SidecarCore {
     /// Returns the extra instances to connect to, beyond the session limit. Each subset of the callee's instances that is in use,
     /// such as one version, needs a session.
     func instancesNeededForSubsets(
-        among others: ArraySlice<InstanceID>, of name: WorkloadName, alreadyDialled dialled: [InstanceID]
+        among others: ArraySlice<InstanceID>, of name: PeerName, alreadyDialled dialled: [InstanceID]
     )
         -> [InstanceID]
     {
@@ -114,7 +114,7 @@ extension SidecarCore {
 
     /// Records that `subset`, such as one version of the callee, is now in use. The first time, also updates the listening
     /// sockets for the callee and connects to its instances.
-    mutating func markSubsetInUseAndConnect(_ subset: InstanceSubset, of name: WorkloadName) {
+    mutating func markSubsetInUseAndConnect(_ subset: InstanceSubset, of name: PeerName) {
         guard callees[name]?.routes.subsets[subset]?.isWanted == false else { return }
         callees[name]?.routes.subsets[subset]?.isWanted = true
         refreshListeners(of: name)
@@ -125,7 +125,7 @@ extension SidecarCore {
 
     /// Opens and closes listening sockets at the address of each subset of the callee's instances, such as one version. The
     /// sockets follow the ports that the subset's instances allow.
-    mutating func syncSubsetListenersWithVerdicts(of name: WorkloadName) {
+    mutating func syncSubsetListenersWithVerdicts(of name: PeerName) {
         guard let callee = callees[name], !callee.routes.subsets.isEmpty else { return }
         for (subset, route) in callee.routes.subsets.sorted(by: { $0.key < $1.key }) {
             guard let address = route.address else { continue }

@@ -45,7 +45,7 @@ extension SidecarCore {
             case instance(String, otherwise: String?)
         }
 
-        var name: WorkloadName
+        var name: PeerName
         var subject: QueriedName
         var wantsV6: Bool
     }
@@ -63,8 +63,11 @@ extension SidecarCore {
         /// successful connection resets the count.
         var requests: UInt64 = 0
 
+        /// The linked pool whose trust bundle has verified the certificate; nil for the own domain.
+        var pool: PoolName?
+
         var host: String? { issuer.hostName }
-        var subject: PolicySubject? { PolicySubject(certificate, issuer: issuer) }
+        var subject: PolicySubject? { PolicySubject(certificate, issuer: issuer, pool: pool) }
     }
 
     struct PeerConnectionState {
@@ -76,13 +79,13 @@ extension SidecarCore {
         }
 
         enum Phase {
-            case dialling(WorkloadName, InstanceID)
+            case dialling(PeerName, InstanceID)
             /// Dialling another instance of this workload.
             case diallingReplica(InstanceID)
             /// Dialling an instance that subscribes to pub/sub messages from this workload.
             case diallingSubscriber(InstanceID)
             /// Waiting for an instance to connect to this sidecar, after asking it to do so.
-            case awaitingCallback(WorkloadName, InstanceID)
+            case awaitingCallback(PeerName, InstanceID)
             case established
         }
 
@@ -132,7 +135,7 @@ extension SidecarCore {
         /// The flow's ID, which both sidecars share. Nil until the flow is assigned a stream in a session.
         var id: FlowID?
         /// The workload at the other end.
-        let workload: WorkloadName
+        let workload: PeerName
         let port: ServicePort
         let source: Endpoint
         let destination: Endpoint

@@ -60,7 +60,7 @@ package struct SidecarCore {
     var isNodeConnected = false
     var announcedSequence: UInt64 = 0
 
-    var callees: [WorkloadName: CalleeState] = [:]
+    var callees: [PeerName: CalleeState] = [:]
     var links: [LinkID: PeerConnectionState] = [:]
     var flows: [FlowHandle: Flow] = [:]
     /// The other replicas of this workload's state store. Empty if it has no store.
@@ -73,6 +73,7 @@ package struct SidecarCore {
     var isStateRunning = false
     var replicaTopic: TopicID?
     var channels = PubSubState()
+    @Boxed var pools: SidecarPools = SidecarPools()
     var balancing = HTTPBalancingState()
     var queries: [DNSQueryID: PendingNameQuery] = [:]
     /// Whether the I/O layer has reported that the datapath supports IPv6, and IPv6 listeners are enabled.
@@ -84,7 +85,7 @@ package struct SidecarCore {
     var startingPorts: [ServicePort: MonotonicTime] = [:]
     /// For each workload that has called this one, the address that DNS returns for the caller's name. A reverse DNS lookup may
     /// change that address.
-    var callers: [WorkloadName: UInt32] = [:]
+    var callers: [PeerName: UInt32] = [:]
     var egress: EgressPolicy
     var egressNames = EgressLookupTable()
     /// The DNS search list for short names.
@@ -96,7 +97,7 @@ package struct SidecarCore {
     var isStopping = false
     /// The policy's traffic splits: for each workload, the weights of its versions. `chances`, below, is the random source for
     /// load balancing.
-    var splits: [WorkloadName: ParsedTrafficSplit] = [:]
+    var splits: [PeerName: ParsedTrafficSplit] = [:]
     var chances: SeededRandom
     /// The number of callers that have been given a sequence number. The next caller gets this value as its number.
     var callerCount: UInt32 = 0
@@ -148,12 +149,12 @@ package struct SidecarCore {
         case query(DNSQueryID)
         case wait(FlowHandle)
         case minute(FlowHandle)
-        case redial(WorkloadName, InstanceID)
-        case discoveryGrace(WorkloadName)
+        case redial(PeerName, InstanceID)
+        case discoveryGrace(PeerName)
         case answer(FlowHandle)
         case redialReplica(InstanceID)
         case subscriberRetry(InstanceID)
-        case call(WorkloadName, InstanceID)
+        case call(PeerName, InstanceID)
         case callbackTimeout(LinkID)
         case directPathRetry(LinkID)
         case headDue(LinkID)
@@ -170,10 +171,10 @@ package struct SidecarCore {
         case policyFloor
         case egressName(String)
         case ports
-        case question(WorkloadName)
+        case question(PeerName)
         case livenessProbe(LinkID)
         case replicaProbe(LinkID)
-        indirect case successor(WorkloadName, InstanceSubset?)
+        indirect case successor(PeerName, InstanceSubset?)
         case instanceDial(HeldConnectionAttemptID)
 
         /// A fast hash for the three timers that flows set and remove; see `SequentialIdentifier`.
@@ -254,6 +255,7 @@ package struct SidecarCore {
         case .policyRead(let result, let head): handleBackgroundPolicyParse(result, head: head)
         case .beacon(let bytes): handlePolicyBeacon(bytes)
         case .nodePolicy(let message): handlePolicyMessage(message, from: .node)
+        case .nodePool(let message): handlePoolMessage(message)
         case .listening(let endpoints, let relays, let callable, let zone):
             updateAndAnnounceOwnEndpoints(
                 OwnReachableEndpoints(all: endpoints, relays: relays, callable: callable, zone: zone))
@@ -269,7 +271,7 @@ package struct SidecarCore {
             connectBackToCaller(
                 encryptedRequest: sealed, callerIssuerKeyID: issuer, callerHostEndpoints: places)
         case .nameQuery(let query, let question): handleNameQuery(query, question)
-        case .wanted(let name): subscribeAndConnectToCallee(name)
+        case .wanted(let name): subscribeAndConnectToCallee(resolved(name))
         case .seesRefusedDials: seesRefusedDials = true
         case .dialHeld(let id, let dial): handlePausedConnectionAttempt(id, dial)
         case .portsSeen(let link): answerPortQueryAfterScan(on: link)
@@ -306,7 +308,7 @@ package struct SidecarCore {
         case .balancing(let input): handleBalancingInput(input)
         case .leaving: announceOwnReplacement()
         case .programExited: startDraining()
-        case .cutCalls(let name, let port): cutOutboundFlows(to: name, port: port)
+        case .cutCalls(let name, let port): cutOutboundFlows(to: resolved(name), port: port)
         case .listens(let listeners): updateServedPorts(from: listeners)
         case .recordsPressed(let isPressed): setRecordQueueFull(isPressed)
         case .clockStepped: handleClockStep()

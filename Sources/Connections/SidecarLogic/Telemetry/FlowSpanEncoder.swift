@@ -119,6 +119,8 @@ extension ProtobufWriter {
         writeAttribute(9, "mesh.source.version", record.source.version)
         writeAttribute(9, "mesh.destination.identity", record.destination.identity)
         writeAttribute(9, "mesh.destination.version", record.destination.version)
+        if let pool = record.source.pool { writeAttribute(9, "mesh.source.pool", pool.description) }
+        if let pool = record.destination.pool { writeAttribute(9, "mesh.destination.pool", pool.description) }
         if let endpoint = record.source.endpoint {
             writeAttribute(9, "mesh.source.address", endpoint.description)
         }

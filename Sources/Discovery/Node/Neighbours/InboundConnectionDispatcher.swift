@@ -9,6 +9,8 @@
 //   The node doesn't read the session's traffic. Apart from callbacks that it has requested, a sidecar receives only connections
 //   for the static keys that it has announced, because the kernel identifies the process that registered them. A replaced key
 //   keeps receiving connections at least until its certificate expires.
+//
+//   `mesh pool invite` gets the connections for its token in the same way. The token thus ends with that command.
 
 import Glibc
 import Identity
@@ -36,6 +38,8 @@ final class InboundConnectionDispatcher: ServerConnectionDelegate {
     private var callees: [Int32: LocalSidecar] = [:]
     /// The processes that have asked a peer to connect back to this host, keyed by the request's ID.
     private var awaiting: [CallbackID: (process: Int32, until: MonotonicTime)] = [:]
+    /// The secrets of the waiting `mesh pool invite` commands, keyed by process ID.
+    private var invitations: [Int32: InvitationSecret] = [:]
     private let eventLoop: any EventLoop
     private let changed: () -> Void
     private var socket: UnixSocketServer?
@@ -93,6 +97,24 @@ final class InboundConnectionDispatcher: ServerConnectionDelegate {
         awaiting[number] = (process, now + Limits.callBackDuration)
     }
 
+    func passConnections(presenting secret: InvitationSecret, toProcess process: Int32) {
+        invitations[process] = secret
+        changed()
+    }
+
+    /// Passes a connection to the command whose token it presents. Returns false if no waiting command has that token.
+    func passToInvitingCommand(_ socket: Int32, _ flight: InitialHandshakePacket) -> Bool {
+        guard
+            let process = invitations.first(where: { $0.value.opaqueDomainID == flight.preamble.domain })?.key
+        else { return false }
+        if callees[process]?.connection?.sendDescriptor(socket) == true {
+            close(socket)
+        } else {
+            Socket.abort(socket)
+        }
+        return true
+    }
+
     func removeProcess(_ process: Int32) {
         guard let callee = callees.removeValue(forKey: process), callee.connection != nil else { return }
         changed()
@@ -101,6 +123,9 @@ final class InboundConnectionDispatcher: ServerConnectionDelegate {
     func addHandshakeTagKeys(to keys: inout HandshakeTagKeySet, of domain: TrustDomainID) {
         for callee in callees.values where callee.connection != nil {
             for key in callee.keys { keys.addTagKeys([key.tagKey], for: .xk, of: domain, topic: key.topic) }
+        }
+        for secret in invitations.values {
+            keys.addTagKeys([secret.tagKey], for: .invitation, of: secret.opaqueDomainID)
         }
     }
 
@@ -140,6 +165,7 @@ final class InboundConnectionDispatcher: ServerConnectionDelegate {
         let process = connection.peer.processID
         guard callees[process]?.connection === connection else { return }
         callees[process]?.connection = nil
+        invitations[process] = nil
         if callees[process]?.keys.isEmpty == true { callees[process] = nil }
         changed()
     }

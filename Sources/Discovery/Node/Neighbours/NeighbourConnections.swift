@@ -44,6 +44,7 @@ protocol NeighboursDelegate: AnyObject {
     func messagesForRemovedHost(after message: NodeMessage?) -> [NodeMessage]
     /// Whether the current policy makes all hosts of the domain search for each other on the internet.
     var isSearchedOnInternet: Bool { get }
+    var pools: PoolConnections { get }
 }
 
 final class NeighbourConnections: NeighbourLinkDelegate, NodeListenerDelegate {
@@ -290,6 +291,7 @@ final class NeighbourConnections: NeighbourLinkDelegate, NodeListenerDelegate {
         if let own = credential.current {
             calls.addHandshakeTagKeys(to: &keys, of: own.bundle.id)
             relays.addHandshakeTagKeys(to: &keys, of: own.bundle.id)
+            delegate.pools.addHandshakeTagKeys(to: &keys, of: own.bundle.id)
         }
         return keys
     }
@@ -309,14 +311,20 @@ final class NeighbourConnections: NeighbourLinkDelegate, NodeListenerDelegate {
 
     func accept(_ socket: Int32, _ flight: InitialHandshakePacket) {
         switch flight.preamble.pattern {
-        case .invitation: joins.serveConnection(socket, flight, guests: guestTokens)
+        case .invitation:
+            if !calls.passToInvitingCommand(socket, flight) {
+                joins.serveConnection(socket, flight, guests: guestTokens)
+            }
         case .xk: if !calls.passToMatchingSidecar(socket, flight) { relays.relay(socket, flight) }
         case .called:
             let number = CallbackID(flight)
             if !relays.spliceWaitingConnection(toCalleeSocket: socket, callbackID: number) {
                 calls.passToWaitingSidecar(socket, number)
             }
-        case .xx: acceptNodeConnection(socket)
+        case .xx:
+            if credential.current.map({ delegate.pools.accept(socket, flight, as: $0) }) != true {
+                acceptNodeConnection(socket)
+            }
         }
     }
 

@@ -33,6 +33,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     private(set) var directories: InstanceDirectoryTracker
     private var memory: TombstoneFile
     private(set) var neighbours: NeighbourConnections?
+    private(set) lazy var pools: PoolConnections = PoolConnections(self)
     private var configurationProblem = ""
     private var askingForReload: [TopicTable.ClientConnectionID] = []
     private var waitingForReload: [TopicTable.ClientConnectionID] = []
@@ -191,7 +192,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             reloadTrustIfChanged()
             watchProcess(of: connection, client)
             sendTrustBundleSequence(to: [client])
-        case .subscribe, .policy, .status: reloadTrustIfChanged()
+        case .subscribe, .policy, .status, .pool: reloadTrustIfChanged()
         default: break
         }
         passInputToTopicTable(.message(client, message))
@@ -268,16 +269,20 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             // Send SIGHUP, so that the main thread reloads the config. Running the config compiler here would block the event loop.
             kill(getpid(), SIGHUP)
         case .invite(let client, let secret, let duration, let addresses):
-            guard let neighbours, neighbours.isListening else {
-                let why = "this node has no listen address, so no host can join; see mesh node status"
-                return perform(.send(client, .refused(why)))
-            }
+            guard let neighbours = listeningNeighbours(orRefuse: client) else { return }
             do throws(FileError) {
                 try neighbours.startAcceptingJoinRequests(secret: secret, for: duration, at: addresses)
             } catch {
                 return perform(.send(client, .refused("\(error)")))
             }
             perform(.send(client, .status(table.status)))
+        case .awaitLink(let client, let secret):
+            guard let neighbours = listeningNeighbours(orRefuse: client),
+                let process = connections[client]?.peer.processID
+            else { return }
+            neighbours.calls.passConnections(presenting: secret, toProcess: process)
+            perform(.send(client, .status(table.status)))
+        case .pool(let effect): pools.perform(effect)
         case .listen(let topics): neighbours?.presence.announceSubscriptions(topics)
         case .seek(let host, let endpoints): neighbours?.probeHost(host, at: endpoints)
         case .miss(let hosts): neighbours?.presence.announceMissingHosts(announcementIDs: hosts)
@@ -308,6 +313,16 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         case .stop: stop("`mesh node stop`")
         case .log(let level, let text): logger.log(level: Logger.Level(level), "\(text)")
         }
+    }
+
+    private func listeningNeighbours(orRefuse client: TopicTable.ClientConnectionID) -> NeighbourConnections?
+    {
+        if let neighbours, neighbours.isListening { return neighbours }
+        perform(
+            .send(
+                client, .refused("this node has no listen address, so no host can join; see mesh node status")
+            ))
+        return nil
     }
 
     private func scheduleTableTimer() {

@@ -131,8 +131,8 @@ extension ConfigurationCompiler {
         let ports = try values.removeValue(forKey: "ports").map(ConfigurationCompiler.parsePorts) ?? []
         let text = try requireString(from, "from")
         return WorkloadConfiguration.InboundAccessRule(
-            from: try from.attachingLineToErrors { () throws(ConfigurationError) in
-                try ConfigurationGrammar.parseWorkloadPattern(
+            peers: try from.attachingLineToErrors { () throws(ConfigurationError) in
+                try ConfigurationGrammar.parsePeerPattern(
                     text, namespace: names.namespace, trustDomain: names.trustDomain)
             },
             ports: ports, requests: try values["requests"].map(parseRequestRules) ?? [])

@@ -29,11 +29,15 @@ package enum PolicyGrammar {
         return text
     }
 
-    /// Parses a `namespace/name` pattern. Both parts are required, and each may be `*`.
+    /// Parses a `namespace/name` or `pool/namespace/name` pattern. The namespace and the name are required, and each may be `*`.
     package static func parseIdentityPattern(
         _ text: String, trustDomain: String?
-    ) throws(ConfigurationError) -> IdentityPattern {
-        let isWhole = if case .workload = MeshDNSNames.parse(text, namespace: "") { true } else { false }
+    ) throws(ConfigurationError) -> PeerPattern {
+        let isWhole: Bool =
+            switch MeshDNSNames.parse(text, namespace: "") {
+            case .workload, .foreign: true
+            default: false
+            }
         guard text.contains("/") || isWhole else {
             var spelled = text == "*" ? "*/*, or default/*" : "default/\(text)"
             if case .workload(let name) = MeshDNSNames.parse(text, namespace: "default") {
@@ -42,12 +46,12 @@ package enum PolicyGrammar {
             throw ConfigurationError(
                 "\"\(text)\" has no namespace, which a policy requires", fix: "write \(spelled)")
         }
-        return try ConfigurationGrammar.parseWorkloadPattern(text, namespace: "", trustDomain: trustDomain)
+        return try ConfigurationGrammar.parsePeerPattern(text, namespace: "", trustDomain: trustDomain)
     }
 
     package static func parseIdentityPattern(
         _ value: YAMLValue, _ key: String, trustDomain: String?
-    ) throws(ConfigurationProblem) -> IdentityPattern {
+    ) throws(ConfigurationProblem) -> PeerPattern {
         let text = try ConfigurationCompiler.requireString(value, key)
         return try value.attachingLineToErrors { () throws(ConfigurationError) in
             try parseIdentityPattern(text, trustDomain: trustDomain)
@@ -60,7 +64,11 @@ package enum PolicyGrammar {
     ) throws(ConfigurationError) -> PolicyRevocation.Subject {
         switch kind {
         case "identity":
-            let pattern = try parseIdentityPattern(text, trustDomain: trustDomain)
+            guard let pattern = try parseIdentityPattern(text, trustDomain: trustDomain).local else {
+                throw ConfigurationError(
+                    "\"\(text)\" is in another pool, and only that pool can revoke it",
+                    fix: "block it here with mesh lock '\(text)' --ttl 1h, or with a deny rule")
+            }
             guard case .exactly(let space) = pattern.namespace, case .exactly(let name) = pattern.name else {
                 throw ConfigurationError(
                     "\"\(text)\" is a pattern, and a revocation is permanent",

@@ -32,7 +32,8 @@ package struct ChildLauncherProcess {
             return (
                 port,
                 PortPublication(
-                    address: port.address, port: number, target: port.calleePort, callee: port.callee)
+                    address: port.address, port: number, target: port.calleePort,
+                    callee: PeerName(port.callee))
             )
         }
         for (_, line) in lines { words += ["--publish", line.spellingWithOptions] }

@@ -45,7 +45,7 @@ package enum ExplainDestination: Equatable {
             switch MeshDNSNames.parse(host, namespace: namespace) {
             case .workload(let name): self = .workload(name, port)
             case .version(let name, _), .instance(let name, _): self = .workload(name, port)
-            case .meshOther: throw wrong
+            case .meshOther, .foreign: throw wrong
             case .reverse, .outside: self = .outside(host: host, port)
             }
         }

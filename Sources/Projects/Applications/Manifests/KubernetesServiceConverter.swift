@@ -181,8 +181,8 @@ struct KubernetesServiceConverter {
             let own = service.namespace == namespace ? [name] : []
             for text in own + [whole, "\(whole).svc", "\(whole).svc.cluster.local"] {
                 // Skip the alias if it is already the workload's own name.
-                if case .workload(let workload) = target, workload.name == text,
-                    workload.namespace == namespace
+                if case .workload(let peer) = target, peer.local?.name == text,
+                    peer.local?.namespace == namespace
                 {
                     continue
                 }

@@ -59,7 +59,7 @@ package enum SiteDeployment {
         for call in routes.filter({ !$0.site.deniesAllClients }).flatMap({
             [$0.call, $0.login].compactMap { $0 }
         }) {
-            guard let index = workloads.firstIndex(where: { $0.spec.workload == call.target }),
+            guard let index = workloads.firstIndex(where: { call.target == $0.spec.workload }),
                 let port = call.port
             else { continue }
             workloads[index].configuration.allowCallsToPublishedPorts(

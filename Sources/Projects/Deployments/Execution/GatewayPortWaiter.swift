@@ -131,7 +131,9 @@ package struct GatewayPortWaiter {
                 return true
             }
             return gateway.state != .ending
-                && !queryPublishedPorts(of: gateway).contains { $0.line.callee.map(names.contains) == true }
+                && !queryPublishedPorts(of: gateway).contains {
+                    $0.line.callee?.local.map(names.contains) == true
+                }
         }
     }
 
@@ -147,7 +149,7 @@ package struct GatewayPortWaiter {
                 "\(entry["port"].integer ?? 0):\(entry["to"].integer ?? 0)/\(entry["protocol"].text ?? "")"
             guard var line = try? PortPublication(parsing: text) else { return nil }
             line.address = entry["address"].text.flatMap { IPAddress(literal: $0) }
-            line.callee = entry["workload"].text.flatMap { try? WorkloadName(argument: $0) }
+            line.callee = entry["workload"].text.flatMap(PeerName.init(written:))
             let failure = entry["errno"].integer.map(Int32.init(clamping:))
             return GatewayPortStatus(line, result: entry["listens"].bool == true ? 0 : failure)
         }

@@ -33,7 +33,7 @@ package struct SharedNetworkLinker {
         let own: WorkloadName = configuration.workload
         let before: WorkloadConfiguration = configuration
         let near: [WorkloadName] =
-            [own] + configuration.calls.map(\.target).filter { $0.namespace == own.namespace }
+            [own] + configuration.calls.compactMap(\.target.local).filter { $0.namespace == own.namespace }
         var taken = Set(
             near.map(\.name) + configuration.names.map { MeshDNSNames.replacingUnderscores($0.name) })
         var callers: [(WorkloadName, String)] = []

@@ -7,6 +7,22 @@ import Placement
 import Workloads
 
 extension ChangePlanBuilder {
+    /// Throws if a config names a pool, and its workload runs on a host whose release can't read that. The host would keep the
+    /// instance running with its former rules.
+    private func requireHostsToKnowPools(for spec: WorkloadSpec, in scope: DeploymentOrderScope)
+        throws(PlanRefusal)
+    {
+        guard spec.namesPools else { return }
+        for status in facts[scope]?.view.hosts.map(\.hostStatus) ?? []
+        where status.details.generation < HostStatus.Details.poolsGeneration
+            && status.assignments.keys.contains(where: { $0.workload == spec.workload })
+        {
+            throw .invalid(
+                "\(spec.workload) runs on \(scope == .host ? "this host" : status.host), whose earlier release can't read the names of pools; nothing was changed",
+                fix: "run mesh upgrade, or first stop the workload or move it to another host")
+        }
+    }
+
     /// Throws if a host that runs an earlier mesh release wouldn't enforce the HTTP request rules of the workload `spec`.
     ///
     /// - Parameter earlier: the specs of the other workloads that this plan has prepared so far.
@@ -15,6 +31,7 @@ extension ChangePlanBuilder {
     )
         throws(PlanRefusal)
     {
+        try requireHostsToKnowPools(for: spec, in: scope)
         let older: [HostStatus] = (facts[scope]?.view.hosts.map(\.hostStatus) ?? []).filter {
             $0.details.generation < HostStatus.Details.originsGeneration
         }

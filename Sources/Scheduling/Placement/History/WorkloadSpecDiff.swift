@@ -30,6 +30,8 @@ package struct WorkloadSpecDiff: Hashable, Sendable {
         if old.aliasesExcludingOtherProjects(in: before) != spec.aliasesExcludingOtherProjects(in: after) {
             fixed.append("names")
         }
+        // A sidecar from before an upgrade would reject a config that names a pool, and go on with its former rules.
+        if spec.namesPools, !old.namesPools { fixed.append("its first name in another pool") }
         if before.httpProgramPorts != after.httpProgramPorts { fixed.append("its http ports") }
         if old.directory != spec.directory, after.dependsOnWorkingDirectory { fixed.append("its directory") }
         // Compare the standard input setting only if the old spec has a `composeOrigin`. Specs from earlier releases have none.
@@ -90,7 +92,7 @@ extension WorkloadSpec {
     fileprivate func aliasesExcludingOtherProjects(in configuration: WorkloadConfiguration) -> [NameAlias] {
         configuration.names.filter { name in
             guard !networks.isEmpty, case .workload(let target) = name.target else { return true }
-            return target.namespace == workload.namespace
+            return target.isForeign || target.nameInPool.namespace == workload.namespace
         }
     }
 

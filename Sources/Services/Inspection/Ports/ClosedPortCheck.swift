@@ -120,7 +120,7 @@ package enum ClosedPortCheck {
             return configuration.publish.filter { !$0.isForwarded }.map {
                 PortToCheck(
                     port: $0.port, address: $0.address,
-                    workload: ($0.callee ?? configuration.workload).description)
+                    workload: ($0.callee ?? PeerName(configuration.workload)).description)
             }
         }
     }

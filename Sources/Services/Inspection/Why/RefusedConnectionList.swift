@@ -53,7 +53,7 @@ package struct RefusedConnectionList {
                 let called = RefusedConnectionReport(workload: file.workload, record: flow, time: "")
                     .workloadName(
                         ofFlowEnd: "dst"),
-                called.name == name || called.description == name
+                called.local?.name == name || called.description == name
             else { continue }
             addIfRefused(flow, from: file)
         }

@@ -28,13 +28,11 @@ package struct RefusedConnectionReport {
 
     /// The source, destination, port and rule. These fields are the same whichever end of the connection logged the refusal.
     var deduplicationKey: [String] {
-        ["src", "dst"].map { record.json[$0]["identity"].text ?? "" }
+        ["src", "dst"].map { record.json[$0].peerIdentityText ?? "" }
             + [record.json["port"].integer.map(String.init) ?? "", rule]
     }
 
-    package func workloadName(ofFlowEnd end: String) -> WorkloadName? {
-        record.json[end]["identity"].text.flatMap { (try? SPIFFEIdentity(parsing: $0))?.workload }
-    }
+    package func workloadName(ofFlowEnd end: String) -> PeerName? { record.json[end].peerName }
 
     /// The destination that the caller tried to reach, such as `web.mesh:81`, `example.com` or an address.
     package var attemptedDestination: String {
@@ -71,6 +69,7 @@ package struct RefusedConnectionReport {
             port: UInt16(clamping: record.json["port"].integer ?? 0),
             flowProtocol: record.json["protocol"].text.flatMap(FlowProtocol.init(named:)) ?? .tcp)
         refusal.callee = callee
+        refusal.ownPool = record.json["own_pool"].text.flatMap(PoolName.init(parsing:))
         let recorded = record.json["fix"].text
         let today = RefusalAdvice(refusal)?.description
         return callee == nil ? recorded ?? today : today ?? recorded

@@ -36,7 +36,7 @@ package struct RefusedConnectionsReport {
         }
         let instances = try Instance.allRunning(in: paths)
         let told = RefusedConnectionList.deduplicated(refusals).prefix(last).map { refusal in
-            guard let callee = refusal.workloadName(ofFlowEnd: "dst") else { return refusal }
+            guard let callee = refusal.workloadName(ofFlowEnd: "dst")?.local else { return refusal }
             var refusal = refusal
             refusal.isCalleeManaged = DeploymentOrderDiskReader.readWorkloadSpec(of: callee, in: paths) != nil
             refusal.callee =

@@ -87,7 +87,8 @@ struct CaddySiteRouteBuilder {
             [
                 "upstreams": .list([
                     .object([
-                        "dial": .text("\(call.target.name).\(call.target.namespace).mesh.:\(call.port ?? 80)")
+                        "dial": .text(
+                            "\(MeshDNSNames.dnsName(call.target, namespace: "")).:\(call.port ?? 80)")
                     ])
                 ]),
                 "transport": versions.isEmpty

@@ -124,7 +124,7 @@ final class HTTP1ConnectionStateMachine {
             }
             self.rule = rule
             forwardedAt = now
-            request.writeHead(requests, caller: grant.caller, to: &toProgram)
+            request.writeHead(requests, caller: grant.callerHeader, to: &toProgram)
             (requestState, responseState) = (.body, .head)
         case .refused(let refusal):
             recordRefusal(refusal, of: request)

@@ -216,7 +216,7 @@ final class HTTP2Relay: HTTPMessageRelay {
             }
             sendRequestUpstream(
                 HTTP2Exchange.RetryBuffer(
-                    headers: fields.forwardedHeaders(callerIdentity: inspection.grant.caller),
+                    headers: fields.forwardedHeaders(callerIdentity: inspection.grant.callerHeader),
                     isBodiless: isEnd),
                 of: call)
         }

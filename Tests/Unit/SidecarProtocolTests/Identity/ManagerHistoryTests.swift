@@ -195,7 +195,7 @@ private struct History {
         case 0, 1, 2: sides = sides.map { _ in numbers.below(2) }
         case 3, 4:
             let revocation = PolicyRevocation(
-                .identity(PolicyFixture.subject("w\(step)").workload), reason: "")
+                .identity(PolicyFixture.subject("w\(step)").workload.nameInPool), reason: "")
             revocations[actor].insert(revocation)
             try hosts[actor].signPolicy(at: step) { $0.revocations.append(revocation) }
         case 5:

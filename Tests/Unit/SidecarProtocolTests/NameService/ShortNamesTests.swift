@@ -75,7 +75,9 @@ import Testing
             if found == web { count += 1 }
         }
         #expect((30...70).contains(count), "\(count) of 100")
-        core.callees[try WorkloadName(namespace: "shop", name: "my-db")]?.listeners = [ServicePort(80, .tcp)]
+        core.callees[PeerName(try WorkloadName(namespace: "shop", name: "my-db"))]?.listeners = [
+            ServicePort(80, .tcp)
+        ]
         for number in 1...20 as ClosedRange<UInt64> { #expect(answer("page", core, number) == db) }
         #expect(answer("mail", core) == .noData)
     }

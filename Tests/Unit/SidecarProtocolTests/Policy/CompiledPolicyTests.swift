@@ -222,7 +222,9 @@ import Workloads
         func name() -> String { names[numbers.below(3)] }
         var rule = PolicyFixture.rule(
             numbers.below(2) == 0 ? .allow : .deny, from: "\(name())/\(name())", to: "\(name())/\(name())")
-        if numbers.below(2) == 0 { rule.to.patterns.append(PolicyFixture.pattern("\(name())/\(name())")) }
+        if numbers.below(2) == 0 {
+            rule.to.patterns.append(PeerPattern(PolicyFixture.pattern("\(name())/\(name())")))
+        }
         if numbers.below(2) == 0 { rule.ports = [UInt16(numbers.below(4)), UInt16(numbers.below(4))] }
         if numbers.below(3) == 0 { rule.from.labels = ["l\(numbers.below(2))": "v\(numbers.below(2))"] }
         if numbers.below(3) == 0 { rule.to.versions = [CompiledPolicyTests.versions[numbers.below(7)]] }

@@ -169,7 +169,7 @@ import Workloads
         }
         try check("rule's patterns", at: Limits.policyListMaximum) { document, count in
             document.rules = [rule]
-            document.rules[0].from.patterns = (0..<count).map { PolicyFixture.pattern("w\($0)") }
+            document.rules[0].from.patterns = (0..<count).map { PeerPattern(PolicyFixture.pattern("w\($0)")) }
         }
         try check("rule's versions", at: Limits.policyListMaximum) { document, count in
             document.rules = [rule]
@@ -188,7 +188,9 @@ import Workloads
             document.rules[0].to.labels = Dictionary(uniqueKeysWithValues: (0..<count).map { ("l\($0)", "") })
         }
         try check("number of locks", at: Limits.policyLocksMaximum) { document, count in
-            document.locks = (0..<count).map { _ in PolicyLock(rule.to.patterns[0], until: now, reason: "") }
+            document.locks = (0..<count).map { _ in
+                PolicyLock(peers: rule.to.patterns[0], until: now, reason: "")
+            }
         }
         try check("number of freshness keys", at: Limits.policyFreshnessKeysMaximum) { document, count in
             document.freshnessKeys = (0..<count).map { TrustFixture.signing(UInt8($0)).publicKey }
@@ -199,7 +201,8 @@ import Workloads
         try check("locks", at: Limits.policyReasonBytesMaximum) { document, count in
             document.locks = [
                 PolicyLock(
-                    rule.to.patterns[0], until: now, reason: String(repeating: "r", count: count))
+                    peers:
+                        rule.to.patterns[0], until: now, reason: String(repeating: "r", count: count))
             ]
         }
         try check("number of revocations", at: Limits.policyRevocationsMaximum) { document, count in

@@ -94,7 +94,7 @@ struct PolicyFixture {
             daily: .init(start: 1320, end: 360))
         document.rules = [rule, PolicyFixture.rule(.allow, "web", to: "web")]
         document.revocations = [
-            PolicyRevocation(.identity(PolicyFixture.subject("old").workload), reason: "left"),
+            PolicyRevocation(.identity(PolicyFixture.subject("old").workload.nameInPool), reason: "left"),
             PolicyRevocation(.instance(TrustFixture.instance(4)), reason: ""),
             PolicyRevocation(.issuer(keyID: [UInt8](repeating: 3, count: 16)), reason: "stolen"),
             PolicyRevocation(.serial(12), reason: "x"),

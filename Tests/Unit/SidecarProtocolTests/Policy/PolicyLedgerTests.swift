@@ -62,7 +62,7 @@ import Testing
     }
 
     private static func revocation(_ name: String) -> PolicyRevocation {
-        PolicyRevocation(.identity(PolicyFixture.subject(name).workload), reason: "")
+        PolicyRevocation(.identity(PolicyFixture.subject(name).workload.nameInPool), reason: "")
     }
 
     @Test(

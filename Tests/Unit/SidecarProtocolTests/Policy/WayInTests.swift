@@ -126,9 +126,9 @@ struct WayInTests {
     @Test("the clients of mesh forward at another address than the loopback are outside clients")
     func publicForward() {
         let opener = WorkloadConfiguration(workload: Self.edge)
-        var line = PortPublication(port: ServicePort(80, .tcp), target: 8080, callee: Self.api)
+        var line = PortPublication(port: ServicePort(80, .tcp), target: 8080, callee: PeerName(Self.api))
         line.isForwarded = true
-        #expect(ConnectionEntryPoint(of: opener, to: Self.api, by: line) == .forwarder)
+        #expect(ConnectionEntryPoint(of: opener, to: PeerName(Self.api), by: line) == .forwarder)
         #expect(
             PolicyQuery.forOutsideClients(at: line, of: opener, ownSubject: PolicySubject(Self.edge))?.from
                 == .outside)
@@ -141,10 +141,10 @@ struct WayInTests {
         let row = try #require(Self.rows[way], "add a row for this way in")
         var opener = WorkloadConfiguration(workload: row.caller)
         opener.isBeside = row.isBeside
-        var line = PortPublication(port: ServicePort(80, .tcp), target: 8080, callee: Self.api)
+        var line = PortPublication(port: ServicePort(80, .tcp), target: 8080, callee: PeerName(Self.api))
         line.isForwarded = row.isForwarded
         if row.isForwarded { line.address = IPAddress(v4: 0x7F00_0001) }
-        #expect(ConnectionEntryPoint(of: opener, to: Self.api, by: row.hasLine ? line : nil) == way)
+        #expect(ConnectionEntryPoint(of: opener, to: PeerName(Self.api), by: row.hasLine ? line : nil) == way)
         if row.hasLine {
             let asksPolicy: Bool =
                 PolicyQuery.forOutsideClients(at: line, of: opener, ownSubject: PolicySubject(row.caller))

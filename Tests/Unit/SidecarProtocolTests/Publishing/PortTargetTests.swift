@@ -145,11 +145,12 @@ import Workloads
             let port = ServicePort(8080, .tcp)
             return [
                 AuthorizationPreview.callerSidecarDecision(
-                    callerInputs: from, callee: vault, calleeInputs: to, port: port, at: now
+                    callerInputs: from, callee: PeerName(vault), calleeInputs: to, port: port, at: now
                 )
                 .isAllowed,
                 AuthorizationPreview.calleeSidecarDecision(
-                    calleeInputs: to, caller: caller.workload, callerInputs: from, port: port, at: now
+                    calleeInputs: to, caller: PeerName(caller.workload), callerInputs: from, port: port,
+                    at: now
                 )
                 .isAllowed,
             ]

@@ -28,10 +28,11 @@ import Testing
         #expect(phases(state) == [.waiting])
         state = try #require(state.after(.lose))
         #expect(
-            phases(state) == [.waiting] && state.ends[0].core.callees[web]?.listeners == [PermitScript.port])
+            phases(state) == [.waiting]
+                && state.ends[0].core.callees[PeerName(web)]?.listeners == [PermitScript.port])
         state.ends[1].core.isLeaving = false
         state = SidecarCorePolicyTests.settle(try #require(state.after(.connect)))
-        #expect(phases(state) == [.opening] && state.ends[0].core.callees[web]?.awaited == [])
+        #expect(phases(state) == [.opening] && state.ends[0].core.callees[PeerName(web)]?.awaited == [])
     }
 
     @Test("where no instance follows, the flow ends and the port is refused again")
@@ -39,6 +40,6 @@ import Testing
         var state = try #require(try left().after(.lose)?.after(.wait10))
         #expect(phases(state) == [.waiting])
         state = try #require(state.after(.wait30))
-        #expect(phases(state).isEmpty && state.ends[0].core.callees[web]?.listeners == [])
+        #expect(phases(state).isEmpty && state.ends[0].core.callees[PeerName(web)]?.listeners == [])
     }
 }

@@ -38,7 +38,7 @@ import Testing
             document.mode = .audit
             document.rules = [PolicyFixture.rule(.deny, "stop")]
             document.revocations = [
-                PolicyRevocation(.identity(PolicyFixture.subject("web").workload), reason: "")
+                PolicyRevocation(.identity(PolicyFixture.subject("web").workload.nameInPool), reason: "")
             ]
         }
         #expect(Self.rules(before, 1) == ["accepts[0] default/client"])
@@ -68,7 +68,7 @@ import Testing
     @Test("revoking either end closes the session, and prevents a new one")
     func revoked() throws {
         for end in 0...1 {
-            let name = PolicyFixture.subject(PermitScript.names[end]).workload
+            let name = PolicyFixture.subject(PermitScript.names[end]).workload.nameInPool
             let (_, after) = try Self.open { document, _ in
                 document.revocations = [PolicyRevocation(.identity(name), reason: "left")]
             }

@@ -63,7 +63,7 @@ struct PublicationTests {
         #expect(try PortPublication(parsing: line.spellingWithOptions) == line)
         configuration.publish = [line]
         #expect(configuration.contradictions().first?.error.fix.contains("--call shop/web:8443") == true)
-        configuration.calls = [.init(target: try #require(line.callee), port: 8443)]
+        configuration.calls = [.init(peer: try #require(line.callee), port: 8443)]
         #expect(configuration.contradictions().isEmpty && configuration.isGateway)
         #expect(try WorkloadConfiguration(canonical: configuration.encoded()) == configuration)
         configuration.publish.append(try PortPublication(parsing: "80"))
