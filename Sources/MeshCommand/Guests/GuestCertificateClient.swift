@@ -54,7 +54,7 @@ struct GuestCertificateClient {
                 refusal = refusal ?? error
             }
         }
-        throw refusal ?? dialler.connectionError(isForGuests: true)
+        throw refusal ?? dialler.connectionError(for: .guests)
     }
 
     private func verifiedGrant(in answer: GuestJoinResponse, from address: JoinToken.Address)

@@ -264,4 +264,7 @@ struct HostRemovalProcedure {
             "mesh hosts accept \(takeover.host) \(takeover.confirmationCode)",
         ]
     }
+
+    /// Whether this host has taken over without being a named standby, so that only a confirmation code proves its right.
+    var hasTakenOverByCode: Bool { hasTakenOver && needsConfirmation }
 }

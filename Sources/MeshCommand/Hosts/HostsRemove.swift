@@ -95,9 +95,10 @@ struct HostsRemove: Command {
         let ended: [String] = try removal.retireRootKeys(
             revoking: ending, keeping: guests.tokenAndKeyIDsToKeepValid(limit: removal.keptIDCapacity))
         signal(SIGINT, SIG_DFL)
-        let notes: String = try (ended + guests.outcomeNotes() + removal.takeoverNotes).map {
-            Table.sanitized($0) + "\n"
-        }.joined()
+        let notes: String = try
+            (ended + guests.outcomeNotes() + removal.takeoverNotes + linkNotes(removal, paths)).map {
+                Table.sanitized($0) + "\n"
+            }.joined()
         answer.warning += HostsRemove.warningsText(
             unsignedWorkloads: left,
             unrevokedKeys: doubtful
@@ -116,6 +117,20 @@ struct HostsRemove: Command {
         return CommandOutput(
             text: "removed host \(host.name): all traffic to and from its programs is blocked\n"
                 + answer.text + notes + work, exitCode: answer.exitCode, warning: answer.warning)
+    }
+
+    /// Linked pools can't verify a takeover that the hosts must confirm by a code.
+    private func linkNotes(_ removal: HostRemovalProcedure, _ paths: MeshPaths) throws(CommandError)
+        -> [String]
+    {
+        guard removal.hasTakenOverByCode else { return [] }
+        let names: [String] = PoolLinks(of: try StoredPolicyReader.allPolicies(paths)).usable.map(
+            \.pool.description)
+        guard !names.isEmpty else { return [] }
+        return [
+            "linked pools can't verify this takeover; link them again with mesh pool invite and mesh pool link: "
+                + names.joined(separator: ", ")
+        ]
     }
 
     /// Formats two kinds of warning: workloads that the removed host had signed and this host couldn't sign again, and keys that

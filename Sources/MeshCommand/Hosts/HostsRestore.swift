@@ -52,6 +52,13 @@ struct HostsRestore: Command {
         try HostsRestore.recordRestorationTime(after: label, paths)
         var notes = aside.map { ["the previous data is in \($0)"] } ?? []
         notes += try HostsRestore.restoreNodeConfigFile(label, paths)
+        let links: [String] = PoolLinks(of: (try? StoredPolicyReader.allPolicies(paths)) ?? []).all.map(
+            \.pool.description)
+        if !links.isEmpty {
+            notes.append(
+                "the backup has links to \(links.joined(separator: ", ")); repeat any mesh pool unlink and any "
+                    + "removal of a host since the backup")
+        }
 
         // Connect to the runner daemon, which may start it, before starting the node daemon. A runner's first start may stop the
         // node that belongs to the login session.

@@ -149,7 +149,7 @@ struct Invitation {
     private static let mayOperate =
         "\nIt may also operate the domain: deploy, lock and remove hosts, even if this host is lost."
 
-    private static func generateSecret() throws(CommandError) -> InvitationSecret {
+    static func generateSecret() throws(CommandError) -> InvitationSecret {
         let bytes = try KeyFiles.randomKey().withUnsafeBytes { Array($0.prefix(InvitationSecret.byteCount)) }
         return InvitationSecret(bytes)!
     }

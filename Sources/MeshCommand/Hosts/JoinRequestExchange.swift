@@ -31,7 +31,7 @@ struct JoinRequestExchange {
             self.answer = answer
             return
         }
-        throw dialler.connectionError(isForGuests: false)
+        throw dialler.connectionError(for: .hosts)
     }
 
     /// Validates and returns the inviting host's answer, which holds this host's certificate. Throws unless the answer admits

@@ -5,20 +5,43 @@ import HostSupport
 import SidecarProtocol
 import SystemIO
 
+enum JoinTokenPurpose { case hosts, guests, pools }
+
 enum JoinTokenInput {
     /// Reads and parses a join token.
     ///
-    /// - Parameter words: the command-line arguments. If empty, the token is read from standard input.
+    /// - Parameters:
+    ///   - words: the command-line arguments. If empty, the token is read from standard input.
+    ///   - purpose: `pools` to accept only a token for a link; otherwise, only a token for hosts or guests is accepted.
     /// - Returns: the token, and the whole text, which may end with a guest token's extra addresses.
-    static func read(_ words: [String]) throws(CommandError) -> (code: JoinToken, text: String) {
+    static func read(_ words: [String], for purpose: JoinTokenPurpose = .hosts) throws(CommandError) -> (
+        code: JoinToken, text: String
+    ) {
+        let (code, text) = try readAnyToken(
+            words, from: purpose == .pools ? "mesh pool invite" : "mesh invite")
+        guard code.isForPools == (purpose == .pools) else {
+            throw code.isForPools
+                ? CommandError(
+                    "this token links two pools, and admits no host", fix: "pass it to mesh pool link")
+                : CommandError(
+                    "this token admits a host or a guest, and links no pools",
+                    fix: "pass it to mesh join, or create a token with mesh pool invite")
+        }
+        return (code, text)
+    }
+
+    /// - Parameter source: the command that prints the token, for messages.
+    private static func readAnyToken(_ words: [String], from source: String) throws(CommandError) -> (
+        code: JoinToken, text: String
+    ) {
         var words = words[...]
         // Skip a leading prompt and command name, in case the user pasted the whole command.
-        while let first = words.first, ["$", "#", "sudo", "mesh", "join"].contains(first) {
+        while let first = words.first, ["$", "#", "sudo", "mesh", "join", "pool", "link"].contains(first) {
             words = words.dropFirst()
         }
         var text = words.joined(separator: " ")
         if text.isEmpty, isatty(STDIN_FILENO) == 1 {
-            StandardError.write("Enter the token that mesh invite printed on the other host:\n")
+            StandardError.write("Enter the token that \(source) printed on the other host:\n")
         }
         while true {
             do throws(JoinTokenTextError) {
@@ -34,7 +57,7 @@ enum JoinTokenInput {
                 guard isUnfinished,
                     let more = readMoreFromStandardInput(tokenBeganInArguments: !words.isEmpty)
                 else {
-                    throw commandError(for: error)
+                    throw commandError(for: error, from: source)
                 }
                 text += more
             }
@@ -52,15 +75,17 @@ enum JoinTokenInput {
         return count > 0 ? " " + String(decoding: buffer[..<count], as: UTF8.self) : nil
     }
 
-    static func commandError(for error: JoinTokenTextError) -> CommandError {
+    static func commandError(for error: JoinTokenTextError, from source: String = "mesh invite")
+        -> CommandError
+    {
         switch error {
         case .empty:
             CommandError(
-                "no join token was given", fix: "run mesh join with the token that mesh invite printed")
+                "no join token was given", fix: "pass the token that \(source) printed")
         case .foreign(let character):
             CommandError(
                 "the token contains the invalid character \"\(character)\"",
-                fix: "copy the last line that mesh invite printed"
+                fix: "copy the last line that \(source) printed"
             )
         case .incomplete(let missing?):
             CommandError(
@@ -76,7 +101,7 @@ enum JoinTokenInput {
         case .laterVersion:
             CommandError(
                 "this is not a join token, or it is from a later version of mesh",
-                fix: "copy the last line that mesh invite printed")
+                fix: "copy the last line that \(source) printed")
         }
     }
 }

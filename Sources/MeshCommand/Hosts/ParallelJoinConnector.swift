@@ -70,6 +70,8 @@ struct ParallelJoinConnector {
     private let interval: Int
     private var nextStart: Int = 0
     private var attempts: [JoinConnectionAttempt] = []
+    /// The endpoint from which the latest answer came.
+    private(set) var answeringEndpoint: Endpoint?
 
     /// - Parameter interval: the delay in milliseconds before the next address is also dialled.
     init(_ targets: [JoinCandidate], interval: Int = 0) {
@@ -97,6 +99,7 @@ struct ParallelJoinConnector {
             for (attempt, found) in zip(pending, polls) where found.isReady {
                 if let message = Self.advanceHandshake(attempt) {
                     attempt.state = .over(.strange)
+                    answeringEndpoint = attempt.endpoint
                     return (attempt.address, attempt.target.handshakes[0].secret, message)
                 }
                 if attempt.state == .over(.strange), attempt.target.handshakes.count > 1 {
@@ -109,7 +112,7 @@ struct ParallelJoinConnector {
     }
 
     /// Resolves an address to endpoints. Returns `[nil]` if its name doesn't resolve.
-    private static func endpoints(of address: JoinToken.Address) -> [Endpoint?] {
+    static func endpoints(of address: JoinToken.Address) -> [Endpoint?] {
         guard case .name(let name, let port) = address else {
             if case .endpoint(let endpoint) = address { return [endpoint] }
             return []
@@ -161,7 +164,7 @@ struct ParallelJoinConnector {
     // MARK: Error reporting
 
     /// Explains why no address has answered.
-    func connectionError(isForGuests: Bool) -> CommandError {
+    func connectionError(for purpose: JoinTokenPurpose) -> CommandError {
         let outcomes = attempts.map { attempt -> (FailureReason, JoinConnectionAttempt) in
             if case .over(let outcome) = attempt.state { return (outcome, attempt) }
             return (.silent, attempt)
@@ -173,7 +176,21 @@ struct ParallelJoinConnector {
         let addresses: String = attempts.map(\.address).filter { seen.insert($0).inserted }.map(\.description)
             .joined(separator: ", ")
         let port = attempt.address.port
+        let isForGuests: Bool = purpose == .guests
         switch outcome {
+        case .strange where purpose == .pools:
+            return CommandError(
+                "the host at \(attempt.address) doesn't know this token",
+                fix: "a token works once, and only while mesh pool invite waits; run that command again")
+        case _ where purpose == .pools:
+            return CommandError(
+                outcome == .unknownName
+                    ? "cannot resolve \(attempt.address)"
+                    : "the other pool is not responding at \(addresses)",
+                fix:
+                    "allow or forward port \(port)/tcp there, and pass its public address to mesh pool invite --address; "
+                    + "if both pools are behind NAT, one of them needs a forwarded port and advertise in node.yaml, "
+                    + "or a public host")
         case .strange where isForGuests:
             return CommandError(
                 "the host at \(attempt.address) doesn't know this token",

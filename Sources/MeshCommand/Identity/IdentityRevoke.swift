@@ -66,8 +66,10 @@ struct IdentityRevoke: Command {
         }
         let rollout = try LocalPolicyDistribution(try draft.signed(), paths, within: 10)
         let names = revocations.map(\.subject.description).joined(separator: ", ")
-        return rollout.makeCommandOutput(
+        var output: CommandOutput = rollout.makeCommandOutput(
             changeDescription: "revoked \(names)", notes: draft.notes, json: options.json)
+        output.warning += PoolLinkStatus.warningNamingUnconfirmedPools(of: rollout.policy, paths)
+        return output
     }
 
     private func rejectUnknownNames(

@@ -87,6 +87,12 @@ struct LocalPolicyDistribution {
 
     var isDone: Bool { places.allSatisfy(\.isDone) }
 
+    /// Throws if the node couldn't write the policy.
+    func requireStored() throws(CommandError) {
+        guard let unwritten else { return }
+        throw CommandError("cannot write \(unwritten)", fix: "free disk space, and run the command again")
+    }
+
     /// Returns the command's output about the rollout.
     ///
     /// - Parameter what: a description of the change, which starts the first line.

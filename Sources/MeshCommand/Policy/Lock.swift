@@ -43,7 +43,14 @@ struct Lock: Command {
                 "blocked all traffic of \(pattern) until \(WallTime.rfc3339(seconds: Int(until.seconds)))",
             notes: draft.notes,
             json: options.json)
-        if !known.contains(pattern) {
+        if pattern.pool == nil {
+            answer.warning += PoolLinkStatus.warningNamingUnconfirmedPools(of: rollout.policy, paths)
+        }
+        if let pool = pattern.pool, pool != draft.document.poolName {
+            if !draft.document.links.contains(where: { $0.pool == pool }) {
+                answer.warning += "mesh: \(pool) isn't linked, but was locked anyway; see mesh pool list\n"
+            }
+        } else if !known.contains(pattern) {
             let fix = known.suggestion(for: identity) ?? "it may run on another host"
             answer.warning +=
                 Table.sanitized(

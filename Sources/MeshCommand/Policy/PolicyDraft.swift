@@ -31,13 +31,14 @@ struct PolicyDraft {
         former = document
     }
 
-    /// Starts from a policy file, which replaces everything in the current policy except the pool's name.
+    /// Starts from a policy file, which replaces everything in the current policy except the pool's name and links.
     init(_ file: CompiledPolicyFile, following paths: MeshPaths) throws(CommandError) {
         key = try PolicyKey.loadInstalled(paths)
         held = try StoredPolicyReader.allPolicies(paths)
         let epoch = held.first?.head.epoch ?? 0
         document = file.document(of: key.bundle.id, epoch: epoch, at: KeyFiles.nowInWholeSeconds())
         document.poolName = held.poolName
+        document.links = PolicyDocument.mergeConcurrentPolicies(held)?.links ?? []
         updateIssueTime()
     }
 
@@ -59,12 +60,25 @@ struct PolicyDraft {
         var document = document
         let isSame = former.map { document.hasSameRules(as: $0) } ?? false
         document.setEpochAndLedger(toSucceed: held, rulesChangedAt: isSame ? nil : WallTime.current())
+        let policy: SignedPolicy
         do throws(PolicyError) {
-            return try document.signed(by: key.key, certificate: key.certificate)
+            policy = try document.signed(by: key.key, certificate: key.certificate)
         } catch {
             throw CommandError(
                 "cannot sign the policy: \(error)", fix: "correct the policy; nothing has changed")
         }
+        // Only a file is limited, because a revocation or a lock must never be refused.
+        if former == nil, !document.links.isEmpty { try Self.requireSizeForLinks(policy) }
+        return policy
+    }
+
+    /// Throws if a policy leaves too little room for revocations below the size that linked pools accept.
+    static func requireSizeForLinks(_ policy: SignedPolicy) throws(CommandError) {
+        guard policy.encoded.count > Limits.linkedPolicyBytesMaximum else { return }
+        throw CommandError(
+            "the policy has \((policy.encoded.count + 1_023) >> 10) KiB, and a pool with links may have "
+                + "\(Limits.linkedPolicyBytesMaximum >> 10) KiB; nothing has changed",
+            fix: "use fewer rules, for example with patterns")
     }
 
     /// Notes for the operator about expired rules and merged policies.

@@ -7,12 +7,24 @@ import Workloads
 
 struct PoolCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "pool", abstract: "Name this domain, so that commands and files can select it.",
+        commandName: "pool", abstract: "Name this domain as a pool, and link it to other pools.",
         discussion: """
             A pool is a domain with a name. mesh --pool NAME COMMAND runs a command on a host of that pool: \
             on this host if it belongs to the pool, and otherwise by ssh, at the destinations in pools.yaml.
+
+            Workloads of linked pools can call each other, if their calls and accepts name each other as \
+            POOL/NAMESPACE/NAME.
             """,
-        subcommands: [PoolCreate.self])
+        subcommands: [PoolCreate.self, PoolInvite.self, PoolLinkCommand.self, PoolList.self, PoolUnlink.self])
+}
+
+extension PoolName {
+    init(argument text: String) throws(CommandError) {
+        guard let pool = PoolName(parsing: text) else {
+            throw CommandError("\"\(text)\" is not a valid pool name", fix: PoolName.advice, exitCode: 64)
+        }
+        self = pool
+    }
 }
 
 struct PoolCreate: Command {
@@ -30,9 +42,7 @@ struct PoolCreate: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
-        guard let pool = PoolName(parsing: name) else {
-            throw CommandError("\"\(name)\" is not a valid pool name", fix: PoolName.advice, exitCode: 64)
-        }
+        let pool = try PoolName(argument: name)
         let paths: MeshPaths = options.directories.paths
         // On a new machine, the node's first start creates the domain.
         _ = try RunningNodeClient(options.directories.value)

@@ -47,9 +47,7 @@ enum PoolSelection {
             throw CommandError(
                 "\(option) needs the name of a pool", fix: "use mesh \(option) NAME COMMAND", exitCode: 64)
         }
-        guard let pool = PoolName(parsing: text) else {
-            throw CommandError("\"\(text)\" is not a valid pool name", fix: PoolName.advice, exitCode: 64)
-        }
+        let pool = try PoolName(argument: text)
         let rest: [String] = Array(words.dropFirst(isJoined ? 1 : 2))
         guard !rest.isEmpty || first == receivedOption else {
             throw CommandError(

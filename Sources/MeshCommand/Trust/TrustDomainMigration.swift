@@ -50,6 +50,10 @@ enum TrustDomainMigration {
                     "cannot move \(directory) to \(aside): \(errorText(errno))", fix: "move it manually")
             }
         }
+        // The links belong to the former domain, and their files contain keys that this host must not keep.
+        for name in FileBytes.entryNames(inDirectory: paths.poolsDirectory) {
+            unlink("\(paths.poolsDirectory)/\(name)")
+        }
         return aside
     }
 

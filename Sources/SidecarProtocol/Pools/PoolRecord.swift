@@ -187,7 +187,7 @@ package struct PoolRecord: Sendable {
 }
 
 extension MeshPaths {
-    package var poolsDirectory: String { "\(state)/node/pools" }
+    package var poolsDirectory: String { tombstonesDirectory + "/pools" }
 
     package func poolFile(_ link: PoolLinkID) -> String { "\(poolsDirectory)/\(link)" }
 }

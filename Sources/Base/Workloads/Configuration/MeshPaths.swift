@@ -154,7 +154,7 @@ package struct MeshPaths: Hashable, Sendable {
     package var runnerLog: String { state + "/runner.log" }
     /// The directory of the runner's managed workloads, with one subdirectory per namespace, and in that one per workload.
     package var managedDirectory: String { state + "/kept" }
-    package var tombstonesDirectory: String { state + "/node" }
+    package var tombstonesDirectory: String { domain + "/node" }
     /// The environment variable that names a file of guest tokens.
     package static let joinFileName: String = "MESH_JOIN_FILE"
     /// The file with the guest token that was given to `mesh join`. Launches use the token to renew the certificate.

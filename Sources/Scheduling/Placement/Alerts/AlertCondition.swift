@@ -12,6 +12,8 @@ package struct AlertCondition: Hashable, Sendable {
         case waiting, takeover, update, site
         case guestToken = "guest-token"
         case severalHomes = "several-homes"
+        case poolLink = "pool-link"
+        case poolChange = "pool-change"
 
         package var concernsService: Bool { self == .unhealthy || self == .restarting || self == .failed }
 
@@ -26,13 +28,14 @@ package struct AlertCondition: Hashable, Sendable {
             case .setAside, .severalHomes: "docs/runbook/set-aside.md"
             case .update: "docs/runbook/failed-deploy.md"
             case .guestToken: "docs/runbook/guests.md"
+            case .poolLink, .poolChange: "docs/runbook/pools.md"
             case .certificate, .site: "docs/runbook/certificates.md"
             }
         }
     }
 
     package let kind: Kind
-    /// The subject of the problem: a workload or volume as `NAMESPACE/NAME`, a site, a certificate or a guest token. Empty for a
+    /// The subject of the problem: a workload or volume as `NAMESPACE/NAME`, a site, a certificate, a guest token or a pool. Empty for a
     /// problem of the host.
     package let name: String
     package let host: String
@@ -67,6 +70,8 @@ package struct AlertCondition: Hashable, Sendable {
         case .takeover: "no host can take over \(name)"
         case .update: "the update of \(name) is failing"
         case .site: name.isEmpty ? "\(host) is not serving its sites" : "\(name) has no certificate"
+        case .poolLink: "the link to the pool \(name) is broken"
+        case .poolChange: "the link to the pool \(name) has changed"
         case .guestToken: "guest token \(name) needs replacing"
         case .certificate: "the certificate of \(name) is expiring"
         }

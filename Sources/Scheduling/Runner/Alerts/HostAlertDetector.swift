@@ -1,4 +1,4 @@
-// Tracks this host's alert conditions: those of its services, disk, memory, copies, backups, certificates and guest tokens.
+// Tracks this host's alert conditions: those of its services, disk, memory, copies, backups, certificates, guest tokens and links.
 
 import Identity
 import Orders
@@ -13,6 +13,7 @@ struct HostAlertDetector {
     private var others: [AlertCondition]
     private var copies = VolumeCopyFailureDetector()
     private var guestTokens = GuestTokenAlertDetector()
+    private var links: PoolLinkAlertDetector = PoolLinkAlertDetector()
     private var reported = AgentAlertDebouncer()
     private var memory = ResourcePressureMonitor()
 
@@ -37,6 +38,14 @@ struct HostAlertDetector {
             + detectCertificateAlerts(onHost: host, placings)
         found += guestTokens.detectGuestTokenAlerts(onHost: host, paths, at: now) {
             try? placings[0].trust.loadCurrentVerifier().bundle
+        }
+        found += links.detectLinkAlerts(onHost: host, paths, at: now) {
+            (try? placings[0].trust.loadCurrentVerifier()).map { (placings[0].trust.poolPolicies, $0.bundle) }
+        } usage: {
+            PoolUsage(
+                placings.flatMap { placing in
+                    placing.works.keys.compactMap { placing.currentDeploymentOrder(of: $0)?.spec }
+                }.filter(\.namesPools).compactMap(\.decodedConfiguration))
         }
         for placing in placings where placing.scope == .domain {
             found += copies.detectCopyProblems(

@@ -14,6 +14,8 @@ struct CachedTrustFiles {
     private let paths: MeshPaths
     private var stamp: [FileModificationStamp] = []
     private var trust: DeploymentOrderVerifier?
+    /// The policies as of the last load if the domain is a pool, and otherwise none.
+    private(set) var poolPolicies: [SignedPolicy] = []
 
     init(_ paths: MeshPaths) { self.paths = paths }
 
@@ -35,6 +37,7 @@ struct CachedTrustFiles {
             }
         }
         let next = DeploymentOrderVerifier(bundle: bundle, revoked: policies.revokedKeyIDs)
+        poolPolicies = policies.poolName == nil ? [] : policies
         stamp = found
         trust = next
         return next

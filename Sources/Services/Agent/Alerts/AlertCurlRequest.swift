@@ -80,6 +80,7 @@ struct AlertCurlRequest {
                 case .hostLost: "mesh hosts"
                 case .unhealthy, .restarting, .failed: "mesh history \(trouble.name)"
                 case .disk, .memory: "mesh top"
+                case .poolLink, .poolChange: "mesh pool list"
                 case .backup, .copy, .setAside, .certificate, .waiting, .takeover, .update, .site,
                     .guestToken, .severalHomes:
                     "mesh check on \(trouble.host)"
