@@ -33,13 +33,11 @@ struct LaunchPreparation {
         }
         var configuration = try arguments.overrides.effectiveConfiguration(
             overriding: file, command: told, nameSuffix: LaunchPreparation.randomSuffix(),
-            trustDomain: localTrustDomain, requiresCommand: arguments.action != .printConfiguration)
+            trustDomain: localTrustDomain, requiresCommand: arguments.action != .printConfiguration,
+            forwards: arguments.forwards)
         // Drop the readiness check unless the launch has `--keep-changes`, which the runner (the host's supervisor process)
         // passes. Without a runner, nothing would run the check and report the workload as ready.
         if arguments.action == .launch, !arguments.keepsChanges { configuration.readiness = nil }
-        if arguments.forwards, configuration.isGateway {
-            for index in configuration.publish.indices { configuration.publish[index].isForwarded = true }
-        }
         return configuration.withoutRelayProgram
     }
 

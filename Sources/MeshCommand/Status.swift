@@ -28,6 +28,12 @@ struct Status: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
+        var command: Status = self
+        command.workload = try workload.map { try WorkloadArgument.local($0, in: options.directories.paths) }
+        return try command.statusOutput()
+    }
+
+    private func statusOutput() throws -> CommandOutput {
         let paths: MeshPaths = options.directories.paths
         let guests: [GuestInstance] =
             hosts.value.isWholeDomain

@@ -97,7 +97,7 @@ struct Whois: Command {
         for (instance, flow) in FlowRecordJSON.openFlows(of: instances) {
             for end in [flow.json["src"], flow.json["dst"]]
             where Whois.addressWithoutPort(end["addr"].text) == subject {
-                addFinding(instance, end["identity"].text ?? "not of the mesh", "in a flow of")
+                addFinding(instance, end.peerIdentityText ?? "not of the mesh", "in a flow of")
                 return found
             }
         }

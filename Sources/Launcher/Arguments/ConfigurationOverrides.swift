@@ -56,10 +56,11 @@ package struct ConfigurationOverrides: Equatable, Sendable {
     ///   - suffix: six random letters and digits, used to generate a name for an unnamed workload.
     ///   - trustDomain: the local trust domain, for names that include it.
     ///   - runs: false if the configuration is only printed, and so needs no command.
+    ///   - forwards: whether `mesh forward` opens the published ports.
     package func effectiveConfiguration(
         overriding file: WorkloadConfiguration?, command: [String], nameSuffix suffix: String,
         trustDomain: String? = nil,
-        requiresCommand runs: Bool = true
+        requiresCommand runs: Bool = true, forwards: Bool = false
     ) throws(LaunchFailure) -> WorkloadConfiguration {
         let programs = command.isEmpty ? file?.programs ?? [] : []
         let command = command.isEmpty ? file?.command ?? [] : command
@@ -94,6 +95,10 @@ package struct ConfigurationOverrides: Equatable, Sendable {
             } else if metricsPort != nil {
                 throw ConfigurationError(
                     "--metrics-port requires --beside", fix: "on a host, use mesh metrics --listen")
+            }
+            // Mark the ports before validation, because only a forwarded port may lead to another pool.
+            if forwards, configuration.isGateway {
+                for index in configuration.publish.indices { configuration.publish[index].isForwarded = true }
             }
             try validate(configuration)
             made = configuration

@@ -281,6 +281,7 @@ final class ProjectApplier: ProjectFileProvider {
         lines +=
             MovedBindMountReport.unusedDirectoryMessages(of: names, paths).map { "note: \($0)" }
             + applied.warnings
+        lines += PoolCallWarnings.warnings(for: workloads.map(\.configuration), paths)
 
         var answer: CommandOutput = outcomes.output(json: request.isJSON)
         answer.warning = (invitation?.warning ?? "") + ProjectApplier.sanitizedText(lines) + answer.warning

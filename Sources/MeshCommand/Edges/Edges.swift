@@ -1,4 +1,5 @@
 import ArgumentParser
+import HostClient
 import HostSupport
 import Inspection
 
@@ -48,7 +49,8 @@ struct Edges: Command {
             case nil: options.json ? .json : .table
             }
         var answer: CommandOutput = try EdgesReport.makeOutput(
-            about: subject.workload, hosts: hosts.value, recordDirectories: records.directories, as: format,
+            about: subject.workload.map { WorkloadArgument.resolved($0, in: options.directories.paths) },
+            hosts: hosts.value, recordDirectories: records.directories, as: format,
             options.directories.paths)
         answer.warning += subject.omittedGuestRecordsWarning(
             command: "edges", paths: options.directories.paths)

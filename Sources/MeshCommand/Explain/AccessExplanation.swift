@@ -38,7 +38,7 @@ struct AccessExplanation {
 
     /// Explains a flow inside the mesh. An empty instance list means that the workload isn't running, or can't be queried from here.
     init(
-        from caller: WorkloadName, _ callers: [FlowParticipant], to callee: WorkloadName,
+        from caller: PeerName, _ callers: [FlowParticipant], to callee: PeerName,
         _ callees: [FlowParticipant], port: ServicePort, at now: Now
     ) {
         self.caller = caller.description
@@ -47,7 +47,7 @@ struct AccessExplanation {
         // instance of the other workload, although that workload's instances may differ, for example in their version.
         for own in callers {
             let decision = AuthorizationPreview.callerSidecarDecision(
-                callerInputs: own.end, callee: PeerName(callee), calleeInputs: callees.first?.end, port: port,
+                callerInputs: own.end, callee: callee, calleeInputs: callees.first?.end, port: port,
                 at: now)
             findings.append(
                 Finding(
@@ -55,7 +55,7 @@ struct AccessExplanation {
         }
         for own in callees {
             let decision = AuthorizationPreview.calleeSidecarDecision(
-                calleeInputs: own.end, caller: PeerName(caller), callerInputs: callers.first?.end, port: port,
+                calleeInputs: own.end, caller: caller, callerInputs: callers.first?.end, port: port,
                 at: now)
             findings.append(
                 Finding(
@@ -69,7 +69,7 @@ struct AccessExplanation {
     /// forwards to the callee.
     init(from clients: WorkloadName, to callee: WorkloadName, port: ServicePort) {
         caller = clients.description
-        destination = .workload(callee, port)
+        destination = .workload(PeerName(callee), port)
     }
 
     mutating func addOutsideClientDecision(
@@ -200,13 +200,23 @@ struct AccessExplanation {
 
     mutating func add(notes: [String]) { self.notes += notes }
 
+    /// Denies the call at the instances whose configs allow it, as their sidecars do if the peer's pool isn't linked.
+    mutating func denyForMissingLink() {
+        findings = findings.map {
+            Finding(
+                side: $0.side, workload: $0.workload, instance: $0.instance,
+                decision: $0.decision.isAllowed ? .deny(RefusalAdvice.poolNotLinked, .untrusted) : $0.decision
+            )
+        }
+    }
+
     /// Adds running instances that didn't answer.
     mutating func addUnresponsiveInstances(_ silent: [String]) { unknown += silent }
 
     /// Adds a note on whether the policy allows the connection, judging by the workloads' names alone. Used when the caller or
     /// callee can't be queried.
     mutating func addNameBasedPolicyVerdictNote(
-        _ policy: CompiledPolicy, from caller: WorkloadName, to callee: WorkloadName,
+        _ policy: CompiledPolicy, from caller: PeerName, to callee: PeerName,
         _ port: ServicePort = ServicePort(6379, .tcp), channel: String? = nil
     ) {
         let question = PolicyQuery(
@@ -274,7 +284,10 @@ struct AccessExplanation {
             )
         }
         lines += guestNotes.map { "  \($0)" }
-        for name in unknown where !guests.contains(where: { $0.workload.description == name }) {
+        for name in unknown
+        where !guests.contains(where: { $0.workload.description == name })
+            && PeerName(written: name)?.pool == nil
+        {
             lines.append("  \(name) isn't running here, or you may not query it: its rules are unknown")
         }
         lines += notes.map { "  \($0)" }

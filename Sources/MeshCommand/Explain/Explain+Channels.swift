@@ -38,7 +38,8 @@ extension Explain {
                 from: publisher, own.known, channel: channel, to: name, theirs.known, at: Explain.now)
             explanation.addUnresponsiveInstances((own.known.isEmpty ? [] : own.silent) + theirs.silent)
             if own.known.isEmpty || theirs.known.isEmpty, let policy {
-                explanation.addNameBasedPolicyVerdictNote(policy, from: publisher, to: name, channel: channel)
+                explanation.addNameBasedPolicyVerdictNote(
+                    policy, from: PeerName(publisher), to: PeerName(name), channel: channel)
             }
             return explanation
         }

@@ -55,7 +55,8 @@ extension Explain {
             explanation.add(notes: ["no port of this host forwards to \(callee):\(port)"])
         }
         if explanation.verdict == .unknown, let policy {
-            explanation.addNameBasedPolicyVerdictNote(policy, from: clients, to: callee, port)
+            explanation.addNameBasedPolicyVerdictNote(
+                policy, from: PeerName(clients), to: PeerName(callee), port)
         }
         return explanation
     }

@@ -26,6 +26,9 @@ struct Explain: Command {
             channel:orders.new@billing to check one subscriber. Clients outside the mesh are named \
             outside/clients: mesh explain outside/clients web:8080 checks the published ports that forward \
             to web:8080.
+
+            Either workload may be in a linked pool, as POOL/NAMESPACE/NAME. Only this pool's end is then \
+            checked, so the result is denied or unknown.
             """)
 
     @Argument(help: "The caller: NAME, NAMESPACE/NAME or an instance ID.", completion: .workloads)
@@ -48,19 +51,27 @@ struct Explain: Command {
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
+    var paths: MeshPaths { options.directories.paths }
+
     func makeOutput() throws -> CommandOutput {
-        let all = try Instance.allRunning(in: options.directories.paths)
+        guard let caller = WorkloadArgument.peer(from, in: paths) else { return try explainLocalCaller(from) }
+        return try caller.isForeign ? explainForeignCaller(caller) : explainLocalCaller(caller.description)
+    }
+
+    private func explainLocalCaller(_ from: String) throws -> CommandOutput {
+        let all = try Instance.allRunning(in: paths)
         let callers = all.filter { $0.matchesName(from) }
-        let policy = try StoredPolicyReader.compiledPolicy(options.directories.paths)
-        var others = RemoteFlowEndLookup(hosts, options.directories.paths, policy)
+        let policy = try StoredPolicyReader.compiledPolicy(paths)
+        var others = RemoteFlowEndLookup(hosts, paths, policy)
         var own = Explain.queryAccessDecisionInputs(of: callers, policy: policy)
         if callers.isEmpty { own.known = try others.runningElseExitedCallers(named: from) }
-        var guests: [GuestInstance] = GuestInstance.instances(matching: from, in: options.directories.paths)
+        var guests: [GuestInstance] = GuestInstance.instances(matching: from, in: paths)
         let found: [String] = callers.map(\.workload) + own.known.map { "\($0.end.configuration.workload)" }
         let caller = try Explain.resolveWorkloadName(
             from, matches: found.isEmpty ? guests.map(\.workload.description) : found)
         let destination = try ExplainDestination(
-            parsing: to, namespace: caller == .outsideClients ? "default" : caller.namespace)
+            parsing: to, namespace: caller == .outsideClients ? "default" : caller.namespace,
+            ownPool: policy?.document.poolName)
         let request: ExplainRequestArgument? = try parsedRequest(to: destination)
         var explanation: AccessExplanation
         switch destination {
@@ -74,38 +85,59 @@ struct Explain: Command {
                     notes: EgressEntryChecks.missingEgressEntries(configuration, only: host).map(
                         \.error.description))
             }
-        case .workload(let callee, let port) where caller == .outsideClients:
-            explanation = try Explain.explainAccessFromOutsideMesh(
-                clients: caller, to: callee, port: port, request: request, localInstances: all,
-                policy: policy, paths: options.directories.paths
-            ) {
-                try others.runningInstances(named: callee.description)
+        case .workload(let peer, let port):
+            guard let callee = peer.local else {
+                explanation = try explainCallBetweenPools(
+                    from: PeerName(caller), to: peer, port: port, localEnd: own.known, request: request,
+                    policy)
+                break
             }
-        case .workload(let callee, let port):
-            var theirs = Explain.queryAccessDecisionInputs(
-                of: all.filter { $0.workload == callee.description }, policy: policy)
-            if theirs.known.isEmpty { theirs.known = try others.runningInstances(named: callee.description) }
+            guard caller != .outsideClients else {
+                explanation = try Explain.explainAccessFromOutsideMesh(
+                    clients: caller, to: callee, port: port, request: request, localInstances: all,
+                    policy: policy, paths: paths
+                ) {
+                    try others.runningInstances(named: callee.description)
+                }
+                break
+            }
+            let theirs: Ends = try Explain.calleeInstances(of: callee, among: all, &others, policy)
             own.known = own.known.map { $0.adoptingPolicyStateIfExited(from: theirs.known.first) }
             explanation = AccessExplanation(
-                from: caller, own.known, to: callee, theirs.known, port: port, at: Explain.now)
+                from: PeerName(caller), own.known, to: peer, theirs.known, port: port, at: Explain.now)
             explanation.request = request
-            guests += GuestInstance.instances(matching: callee.description, in: options.directories.paths)
+            guests += GuestInstance.instances(matching: callee.description, in: paths)
             explanation.addHTTPRequestDecisions(
                 of: theirs.known, callerIdentities: [own.known.first?.end.subject ?? PolicySubject(caller)],
                 at: port)
             if !theirs.known.isEmpty { explanation.addUnresponsiveInstances(theirs.silent) }
             if own.known.isEmpty || theirs.known.isEmpty, let policy {
-                explanation.addNameBasedPolicyVerdictNote(policy, from: caller, to: callee, port)
+                explanation.addNameBasedPolicyVerdictNote(policy, from: PeerName(caller), to: peer, port)
             }
         }
         explanation.guests = guests
         if !own.known.isEmpty { explanation.addUnresponsiveInstances(own.silent) }
-        return CommandOutput(
-            text: options.json ? "\(explanation.json)\n" : explanation.text, exitCode: explanation.exitCode,
-            warning: others.warning)
+        return output(of: explanation, warning: others.warning)
     }
 
-    private func parsedRequest(to destination: ExplainDestination) throws(CommandError)
+    func output(of explanation: AccessExplanation, warning: String) -> CommandOutput {
+        CommandOutput(
+            text: options.json ? "\(explanation.json)\n" : explanation.text, exitCode: explanation.exitCode,
+            warning: warning)
+    }
+
+    /// Returns the callee's instances on this host, or else those on the other hosts.
+    static func calleeInstances(
+        of callee: WorkloadName, among all: [Instance], _ others: inout RemoteFlowEndLookup,
+        _ policy: CompiledPolicy?
+    ) throws -> Ends {
+        var ends: Ends = queryAccessDecisionInputs(
+            of: all.filter { $0.workload == callee.description }, policy: policy)
+        if ends.known.isEmpty { ends.known = try others.runningInstances(named: callee.description) }
+        return ends
+    }
+
+    func parsedRequest(to destination: ExplainDestination) throws(CommandError)
         -> ExplainRequestArgument?
     {
         guard let request else { return nil }

@@ -29,7 +29,9 @@ struct Flows: Command {
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
-    private var workload: String? { subject.workload }
+    private var workload: String? {
+        subject.workload.map { WorkloadArgument.resolved($0, in: options.directories.paths) }
+    }
 
     func validate() throws {
         guard !(watch && ended) else { throw ValidationError("--watch can't be combined with --ended") }

@@ -22,7 +22,8 @@ struct Forward: ParsableCommand {
         help: ArgumentHelp(
             """
             Local port, workload and its port: db:5432, 15432:db:5432 or 127.0.0.1:15432:db:5432. The \
-            default local port is the workload's port, or the next free one.
+            default local port is the workload's port, or the next free one. A workload of a linked pool is \
+            POOL/NAMESPACE/NAME.
             """,
             valueName: "port"))
     var ports: [String]
@@ -46,8 +47,15 @@ struct Forward: ParsableCommand {
         let own =
             try identity.map { (name) throws(CommandError) in try WorkloadName(argument: name) }
             ?? Forward.defaultIdentity()
+        let paths = options.directories.paths
+        let ownPool: PoolName? = StoredPolicyReader.poolNameIfReadable(paths)
         let wanted = try ports.map { (text) throws(CommandError) in
-            try ForwardedPort(parsing: text, namespace: own.namespace)
+            try ForwardedPort(parsing: text, namespace: own.namespace, ownPool: ownPool)
+        }
+        if let open = wanted.first(where: { $0.callee.isForeign && !$0.address.isLoopback }) {
+            throw CommandError(
+                "\(open.callee) is in another pool, so it can't be offered to outside clients at \(open.address)",
+                fix: "use a loopback address, or publish the port in that pool", exitCode: 64)
         }
         guard !wanted.contains(where: { $0.callee == own }) else {
             throw CommandError(
@@ -55,7 +63,6 @@ struct Forward: ParsableCommand {
                 fix: "choose another caller with --as NAME", exitCode: 64)
         }
         let opened = try wanted.map { (port) throws(CommandError) in try ForwardedPortListener(port) }
-        let paths = options.directories.paths
         let launch = try ChildLauncherProcess(as: own, calling: opened.map(\.forwarded), in: paths)
         var standing: ForwardStatus
         do throws(CommandError) {

@@ -64,10 +64,16 @@ struct ForwardStatus {
                         + "\(told["problem"].text ?? told["state"].text ?? "no answer")",
                     fix: "see mesh ping \(port.callee) for the cause")
             }
+            guard let callee = port.callee.local else {
+                let rule: String = told["problem"].text ?? RefusalAdvice.notRunning
+                return CommandError(
+                    "cannot connect to \(target): \(rule)",
+                    fix: adviceForRefusal(byRule: rule, port: port) ?? "see mesh check")
+            }
             let known = KnownWorkloadNames(paths, (try? Instance.allRunning(in: paths)) ?? [])
-            let near = known.contains(port.callee) ? nil : known.suggestion(for: port.callee.description)
+            let near = known.contains(callee) ? nil : known.suggestion(for: port.callee.description)
             return CommandError(
-                "\(port.callee.name) isn't running",
+                "\(port.calleeName) isn't running",
                 fix: near ?? adviceForRefusal(byRule: RefusalAdvice.notRunning, port: port) ?? "start it")
         }
         let verdict = told["verdicts"].list.first {
@@ -76,7 +82,7 @@ struct ForwardStatus {
         guard let verdict, verdict["verdict"].text != "allow" else { return nil }
         if verdict["verdict"].text == "down" {
             return CommandError(
-                "nothing listens on port \(port.calleePort) of \(port.callee.name)",
+                "nothing listens on port \(port.calleePort) of \(port.calleeName)",
                 fix: adviceForRefusal(byRule: RefusalAdvice.down, port: port) ?? "start its program")
         }
         let told = verdict["rule"].text ?? ""
@@ -89,11 +95,11 @@ struct ForwardStatus {
     }
 
     private func adviceForRefusal(byRule rule: String, port: ForwardedPort) -> String? {
-        RefusalAdvice(
-            RefusalAdvice.RefusedAttempt(
-                rule: rule, direction: .outbound, source: PeerName(own), destination: PeerName(port.callee),
-                address: "",
-                port: port.calleePort))?.description
+        var refusal = RefusalAdvice.RefusedAttempt(
+            rule: rule, direction: .outbound, source: PeerName(own), destination: port.callee, address: "",
+            port: port.calleePort)
+        if port.callee.isForeign { refusal.ownPool = StoredPolicyReader.poolNameIfReadable(paths) }
+        return RefusalAdvice(refusal)?.description
     }
 
     /// Returns the newly refused connections, worded as in `mesh why`. Each refusal is shown once, and again whenever its count

@@ -53,7 +53,8 @@ struct IdentityRevoke: Command {
             revocations.append(
                 PolicyRevocation(
                     try IdentityRevoke.revocationSubject(
-                        text, running, guests: guests, StoredTrustState.trustDomainName(paths)),
+                        text, running, guests: guests, StoredTrustState.trustDomainName(paths),
+                        ownPool: StoredPolicyReader.poolNameIfReadable(paths)),
                     reason: reason))
         }
         if !evenIfUnknown {
@@ -85,16 +86,18 @@ struct IdentityRevoke: Command {
     }
 
     static func revocationSubject(
-        _ text: String, _ running: [Instance], guests: [GuestInstance] = [], _ domain: String?
+        _ text: String, _ running: [Instance], guests: [GuestInstance] = [], _ domain: String?,
+        ownPool: PoolName? = nil
     ) throws(CommandError) -> PolicyRevocation.Subject {
         for kind in ["serial", "issuer", "instance", "identity"] where text.hasPrefix("\(kind):") {
             let value = String(text.dropFirst(kind.count + 1))
             return try PolicyGrammar.withParseErrorAsUsageError { () throws(ConfigurationError) in
-                try PolicyGrammar.parseRevocationSubject(kind: kind, value, trustDomain: domain)
+                try PolicyGrammar.parseRevocationSubject(
+                    kind: kind, value, trustDomain: domain, ownPool: ownPool)
             }
         }
         if let instance = [UInt8](hex: text).flatMap(InstanceID.init) { return .instance(instance) }
-        let name = text.contains("/") ? text : "default/\(text)"
+        let name = text.contains("/") || PeerName(poolArgument: text) != nil ? text : "default/\(text)"
         // A prefix of an instance id may also be a workload's name. A running workload with that name takes precedence.
         if !text.contains("/"),
             !(running.map(\.workload) + guests.map(\.workload.description)).contains(name), text.count >= 4
@@ -110,7 +113,8 @@ struct IdentityRevoke: Command {
             }
         }
         return try PolicyGrammar.withParseErrorAsUsageError { () throws(ConfigurationError) in
-            try PolicyGrammar.parseRevocationSubject(kind: "identity", name, trustDomain: domain)
+            try PolicyGrammar.parseRevocationSubject(
+                kind: "identity", name, trustDomain: domain, ownPool: ownPool)
         }
     }
 }

@@ -100,7 +100,15 @@ struct ManagedNames: ParsableArguments {
             lifecycle.checkout = project.checkout
         }
         try executor.planAndExecute(.change(change, selection, lifecycle))
-        return executor.output(json: options.json)
+        var answer: CommandOutput = executor.output(json: options.json)
+        if change == .rollback {
+            let restored: [WorkloadConfiguration] = selection.groups.joined().compactMap {
+                DeploymentOrderDiskReader.readWorkloadSpec(of: $0, in: runner.paths)?.readConfiguration()
+            }
+            answer.warning += PoolCallWarnings.warnings(for: restored, runner.paths).map { $0 + "\n" }
+                .joined()
+        }
+        return answer
     }
 
     /// Resolves all names to workloads in `sources`, so that an unknown name fails before any deployment order is sent.

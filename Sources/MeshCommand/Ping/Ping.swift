@@ -16,7 +16,10 @@ struct Ping: Command {
             unreachable, or no local workload is a peer of the target.
             """)
 
-    @Argument(help: "NAME or NAMESPACE/NAME; the namespace defaults to that of the source workload.")
+    @Argument(
+        help:
+            "NAME, NAMESPACE/NAME or POOL/NAMESPACE/NAME; the namespace defaults to that of the source workload."
+    )
     var target: String
 
     @Option(
@@ -40,8 +43,9 @@ struct Ping: Command {
         let instances =
             try from.map { (name) throws(CommandError) in try Instance.instances(matching: name, in: paths) }
             ?? Instance.allRunning(in: paths)
+        let peer: String? = WorkloadArgument.peer(target, in: paths)?.description
         let askers = instances.compactMap { instance in
-            qualifiedTargetName(relativeTo: instance).flatMap {
+            (peer ?? qualifiedTargetName(relativeTo: instance)).flatMap {
                 $0 == instance.workload ? nil : (instance, $0)
             }
         }

@@ -2,6 +2,7 @@
 
 import HostClient
 import HostSupport
+import Identity
 import Primitives
 
 struct PingReport {
@@ -42,6 +43,9 @@ struct PingReport {
     var isReached: Bool {
         failure == nil && !losesLargePackets && told["session"] != .null && !roundTrips.isEmpty
     }
+
+    /// The target's pool, if the target is in another pool, which has its own policy.
+    private var pool: PoolName? { PeerName(written: target)?.pool }
 
     private var isPermitted: Bool {
         (told["verdicts"].list + told["accepts"].list).contains { $0["verdict"].text != "deny" }
@@ -130,6 +134,12 @@ struct PingReport {
             return "no response over the session; \(told["state"].text ?? "?")"
         }
         let places = told["announced_at"].list.compactMap(\.text)
+        if places.isEmpty, let pool {
+            let cause: String =
+                told["problem"].text.map { "\($0); see mesh check" }
+                ?? "the pool \(pool) offers no instance: is the workload running, and does its accepts name this pool?"
+            return "no session, \(told["state"].text ?? "?"); \(cause)"
+        }
         guard !places.isEmpty else {
             return "no session, \(told["state"].text ?? "?"); the workload has not announced itself: is "
                 + "it running?"
@@ -141,8 +151,9 @@ struct PingReport {
 
     private func sessionText(_ session: JSON) -> String {
         "for \(HumanReadable.duration(milliseconds: session["age_ms"].integer)), \(session["handshake"].text ?? "?"), "
-            + "\(session["flows"].integer ?? 0) flows, policy heads "
-            + (session["head_equal"].bool == true ? "equal" : "differ")
+            + "\(session["flows"].integer ?? 0) flows"
+            + (pool != nil
+                ? "" : ", policy heads " + (session["head_equal"].bool == true ? "equal" : "differ"))
     }
 
     private var roundTripSummary: String {

@@ -80,6 +80,7 @@ enum PlanReport {
         let limits =
             HostResourceLimitSupport.unenforcedLimitNotes(for: applied.workloads.map(\.configuration))
             + TakeoverReport.takeoverNotesForPlan(for: places, project.paths) + applied.warnings
+            + PoolCallWarnings.warnings(for: applied.workloads.map(\.configuration), project.paths)
         if !limits.isEmpty { text += "\n" + limits.map { Table.sanitized($0) + "\n" }.joined() }
         return CommandOutput(text: SecretCommandExecutor.masked(text), exitCode: exitCode)
     }
@@ -185,8 +186,7 @@ enum PlanReport {
         for workload in applied.workloads {
             let configuration = workload.configuration
             let calls = configuration.calls.map {
-                $0.target.local?.namespace == configuration.workload.namespace
-                    ? $0.target.nameInPool.name : $0.target.description
+                $0.target.text(relativeTo: configuration.workload.namespace)
             }
             table.addRow([
                 configuration.workload.description, abbreviatedList(calls),

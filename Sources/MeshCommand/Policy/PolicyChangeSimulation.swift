@@ -62,14 +62,15 @@ struct PolicyChangeSimulation {
         self.next = next
         let instances = try Instance.allRunning(in: paths)
         subjects = KnownPolicySubjectIndex(instances)
+        let ownPool: PoolName? = StoredPolicyReader.poolNameIfReadable(paths)
         configurations = AdminClient.send(instances.map { ($0.socket, .get("/config")) }).compactMap {
             answer in
-            (try? answer.get())?.json.flatMap { WorkloadConfiguration(told: $0) }
+            (try? answer.get())?.json.flatMap { WorkloadConfiguration(told: $0)?.resolved(inPool: ownPool) }
         }
         let before = current.map(CompiledPolicy.init)
         let after = compiled
         let now = WallAndSteadyTime(KeyFiles.nowInWholeSeconds())
-        findChangedVerdicts(before: before, after: after, at: now)
+        findChangedVerdicts(of: instances, before: before, after: after, at: now)
         findLiveFlowsThatWouldBeCut(of: instances, under: after, at: now)
     }
 
@@ -98,10 +99,10 @@ struct PolicyChangeSimulation {
     }
 
     private mutating func findChangedVerdicts(
-        before: CompiledPolicy?, after: CompiledPolicy, at now: WallAndSteadyTime
+        of instances: [Instance], before: CompiledPolicy?, after: CompiledPolicy, at now: WallAndSteadyTime
     ) {
         for question in queriesForFlowsAllowedByConfigs(among: configurations)
-            + outsideClientQueries(of: configurations)
+            + outsideClientQueries(of: configurations) + queriesWithOtherPools(of: instances)
         {
             let (wasAllowed, _) = PolicyChangeSimulation.evaluateFlow(before, question, now)
             let (isAllowed, rule) = PolicyChangeSimulation.evaluateFlow(after, question, now)
@@ -138,6 +139,56 @@ struct PolicyChangeSimulation {
             }
         }
         return permitted
+    }
+
+    /// Returns the policy queries for the calls to and from other pools that the local configurations permit.
+    ///
+    /// The other pools' configurations aren't known. So the sidecars' reports supply the ports of a `calls` entry without a port,
+    /// and the callers that match a pattern in `accepts`.
+    private func queriesWithOtherPools(of instances: [Instance]) -> [PolicyQuery] {
+        var queries: Set<PolicyQuery> = []
+        for configuration in configurations where !configuration.namedPools.isEmpty {
+            let reports: [JSON] = instances.filter { $0.workload == configuration.workload.description }.map(
+                \.report)
+            let connected: [PeerName] = reports.flatMap { $0["peers"].list }.compactMap(\.peerName)
+            let callers: [PeerName] = (configuration.accepts.compactMap(\.from.exactName) + connected).filter(
+                \.isForeign)
+            let served: [ServicePort] =
+                configuration.servesDetectedPorts
+                ? reports.flatMap { $0["serves"].list }.compactMap {
+                    try? ServicePort(parsing: $0.text ?? "")
+                }
+                : configuration.listedServedPorts
+            for own in subjects.subjects(of: PeerName(configuration.workload)) {
+                for call in configuration.calls where call.target.isForeign {
+                    let reported: [ServicePort] = reports.flatMap { $0["calls"].list }
+                        .filter { $0["target"].text == call.target.description }.flatMap {
+                            $0["verdicts"].list
+                        }
+                        .compactMap { FlowRecordJSON(json: $0).port }.filter {
+                            $0.port == call.port ?? $0.port
+                        }
+                    let listed: [ServicePort] = call.port.map { [ServicePort($0, .tcp)] } ?? []
+                    for port in reported + listed {
+                        queries.insert(
+                            .forInMeshFlow(
+                                from: own, to: PolicySubject(call.target), port: port, isInspected: nil))
+                    }
+                }
+                for caller in callers {
+                    for port in served
+                    where configuration.accepts.contains(where: {
+                        configuration.isCallerAllowed(caller, on: port, by: $0)
+                    }) {
+                        queries.insert(
+                            .forInMeshFlow(
+                                from: PolicySubject(caller), to: own, port: port,
+                                isInspected: configuration.isHTTP(port)))
+                    }
+                }
+            }
+        }
+        return Array(queries)
     }
 
     /// Returns the policy queries for outside clients at each distinct published port, except for local-only ports.

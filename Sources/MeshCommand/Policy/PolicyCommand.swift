@@ -39,7 +39,8 @@ struct PolicyFileArgument: ParsableArguments {
     ) throws(ConfigurationFailure) -> CompiledPolicyFile {
         let ownKey = (try? PolicyKey.loadInstalled(paths))?.key.publicKey
         return try PolicyCompiler.compile(
-            bytes, file: file, trustDomain: StoredTrustState.trustDomainName(paths), ownKey: ownKey,
+            bytes, file: file, trustDomain: StoredTrustState.trustDomainName(paths),
+            ownPool: StoredPolicyReader.poolNameIfReadable(paths), ownKey: ownKey,
             at: KeyFiles.nowInWholeSeconds())
     }
 }

@@ -78,6 +78,7 @@ struct PolicyCompiler {
     /// `trustDomain` is this host's trust domain, if known. `ownKey` is the key that the word `self` stands for in the policy
     /// file's `freshness` section.
     private let trustDomain: String?
+    private let ownPool: PoolName?
     private let ownKey: SigningPublicKey?
     private let now: WallTime
     private var problems: [ConfigurationProblem] = []
@@ -88,15 +89,18 @@ struct PolicyCompiler {
     /// - Parameters:
     ///   - bytes: the file's content.
     ///   - file: the file's name, for error messages.
-    ///   - trustDomain: this host's trust domain. Without it, three-part names are rejected.
+    ///   - trustDomain: this host's trust domain. Without it, names that start with a trust domain are rejected.
+    ///   - ownPool: the pool whose name means the local workloads.
     ///   - ownKey: this host's policy key, if it has one.
     ///   - now: the time from which a lock's `ttl` is counted.
     static func compile(
-        _ bytes: [UInt8], file: String, trustDomain: String? = nil, ownKey: SigningPublicKey? = nil,
+        _ bytes: [UInt8], file: String, trustDomain: String? = nil, ownPool: PoolName? = nil,
+        ownKey: SigningPublicKey? = nil,
         at now: WallTime
     ) throws(ConfigurationFailure) -> CompiledPolicyFile {
         try TextFileNormalizer.parseRetryingWithASCIISpaces(bytes) { (bytes) throws(ConfigurationFailure) in
-            var compiler = PolicyCompiler(trustDomain: trustDomain, ownKey: ownKey, now: now)
+            var compiler = PolicyCompiler(
+                trustDomain: trustDomain, ownPool: ownPool, ownKey: ownKey, now: now)
             compiler.collectingErrors { (compiler) throws(ConfigurationProblem) in
                 try compiler.parseFile(bytes)
             }
@@ -105,12 +109,16 @@ struct PolicyCompiler {
                 let sorted = compiler.problems.sorted { $0.line < $1.line }
                 throw ConfigurationFailure(file: file, problems: Array(sorted.prefix(20)))
             }
-            return compiler.policy
+            // A signed policy has the rules about other pools last. With the same order, previews show the same rule numbers.
+            var policy: CompiledPolicyFile = compiler.policy
+            policy.rules = policy.rules.filter { !$0.namesPools } + policy.rules.filter(\.namesPools)
+            return policy
         }
     }
 
-    private init(trustDomain: String?, ownKey: SigningPublicKey?, now: WallTime) {
+    private init(trustDomain: String?, ownPool: PoolName?, ownKey: SigningPublicKey?, now: WallTime) {
         self.trustDomain = trustDomain
+        self.ownPool = ownPool
         self.ownKey = ownKey
         self.now = now
     }
@@ -168,8 +176,9 @@ struct PolicyCompiler {
                 collectingErrors { (compiler) throws(ConfigurationProblem) in
                     let number = compiler.policy.rules.count
                     compiler.add(
-                        try PolicyRuleReader(trustDomain: compiler.trustDomain).parseRule(
-                            item, number: number),
+                        try PolicyRuleReader(trustDomain: compiler.trustDomain, ownPool: compiler.ownPool)
+                            .parseRule(
+                                item, number: number),
                         at: item)
                 }
             }
@@ -291,7 +300,8 @@ extension PolicyCompiler {
         let text = try ConfigurationCompiler.requireString(value, kind)
         return PolicyRevocation(
             try value.attachingLineToErrors { () throws(ConfigurationError) in
-                try PolicyGrammar.parseRevocationSubject(kind: kind, text, trustDomain: trustDomain)
+                try PolicyGrammar.parseRevocationSubject(
+                    kind: kind, text, trustDomain: trustDomain, ownPool: ownPool)
             }, reason: try parseReason(values["reason"]))
     }
 
@@ -304,7 +314,8 @@ extension PolicyCompiler {
             throw ConfigurationProblem(
                 line: item.line, "an entry of locks has no identity", fix: "write \(example)")
         }
-        let pattern = try PolicyGrammar.parseIdentityPattern(identity, "identity", trustDomain: trustDomain)
+        let pattern = try PolicyGrammar.parseIdentityPattern(
+            identity, "identity", trustDomain: trustDomain, ownPool: ownPool)
         let until: WallTime
         switch (values["until"], values["ttl"]) {
         case (let value?, nil): until = try PolicyGrammar.parseTime(value, "until")

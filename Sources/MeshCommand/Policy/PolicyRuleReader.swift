@@ -9,6 +9,8 @@ import Workloads
 
 struct PolicyRuleReader {
     let trustDomain: String?
+    /// The pool whose name means the local workloads.
+    let ownPool: PoolName?
 
     private static let example = "{deny: {from: guest/*, to: shop/*, ports: [8080]}}"
     private static let conditions = [
@@ -64,6 +66,12 @@ struct PolicyRuleReader {
             example: "{from: guest/*, to: shop/*, ports: [8080]}")
         if let value = values["from"] { rule.from = try parseCallerOrCallee(value, "from") }
         if let value = values["to"] { rule.to = try parseCallerOrCallee(value, "to") }
+        guard !rule.from.namesPools || !rule.to.namesPools else {
+            throw ConfigurationProblem(
+                line: values["to"]?.line ?? body.line,
+                "both from and to are in other pools, but a policy decides only about flows of its own pool",
+                fix: "move the rule to the policy of one of those pools")
+        }
         // Certificate conditions at the rule's top level, outside `from: {…}`, apply to the caller.
         try parseCertificateConditions(into: &rule.from, from: values)
         if let value = values["ports"] { rule.ports = try PolicyRuleReader.parsePorts(value) }
@@ -75,6 +83,12 @@ struct PolicyRuleReader {
         }
         if let value = values["topics"] { rule.topics = try PolicyRuleReader.parseStrings(value, "topics") }
         if let value = values["channels"] {
+            guard !rule.namesPools else {
+                throw ConfigurationProblem(
+                    line: value.line,
+                    "a rule about channels names another pool, but channels don't cross pools",
+                    fix: "remove channels, or name only workloads of this pool")
+            }
             rule.channels = try PolicyRuleReader.parseChannels(value, values)
         }
         if let value = values["requests"] {
@@ -134,7 +148,15 @@ struct PolicyRuleReader {
     ) throws(ConfigurationProblem) -> [PeerPattern] {
         var patterns: [PeerPattern] = []
         for item in try PolicyGrammar.requireOneOrMoreItems(value, key, atMost: Limits.policyListMaximum) {
-            patterns.append(try PolicyGrammar.parseIdentityPattern(item, key, trustDomain: trustDomain))
+            let pattern: PeerPattern = try PolicyGrammar.parseIdentityPattern(
+                item, key, trustDomain: trustDomain, ownPool: ownPool)
+            // Earlier releases skip a rule that names a pool, and would then miss the rule's local patterns.
+            if let first = patterns.first, (first.pool == nil) != (pattern.pool == nil) {
+                throw ConfigurationProblem(
+                    line: item.line, "\(key) mixes this pool with other pools: \(first) and \(pattern)",
+                    fix: "write one rule for this pool's workloads, and a second rule for the others")
+            }
+            patterns.append(pattern)
         }
         return patterns
     }

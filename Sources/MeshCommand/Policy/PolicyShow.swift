@@ -82,7 +82,11 @@ struct PolicyShow: Command {
                         "head": $0.policyHead.map { .text("\($0.epoch)/\($0.hash.hex)") } ?? .null,
                     ])
                 }),
-        ])
+        ]).addingMembers(
+            document.links.isEmpty
+                ? [:]
+                : ["linked_pools": .list(Set(document.links.map(\.pool.description)).sorted().map(JSON.text))]
+        )
     }
 }
 

@@ -20,7 +20,8 @@ struct PolicyTest: Command {
             """)
 
     @OptionGroup var source: PolicyFileArgument
-    @Argument(help: "The caller: NAME or NAMESPACE/NAME.", completion: .workloads) var from: String?
+    @Argument(help: "The caller: NAME, NAMESPACE/NAME or POOL/NAMESPACE/NAME.", completion: .workloads)
+    var from: String?
     @Argument(
         help: ArgumentHelp("The callee and its port: web:8080 or shop/web:53/udp.", valueName: "to:port"))
     var to: String?
@@ -46,25 +47,31 @@ struct PolicyTest: Command {
     private func evaluatePolicyForFlow(from: String, to: String, changes: PolicyChangeSimulation) throws
         -> CommandOutput
     {
-        let caller = try WorkloadName(argument: from)
+        let paths: MeshPaths = options.directories.paths
+        let caller: PeerName =
+            try WorkloadArgument.peer(from, in: paths) ?? PeerName(WorkloadName(argument: from))
         guard
             case .workload(let callee, let port) = try ExplainDestination(
-                parsing: to, namespace: caller.namespace)
+                parsing: to, namespace: caller.local?.namespace ?? "default",
+                ownPool: StoredPolicyReader.poolNameIfReadable(paths))
         else {
             throw CommandError(
                 "\"\(to)\" is outside the mesh, where policies don't apply", fix: "see mesh explain",
                 exitCode: 64)
+        }
+        guard !caller.isForeign || !callee.isForeign else {
+            throw CommandError.noLocalEnd(from: caller, to: to)
         }
         let policy = changes.compiled
         var denied: PolicyVerdict?
         var allowed: PolicyVerdict?
         // Test every pair of the caller's and the callee's known certificates, because the policy may allow some pairs and deny
         // others, and a flow may be routed to a denied instance.
-        for own in changes.subjects.subjects(of: PeerName(caller)) {
-            for other in changes.subjects.subjects(of: PeerName(callee)) {
+        for own in changes.subjects.subjects(of: caller) {
+            for other in changes.subjects.subjects(of: callee) {
                 let question = PolicyQuery.forInMeshFlow(
                     from: own, to: other, port: port,
-                    isInspected: changes.isDeclaredHTTP(port, of: PeerName(callee)))
+                    isInspected: changes.isDeclaredHTTP(port, of: callee))
                 let verdict = policy.verdict(question, at: WallAndSteadyTime(KeyFiles.nowInWholeSeconds()))
                 if verdict.isAllowed { allowed = verdict } else { denied = denied ?? verdict }
             }
@@ -76,7 +83,7 @@ struct PolicyTest: Command {
     }
 
     private func formatVerdict(
-        _ verdict: PolicyVerdict, from: WorkloadName, to: WorkloadName, port: ServicePort, isAudit: Bool
+        _ verdict: PolicyVerdict, from: PeerName, to: PeerName, port: ServicePort, isAudit: Bool
     ) -> CommandOutput {
         let exitCode: Int32 = verdict.isAllowed ? 0 : 3
         let rule = verdict.rule ?? "no rule: both configurations decide"

@@ -1,4 +1,5 @@
-// Formats a `PolicyDocument` as a policy file that compiles back to the same rules and settings. Traffic splits become comments.
+// Formats a `PolicyDocument` as a policy file that compiles back to the same rules and settings. Traffic splits and links become
+// comments.
 
 import Applications
 import ConfigFiles
@@ -23,6 +24,14 @@ enum PolicyText {
                 + yamlList("revoke", document.revocations.map(revocationText))
                 + yamlList("locks", document.locks.map(policyLockText))
                 + document.splits.map { "# mesh policy split \($0.workload) \($0.argumentText)\n" }.joined()
+                + linksComment(document)
+    }
+
+    private static func linksComment(_ document: PolicyDocument) -> String {
+        let pools: [String] = Set(document.links.map(\.pool.description)).sorted()
+        guard !pools.isEmpty else { return "" }
+        return
+            "# linked pools: \(pools.joined(separator: ", ")). Links aren't part of this file, and mesh policy apply keeps them.\n"
     }
 
     private static func yamlList(_ key: String, _ entries: [String]) -> String {

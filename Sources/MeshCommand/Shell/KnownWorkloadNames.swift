@@ -41,10 +41,16 @@ struct KnownWorkloadNames {
     /// Returns a suggestion such as `did you mean web?` if a known name is similar to `name`.
     func suggestion(for name: String) -> String? {
         // Drop the default namespace, so that it doesn't make names look similar.
-        func short(_ name: String) -> String { name.hasPrefix("default/") ? String(name.dropFirst(8)) : name }
+        func short(_ name: String) -> String {
+            name.hasPrefix("default/") && PeerPattern(written: name)?.pool == nil
+                ? String(name.dropFirst(8)) : name
+        }
         let wanted = short(name)
+        // A similar name in a different pool is a different workload, and no correction of a typo.
+        let pool: PoolName? = PeerPattern(written: name)?.pool
+        let candidates: [String] = names.filter { PeerName(written: $0)?.pool == pool }.map(short)
         let near = SpellingSuggestions.closestMatch(
-            to: wanted, in: names.map(short).filter { $0 != wanted }.sorted())
+            to: wanted, in: candidates.filter { $0 != wanted }.sorted())
         return near.map { "did you mean \($0)?" }
     }
 }

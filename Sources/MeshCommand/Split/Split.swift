@@ -1,4 +1,5 @@
 import ArgumentParser
+import HostClient
 import HostSupport
 import Identity
 import Primitives
@@ -31,7 +32,7 @@ struct Split: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
-        let name = try WorkloadName(argument: workload)
+        let name = try WorkloadName(argument: WorkloadArgument.local(workload, in: paths))
         let given = try TrafficShareSyntax.parseShares(shares)
         guard clear || !given.isEmpty else {
             return try TrafficSplitReport(name, paths).makeOutput(json: options.json)

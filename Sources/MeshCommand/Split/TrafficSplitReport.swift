@@ -49,7 +49,7 @@ struct TrafficSplitReport {
         var counts = opened
         _ = FlowRecordFile.all(in: paths).forEachLineReturningUnreadablePaths { _, bytes in
             guard let line = FlowRecordLine(bytes), line.hasBytes(in: line.event, equalTo: "open"),
-                line.text(line.time) >= since,
+                line.text(line.time) >= since, line.destinationPool.isEmpty,
                 ConnectionEdge.displayName(ofIdentity: line.text(line.destination)) == name.description,
                 let start = line.bytes.index(of: #""version":""#, from: line.destination.upperBound)
             else { return }

@@ -16,7 +16,7 @@ struct Tap: ParsableCommand {
             signal.
             """)
 
-    @Argument(help: "NAME, NAMESPACE/NAME or an instance ID.", completion: .workloads)
+    @Argument(help: "NAME, NAMESPACE/NAME, POOL/NAMESPACE/NAME or an instance ID.", completion: .workloads)
     var workload: String
 
     @OptionGroup var options: ReportOptions
@@ -33,18 +33,18 @@ struct Tap: ParsableCommand {
 
 /// Follows the flow record files of one workload, for `mesh tap`.
 struct FlowRecordTail {
-    private let workload: String
+    private let selection: FlowSelection
     private let paths: MeshPaths
     private let json: Bool
     private var followers: [String: (file: FlowRecordFile, follower: FlowRecordFileFollower)] = [:]
 
     /// Starts following the existing record files from their current end.
     init(workload: String, paths: MeshPaths, json: Bool) throws(CommandError) {
-        self.workload = workload
+        selection = FlowSelection(WorkloadArgument.resolved(workload, in: paths))
         self.paths = paths
         self.json = json
-        let files = FlowRecordTail.activeRecordFiles(workload, paths)
-        if files.isEmpty {
+        let files = FlowRecordTail.activeRecordFiles(selection, paths)
+        if files.isEmpty, selection.reporter != nil {
             let instances = try Instance.instances(matching: workload, in: paths)
             // Reject another user's workload. Root can see the workload's socket here, but the flow records are in the other
             // user's state directory.
@@ -59,20 +59,23 @@ struct FlowRecordTail {
         }
     }
 
-    private static func activeRecordFiles(_ workload: String, _ paths: MeshPaths) -> [FlowRecordFile] {
-        FlowRecordFile.all(in: paths).filter { !$0.isRotated && $0.matchesName(workload) }
+    private static func activeRecordFiles(_ selection: FlowSelection, _ paths: MeshPaths) -> [FlowRecordFile]
+    {
+        FlowRecordFile.all(in: paths).filter {
+            !$0.isRotated && selection.reporter.map($0.matchesName) ?? true
+        }
     }
 
     /// Returns the formatted events that were recorded since the last call.
     mutating func readNewEventsAsText() -> String {
-        for file in FlowRecordTail.activeRecordFiles(workload, paths) where followers[file.path] == nil {
+        for file in FlowRecordTail.activeRecordFiles(selection, paths) where followers[file.path] == nil {
             followers[file.path] = (file, FlowRecordFileFollower(path: file.path, fromEnd: false))
         }
         var text = ""
         for path in followers.keys.sorted() {
             guard let (file, follower) = followers[path] else { continue }
             for line in follower.readNewLines() {
-                guard let tapped = FlowEventLine(line) else { continue }
+                guard let tapped = FlowEventLine(line), selection.includes(tapped.flow) else { continue }
                 text +=
                     json
                     ? tapped.json(reportedBy: file.workload, instance: file.instance)

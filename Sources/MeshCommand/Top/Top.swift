@@ -3,6 +3,7 @@ import ArgumentParser
 import Glibc
 import HostClient
 import HostSupport
+import Identity
 import Inspection
 import Placement
 import Primitives
@@ -38,14 +39,18 @@ struct Top: Command {
         }
     }
 
+    private var workload: String? {
+        subject.workload.map { WorkloadArgument.resolved($0, in: options.directories.paths) }
+    }
+
     func run() throws {
         if once || options.json { return try makeOutput().emit() }
         let isTerminal = isatty(STDOUT_FILENO) == 1
         var view = try makeDomainQuerySession()
-        var own = TopReportSampler(paths: view.paths, workload: subject.workload)
+        var own = TopReportSampler(paths: view.paths, workload: workload)
         let milliseconds = Int(interval * 1_000)
         let query = HostToHostQuery(
-            kind: .top, name: subject.workload, details: .object(["milliseconds": .number(milliseconds)]))
+            kind: .top, name: workload, details: .object(["milliseconds": .number(milliseconds)]))
         let calls = try view.startRemoteQuery(query, isLongRunning: true)
         var others: [String: JSON] = [:]
         var drawsAt = MonotonicTime.millisecondsExcludingSuspend()
@@ -81,15 +86,16 @@ struct Top: Command {
 
     private func makeDomainQuerySession() throws -> DomainQuerySession {
         let paths = options.directories.paths
-        return try DomainQuerySession(hosts.value, paths, about: subject.workload) {
-            InspectionQueryHandler(paths: paths).knowsWorkload(subject.workload ?? "")
+        if let error = workload.flatMap(PeerName.init(poolArgument:))?.otherPoolError { throw error }
+        return try DomainQuerySession(hosts.value, paths, about: workload) {
+            InspectionQueryHandler(paths: paths).knowsWorkload(workload ?? "")
         }
     }
 
     func makeOutput() throws -> CommandOutput {
         var view = try makeDomainQuerySession()
         let reports: [(host: String?, report: JSON)] = try TopReportSampler.collectReports(
-            of: subject.workload, in: &view)
+            of: workload, in: &view)
         let list = JSON.list(
             reports.flatMap { host, report in report["instances"].list.map { $0.taggedWithHost(host) } })
         let json = JSON.object([
@@ -126,7 +132,7 @@ struct Top: Command {
         .joined()
         var table = Table(TopReportSampler.titles + (hasHosts ? ["HOST"] : []))
         let shown: [JSON] = rows.filter {
-            subject.workload != nil || !fold.hidesSystemWorkload($0["WORKLOAD"].text ?? "")
+            workload != nil || !fold.hidesSystemWorkload($0["WORKLOAD"].text ?? "")
         }
         for row in shown {
             table.addRow((TopReportSampler.titles + (hasHosts ? ["host"] : [])).map { row[$0].text ?? "-" })

@@ -10,7 +10,8 @@ struct Trace: Command {
         abstract: "Compare both ends' records of a flow: times, peers, bytes and differences.",
         discussion: """
             Searches all flow records that you have access to, and queries the running sidecars. Use \
-            --records to include the records of other users or hosts.
+            --records to include the records of other users or hosts. For a flow between two pools, only this \
+            pool's end is found.
 
             Exit codes: 0 both ends agree; 3 they differ, or one end has no record; 1 the ID does not match \
             exactly one flow.

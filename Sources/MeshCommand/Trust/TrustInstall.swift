@@ -171,7 +171,10 @@ struct TrustInstall: Command {
         throws(CommandError)
         -> CommandOutput?
     {
-        try rehearsal.reportIfDryRunOrRejected(
+        if try StoredTrustState(rehearsal.paths)?.bundle.roster.founding != bundle.roster.founding {
+            try TrustRotate.requireNoLinks(of: bundle.id, rehearsal.paths)
+        }
+        return try rehearsal.reportIfDryRunOrRejected(
             "install", .roots(bundle.roots.map { $0.signingKey.keyID.hex }), instances)
     }
 

@@ -23,6 +23,20 @@ struct TrustRotate: ParsableCommand {
             install. After sign, renew each host's issuer with mesh trust request, sign and install.
             """,
         subcommands: [TrustRotateAdd.self, TrustRotateSign.self, TrustRotateRemove.self])
+
+    /// Throws if this host belongs to `domain`, and the domain is linked to other pools. Those pools follow only signed changes of
+    /// managers, so they would refuse every certificate under a rotated root.
+    static func requireNoLinks(of domain: TrustDomainID, _ paths: MeshPaths) throws(CommandError) {
+        // A policy that can't be read puts no link in force, and must not prevent the repair of the roots.
+        let policies: [SignedPolicy] = (try? StoredPolicyReader.allPolicies(paths)) ?? []
+        let pools: [String] = Set(PoolLinks(of: policies).all.map(\.pool.description)).sorted()
+        guard !pools.isEmpty, policies.first?.document.trustDomain == domain else { return }
+        throw CommandError(
+            "cannot change the root while this pool is linked to \(pools.joined(separator: ", ")), which would refuse the new root",
+            fix:
+                "run mesh pool unlink for each pool, rotate the root, and link again; or replace the manager instead"
+        )
+    }
 }
 
 struct RotationOptions: ParsableArguments {
@@ -42,6 +56,7 @@ struct RotationOptions: ParsableArguments {
                 fix: "run this command with --root DIR on the machine that has the root, then install "
                     + "its bundle here with mesh trust install")
         }
+        if let domain = try? root.readTrustBundle().id { try TrustRotate.requireNoLinks(of: domain, paths) }
         return root
     }
 

@@ -26,7 +26,17 @@ struct VolumeMove: Command {
     func makeOutput() throws -> CommandOutput {
         let hosts = try DomainHosts.connectOrStart(options.directories.value)
         let group = try hosts.volumeGroup(withVolume: volume)
-        let hostStatus = try HostStatusLookup.hostStatus(of: host, hosts)
+        let hostStatus: HostStatus
+        do { hostStatus = try HostStatusLookup.hostStatus(of: host, hosts) } catch let error as CommandError {
+            guard (try? StoredPoolRecords.all(options.directories.paths))?.isEmpty == false else {
+                throw error
+            }
+            throw CommandError(
+                error.what,
+                fix:
+                    "\(error.fix); a volume changes pools only with mesh volume backup and mesh volume restore"
+            )
+        }
         var outcome: OutcomeText = OutcomeText("already on \(host)", json: "is on \(host) already")
         if hosts.scope == .domain, group.home != host {
             guard group.copyCandidateHosts(in: try hosts.allHosts()).contains(host), hostStatus.duty == .open

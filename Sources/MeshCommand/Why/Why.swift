@@ -18,7 +18,8 @@ struct Why: Command {
             """)
 
     @Argument(
-        help: "Show only refusals that involve this workload: NAME, NAMESPACE/NAME or an instance ID.",
+        help:
+            "Show only refusals that involve this workload: NAME, NAMESPACE/NAME, POOL/NAMESPACE/NAME or an instance ID.",
         completion: .workloads)
     var workload: String?
 
@@ -37,6 +38,7 @@ struct Why: Command {
 
     func makeOutput() throws -> CommandOutput {
         let paths = options.directories.paths
+        let workload: String? = workload.map { WorkloadArgument.resolved($0, in: paths) }
         var report = try RefusedConnectionsReport(about: workload, hosts: hosts.value, paths)
         if let workload, !report.knowsWorkload {
             report.view.printPendingWarning()

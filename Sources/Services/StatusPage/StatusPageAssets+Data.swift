@@ -54,7 +54,8 @@ extension StatusPageAssets {
           if (hasBegun() && sources.get(others.at(-1)).due !== Infinity) start(others[0]);
         }
 
-        const isOwn = name => name.startsWith('mesh/');
+        const isOwn = name => /^mesh\/[^/]*$/.test(name);
+        // A workload of another pool is reported by its three-part name, which stays as it is.
         const nameOf = identity => (identity ?? '').replace(/^spiffe:\/\/[^/]*\/ns\/([^/]+)\/w\//, '$1/');
 
         function condition(entry) {

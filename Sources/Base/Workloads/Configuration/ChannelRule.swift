@@ -28,8 +28,9 @@ package struct ChannelRule: Hashable, Sendable {
             } catch {
                 throw ConfigurationError(
                     "\"\(text)\": \(error.what)",
-                    fix:
-                        "put a workload after the last @; if the channel name contains @, write \"\(text)@*\""
+                    fix: PeerPattern(written: String(text[text.index(after: index)...]))?.pool != nil
+                        ? "name a workload of this pool, because channels don't cross pools"
+                        : "put a workload after the last @; if the channel name contains @, write \"\(text)@*\""
                 )
             }
         }

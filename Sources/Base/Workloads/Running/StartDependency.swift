@@ -70,7 +70,8 @@ extension ConfigurationGrammar {
         let parts = name.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         guard parts.count <= 2 else {
             throw ConfigurationError(
-                "\"\(name)\" is not a valid workload name", fix: "write NAME or NAMESPACE/NAME")
+                "\"\(name)\" is not a valid workload name",
+                fix: "write NAME or NAMESPACE/NAME; a workload can't wait for another pool")
         }
         let workload = try parseWorkloadName(
             namespace: parts.count == 2 ? parts[0] : namespace, name: parts[parts.count - 1])

@@ -149,7 +149,8 @@ extension WebsiteConfiguration {
             login = text.contains(":") ? text : text + ":4180"
             _ = try valueOrThrow(
                 callRuleForLoginProxy(defaultNamespace: "default") != nil,
-                "specify the oauth2-proxy workload, such as auth:4180")
+                "specify the oauth2-proxy workload, such as auth:4180"
+                    + (text.count { $0 == "/" } == 2 ? "; a site can't use a workload of another pool" : ""))
         case "allow": allowed.append(try valueOrThrow(isMail, "use an email address"))
         case "email": email = try valueOrThrow(isMail, "use an email address")
         case "authority":

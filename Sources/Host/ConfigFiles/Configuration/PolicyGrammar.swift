@@ -30,8 +30,10 @@ package enum PolicyGrammar {
     }
 
     /// Parses a `namespace/name` or `pool/namespace/name` pattern. The namespace and the name are required, and each may be `*`.
+    ///
+    /// - Parameter ownPool: the pool whose name means the local workloads.
     package static func parseIdentityPattern(
-        _ text: String, trustDomain: String?
+        _ text: String, trustDomain: String?, ownPool: PoolName? = nil
     ) throws(ConfigurationError) -> PeerPattern {
         let isWhole: Bool =
             switch MeshDNSNames.parse(text, namespace: "") {
@@ -47,24 +49,27 @@ package enum PolicyGrammar {
                 "\"\(text)\" has no namespace, which a policy requires", fix: "write \(spelled)")
         }
         return try ConfigurationGrammar.parsePeerPattern(text, namespace: "", trustDomain: trustDomain)
+            .resolved(inPool: ownPool)
     }
 
     package static func parseIdentityPattern(
-        _ value: YAMLValue, _ key: String, trustDomain: String?
+        _ value: YAMLValue, _ key: String, trustDomain: String?, ownPool: PoolName?
     ) throws(ConfigurationProblem) -> PeerPattern {
         let text = try ConfigurationCompiler.requireString(value, key)
         return try value.attachingLineToErrors { () throws(ConfigurationError) in
-            try parseIdentityPattern(text, trustDomain: trustDomain)
+            try parseIdentityPattern(text, trustDomain: trustDomain, ownPool: ownPool)
         }
     }
 
     /// Parses the subject of a revocation. `kind` is `identity`, `instance`, `issuer` or `serial`.
     package static func parseRevocationSubject(
-        kind: String, _ text: String, trustDomain: String?
+        kind: String, _ text: String, trustDomain: String?, ownPool: PoolName?
     ) throws(ConfigurationError) -> PolicyRevocation.Subject {
         switch kind {
         case "identity":
-            guard let pattern = try parseIdentityPattern(text, trustDomain: trustDomain).local else {
+            guard
+                let pattern = try parseIdentityPattern(text, trustDomain: trustDomain, ownPool: ownPool).local
+            else {
                 throw ConfigurationError(
                     "\"\(text)\" is in another pool, and only that pool can revoke it",
                     fix: "block it here with mesh lock '\(text)' --ttl 1h, or with a deny rule")

@@ -33,7 +33,7 @@ package struct ChildLauncherProcess {
                 port,
                 PortPublication(
                     address: port.address, port: number, target: port.calleePort,
-                    callee: PeerName(port.callee))
+                    callee: port.callee)
             )
         }
         for (_, line) in lines { words += ["--publish", line.spellingWithOptions] }

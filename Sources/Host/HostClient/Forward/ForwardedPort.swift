@@ -8,7 +8,7 @@ import Primitives
 import Workloads
 
 package struct ForwardedPort: Equatable {
-    package let callee: WorkloadName
+    package let callee: PeerName
     package let calleePort: UInt16
     /// The listening address on this host.
     package let address: IPAddress
@@ -17,8 +17,10 @@ package struct ForwardedPort: Equatable {
 
     /// Parses `[[ADDRESS:]PORT:]NAME:PORT`.
     ///
-    /// - Parameter namespace: the namespace to assume if NAME has none.
-    package init(parsing text: String, namespace: String) throws(CommandError) {
+    /// - Parameters:
+    ///   - namespace: the namespace to assume if NAME has none.
+    ///   - ownPool: the pool whose name means the local workloads.
+    package init(parsing text: String, namespace: String, ownPool: PoolName? = nil) throws(CommandError) {
         let wrong = CommandError(
             "\"\(text)\" does not specify a valid port to forward",
             fix:
@@ -30,7 +32,7 @@ package struct ForwardedPort: Equatable {
         let target = parts.suffix(2).joined(separator: ":")
         guard
             case .workload(let callee, let port)? = try? ExplainDestination(
-                parsing: target, namespace: namespace)
+                parsing: target, namespace: namespace, ownPool: ownPool)
         else { throw wrong }
         guard port.protocol == .tcp else {
             throw CommandError("\(target) is UDP", fix: "only TCP ports can be forwarded", exitCode: 64)
@@ -55,11 +57,14 @@ package struct ForwardedPort: Equatable {
         self.port = hasPort ? local.port.port : nil
     }
 
+    /// The callee's name in messages, which has three parts if the callee is in another pool.
+    package var calleeName: String { callee.local?.name ?? callee.description }
+
     private static let loopback = IPAddress(v4: 0x7F00_0001)
 
     /// Returns the target, such as `db:5432`. The callee's namespace is omitted if it equals `namespace`.
     package func targetText(relativeTo namespace: String) -> String {
-        "\(callee.namespace == namespace ? callee.name : callee.description):\(calleePort)"
+        "\(callee.text(relativeTo: namespace)):\(calleePort)"
     }
 }
 
@@ -114,7 +119,7 @@ package struct ForwardedPortListener {
 
     private static func listenError(_ code: Int32, _ forwarded: ForwardedPort, _ port: UInt16) -> CommandError
     {
-        let target = "\(forwarded.callee.name):\(forwarded.calleePort)"
+        let target = "\(forwarded.calleeName):\(forwarded.calleePort)"
         let fix =
             switch code {
             case EADDRINUSE:

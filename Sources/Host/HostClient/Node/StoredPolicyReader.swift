@@ -43,6 +43,10 @@ package enum StoredPolicyReader {
         try allPolicies(paths).poolName
     }
 
+    /// Returns the pool's name for resolving a name that the user has written. If the policy can't be read, the result is nil, so
+    /// that no name counts as local by mistake.
+    package static func poolNameIfReadable(_ paths: MeshPaths) -> PoolName? { try? poolName(paths) }
+
     /// Returns the valid stored policies, merged and compiled for authorization decisions.
     package static func compiledPolicy(_ paths: MeshPaths) throws(CommandError) -> CompiledPolicy? {
         let policies = try allPolicies(paths)

@@ -119,9 +119,10 @@ extension Instance {
 
     /// Returns the instances that `name` matches: all of a workload (`name`, `namespace/name`), or a single one (`name.2`, or a
     /// prefix of its ID).
-    package static func instances(matching name: String, in paths: MeshPaths) throws(CommandError)
+    package static func instances(matching text: String, in paths: MeshPaths) throws(CommandError)
         -> [Instance]
     {
+        let name: String = try WorkloadArgument.local(text, in: paths)
         let all = try allRunning(in: paths)
         let found = all.filter { $0.matchesName(name) }
         guard !found.isEmpty else {
@@ -168,9 +169,15 @@ extension Instance {
 extension Instance {
     /// Returns the workload that this instance sees at the virtual address `address`, according to the address table that its
     /// sidecar has stored.
-    package func workload(at address: String) -> WorkloadName? {
-        guard let address = Instance.parseAddress(address), let table = addressTable else { return nil }
-        return table.ipv4Address(for: address).flatMap(table.workload(at:))
+    package func workload(at address: String) -> PeerName? {
+        guard let address = Instance.parseAddress(address), var table = addressTable else { return nil }
+        let path: String = directory + "/" + ForeignAddressTable.fileName
+        if let foreign = try? ForeignAddressTable(
+            canonical: FileContent.read(path, atMost: Instance.addressesBytesMaximum))
+        {
+            table.foreign = foreign
+        }
+        return table.ipv4Address(for: address).flatMap(table.peer(at:))
     }
 
     /// Returns the IPv4 equivalent of `address` in this instance's virtual address range, or nil for an address outside the mesh.

@@ -17,6 +17,11 @@ extension ComposeServiceParser {
             let isRequired = try entry.value["required"]?.requireBoolean("required") ?? true
             guard let workload = names.workloads[entry.key] else {
                 if !isRequired { continue }
+                if PeerName(written: entry.key)?.isForeign == true {
+                    throw entry.value.errorAtLocation(
+                        "\(entry.key) is in another pool, and a service can't wait for another pool",
+                        fix: "remove it, and list it with its port in calls, so that connections wait for it")
+                }
                 let isThere = project.root["services"]?[entry.key] != nil
                 throw entry.value.errorAtLocation(
                     isThere

@@ -41,6 +41,28 @@ extension ComposeServiceParser {
         configuration.names = names.resolvableAliases(for: entry.key, neighbours: neighbours)
     }
 
+    /// Returns a note if a list in `x-mesh` names only other pools. The list still replaces the entries that the compose keys give,
+    /// although its author probably meant to add to them.
+    ///
+    /// - Parameter given: a configuration that has only the value of `key`.
+    func noteOnEntriesReplaced(by given: WorkloadConfiguration, key: String) -> String? {
+        guard !given.namedPools.isEmpty, given.spelledOutPeers.allSatisfy(\.isForeign),
+            given.accepts.allSatisfy({ $0.from.pool != nil })
+        else { return nil }
+        let replaced: [String] =
+            switch key {
+            case "calls": configuration.calls.map(\.target.nameInPool.name)
+            case "accepts": configuration.accepts.compactMap(\.from.exactName?.nameInPool.name)
+            case "names":
+                configuration.names.map(\.name).filter { name in !given.names.contains { $0.name == name } }
+            default: []
+            }
+        guard !replaced.isEmpty else { return nil }
+        let more: String = replaced.count > 8 ? " and \(replaced.count - 8) more" : ""
+        return "\(key) lists only other pools, and replaces the whole list, which had "
+            + "\(replaced.prefix(8).joined(separator: ", "))\(more); add the entries that \(entry.key) still needs"
+    }
+
     /// Adds an alias, given as `NAME=TARGET`. Skips a name that is already defined, or is invalid and so couldn't be looked up anyway.
     private mutating func addAlias(_ text: String) {
         guard

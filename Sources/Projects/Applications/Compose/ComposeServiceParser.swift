@@ -342,6 +342,9 @@ package struct ComposeServiceParser {
         {
             try value.withSourceLocation { () throws(ConfigurationError) in try key.read(text, own, &fresh) }
         }
+        if let note = noteOnEntriesReplaced(by: fresh, key: key.name) {
+            addFinding(.otherwise(note), at: value.line)
+        }
         key.copy(fresh, &configuration)
     }
 

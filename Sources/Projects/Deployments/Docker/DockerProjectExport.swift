@@ -338,6 +338,14 @@ package struct DockerProjectExport {
         if !keys.isEmpty {
             notes.append("docker ignores the x-mesh of \(service.service): \(keys.joined(separator: ", "))")
         }
+        let peers: [String] =
+            service.configuration.calls.filter(\.target.isForeign).map(\.target.description)
+            + service.configuration.accepts.filter { $0.from.pool != nil }.map(\.from.description)
+        if !peers.isEmpty {
+            notes.append(
+                "docker can't reach other pools, so the calls between \(service.service) and "
+                    + "\(peers.joined(separator: ", ")) will fail")
+        }
         if service.configuration.hasState {
             notes.append("the keys of \(service.service) stay in mesh's state, where docker can't read them")
         }

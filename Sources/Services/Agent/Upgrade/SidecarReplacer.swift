@@ -164,7 +164,7 @@ struct SidecarReplacer {
     /// The identities with which the sidecar has a connected session.
     private var peers: Set<String> {
         let all = SidecarReplacer.fetchJSON(at: "/status", from: instance)?["peers"].list ?? []
-        return Set(all.filter { $0["state"].text == "connected" }.compactMap { $0["identity"].text })
+        return Set(all.filter { $0["state"].text == "connected" }.compactMap(\.peerIdentityText))
     }
 
     /// Returns whether the sidecar's state replica has caught up. This is assumed for an earlier release, which doesn't report it.

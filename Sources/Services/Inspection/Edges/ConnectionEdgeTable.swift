@@ -8,6 +8,7 @@ import HostSupport
 import Identity
 
 package struct ConnectionEdge {
+    /// The ends' SPIFFE IDs. An end in another pool has its three-part name instead.
     package let source: String
     package let destination: String
     /// Whether the destination is an address outside the mesh.
@@ -138,6 +139,8 @@ package struct ConnectionEdgeTable {
         key.bytes.removeAll(keepingCapacity: true)
         line.appendNullTerminatedBytes(in: line.source, to: &key.bytes)
         line.appendNullTerminatedBytes(in: destination, to: &key.bytes)
+        line.appendNullTerminatedBytes(in: line.sourcePool, to: &key.bytes)
+        line.appendNullTerminatedBytes(in: line.destinationPool, to: &key.bytes)
         line.appendNullTerminatedBytes(in: line.port, to: &key.bytes)
         line.appendNullTerminatedBytes(in: line.flowProtocol, to: &key.bytes)
         if let position = positions[key] { return position }
@@ -147,7 +150,8 @@ package struct ConnectionEdgeTable {
         }
         edges.append(
             ConnectionEdge(
-                source: line.text(line.source), destination: line.text(destination), isOutside: isOutside,
+                source: line.identityText(line.source, pool: line.sourcePool),
+                destination: line.identityText(destination, pool: line.destinationPool), isOutside: isOutside,
                 port: line.parseNumber(line.port), flowProtocol: line.text(line.flowProtocol)))
         positions[key] = edges.count - 1
         return edges.count - 1

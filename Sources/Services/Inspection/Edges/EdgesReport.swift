@@ -2,6 +2,7 @@
 
 import HostClient
 import HostSupport
+import Identity
 import Workloads
 
 package enum EdgesReport {
@@ -45,6 +46,8 @@ package enum EdgesReport {
     }
 
     private static func matchesName(_ identity: String, _ name: String) -> Bool {
+        // A workload of another pool matches only its full name.
+        guard PeerName(written: identity)?.isForeign != true else { return identity == name }
         let own = ConnectionEdge.displayName(ofIdentity: identity)
         let name = InstanceName(name).workload
         return own == name || own.hasSuffix("/" + name) || identity == name

@@ -20,11 +20,14 @@ package struct FlowRecordJSON {
     /// Describes an end of the flow: its workload, if it is in the mesh, and its address.
     package func describeFlowEnd(jsonKey key: String) -> String {
         let end = json[key]
-        let identity = end["identity"].text.map { identity in
-            (try? SPIFFEIdentity(parsing: identity))?.workload?.description ?? identity
-        }
+        let identity: String? = end.peerName?.description ?? end["identity"].text
         let parts = [identity, end["addr"].text].compactMap { $0 }
         return parts.isEmpty ? "-" : parts.joined(separator: " ")
+    }
+
+    /// The end of the flow that is in another pool, if there is one.
+    package var foreignPeer: PeerName? {
+        ["src", "dst"].first { json[$0]["pool"] != .null }.flatMap { json[$0].peerName }
     }
 
     /// The port and protocol, such as `8080/tcp`.
@@ -39,10 +42,10 @@ package struct FlowRecordJSON {
         let address = end["addr"].text ?? "?"
         let host = address.lastIndex(of: ":").map { String(address[..<$0]) } ?? address
         guard let identity = end["identity"].text, !identity.isEmpty else { return host }
-        guard let name = (try? SPIFFEIdentity(parsing: identity))?.workload else { return identity }
+        guard let name = end.peerName else { return identity }
         // If this end is the gateway, show the address of the outside client that it forwards, instead of the gateway's name.
         if name == .gateway, json["flow_id"].text != nil { return host }
-        return name.namespace == "default" ? name.name : name.description
+        return name.text(relativeTo: "default")
     }
 
     /// Returns the record with the reporting workload and instance added.

@@ -2,6 +2,7 @@
 // would take seconds.
 
 import Glibc
+import HostClient
 import HostSupport
 import Primitives
 
@@ -19,6 +20,9 @@ package struct FlowRecordLine {
     let flowProtocol: Range<Int>
     let port: Range<Int>
     let source: Range<Int>
+    /// The ranges of the ends' pools. Empty for an end that isn't in another pool.
+    let sourcePool: Range<Int>
+    package let destinationPool: Range<Int>
     /// The range of the destination's identity. Empty if the destination is outside the mesh.
     package let destination: Range<Int>
     let destinationAddress: Range<Int>
@@ -38,11 +42,18 @@ package struct FlowRecordLine {
             // Treat `null` as an empty string.
             return line[first] == UInt8(ascii: "n") ? first..<first : first..<end
         }
+        // A pool directly follows its identity. A search could find the pool of the other end instead.
+        func rangeOfPool() -> Range<Int>? {
+            FlowRecordLine.hasText(#"","pool":"#, in: line, at: position)
+                ? rangeOfNextValue(#""pool":"#) : position..<position
+        }
         guard let time = rangeOfNextValue(#""time":"#), let event = rangeOfNextValue(#""event":"#),
             let flow = rangeOfNextValue(#""flow_id":"#), let direction = rangeOfNextValue(#""direction":"#),
             let flowProtocol = rangeOfNextValue(#""protocol":"#), let port = rangeOfNextValue(#""port":"#),
-            let source = rangeOfNextValue(#""identity":"#), rangeOfNextValue(#""addr":"#) != nil,
-            let destination = rangeOfNextValue(#""identity":"#), let address = rangeOfNextValue(#""addr":"#),
+            let source = rangeOfNextValue(#""identity":"#), let sourcePool = rangeOfPool(),
+            rangeOfNextValue(#""addr":"#) != nil,
+            let destination = rangeOfNextValue(#""identity":"#), let destinationPool = rangeOfPool(),
+            let address = rangeOfNextValue(#""addr":"#),
             let sent = rangeOfNextValue(#""bytes_sent":"#), let received = rangeOfNextValue(#""bytes_recv":"#)
         else { return nil }
         bytes = line
@@ -53,6 +64,8 @@ package struct FlowRecordLine {
         self.flowProtocol = flowProtocol
         self.port = port
         self.source = source
+        self.sourcePool = sourcePool
+        self.destinationPool = destinationPool
         self.destination = destination
         destinationAddress = address
         self.sent = sent
@@ -87,16 +100,28 @@ package struct FlowRecordLine {
 
     /// Returns whether `event` appears at its fixed offset in `{"time":"2026-01-01T00:00:00.000Z","event":"…",`.
     private static func hasEventAtFixedOffset(_ line: UnsafeRawBufferPointer, event: StaticString) -> Bool {
-        let position = 33
-        let count = event.utf8CodeUnitCount
+        hasText(event, in: line, at: 33)
+    }
+
+    private static func hasText(_ text: StaticString, in line: UnsafeRawBufferPointer, at position: Int)
+        -> Bool
+    {
+        let count = text.utf8CodeUnitCount
         guard line.count > position + count else { return false }
-        return UnsafeRawBufferPointer(rebasing: line[position..<(position + count)]).index(of: event) == 0
+        return UnsafeRawBufferPointer(rebasing: line[position..<(position + count)]).index(of: text) == 0
     }
 
     package func text(_ range: Range<Int>) -> String {
         let slice = UnsafeRawBufferPointer(rebasing: bytes[range])
         guard slice.contains(UInt8(ascii: "\\")) else { return String(decoding: slice, as: UTF8.self) }
         return JSON(parsing: [UInt8(ascii: "\"")] + Array(slice) + [UInt8(ascii: "\"")])?.text ?? "?"
+    }
+
+    /// Returns an end's SPIFFE ID, or its three-part name if the end is in another pool.
+    func identityText(_ identity: Range<Int>, pool: Range<Int>) -> String {
+        guard !pool.isEmpty else { return text(identity) }
+        let end: JSON = .object(["identity": .text(text(identity)), "pool": .text(text(pool))])
+        return end.peerIdentityText ?? "?"
     }
 
     /// Appends the raw bytes in `range` to `key`, followed by a zero byte.

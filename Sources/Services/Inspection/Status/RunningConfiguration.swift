@@ -31,9 +31,9 @@ extension WorkloadConfiguration {
             let ports = entry["ports"].list.map(WorkloadConfiguration.parsePortNumber)
             guard let text = entry["from"].text, !ports.contains(nil),
                 let requests = try? entry["requests"].list.map({ try RequestRule(parsing: $0.text ?? "") }),
-                let from = try? IdentityPattern(parsing: text, namespace: namespace, trustDomain: nil)
+                let from = PeerPattern(written: text)
             else { return nil }
-            accepts.append(InboundAccessRule(from: from, ports: ports.compactMap { $0 }, requests: requests))
+            accepts.append(InboundAccessRule(peers: from, ports: ports.compactMap { $0 }, requests: requests))
         }
         for entry in json["calls"].list {
             guard let text = entry.text,

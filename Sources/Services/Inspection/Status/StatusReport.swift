@@ -167,7 +167,7 @@ package enum StatusReport {
         var table = Table(["PEER", "STATE", "ENDPOINT", ">FLOWS", "PATH"])
         for peer in peers {
             table.addRow([
-                peer["identity"].text ?? "?", peer["state"].text ?? "-", peer["endpoint"].text ?? "-",
+                peer.peerIdentityText ?? "?", peer["state"].text ?? "-", peer["endpoint"].text ?? "-",
                 peer["flows"].integer.map(String.init) ?? "-",
                 (peer["path"].text ?? "-") + (peer["obstacle"].text.map { ", since \($0)" } ?? ""),
             ])

@@ -6,6 +6,8 @@ package struct FlowEventLine {
     /// The connection event's JSON, as the sidecar wrote it.
     let record: JSON
 
+    package var flow: FlowRecordJSON { FlowRecordJSON(json: record) }
+
     /// Returns nil unless the line is an `open`, `close`, `denied`, `refused` or `gap` record.
     package init?(_ line: [UInt8]) {
         guard let json = JSON(parsing: line),
@@ -16,7 +18,6 @@ package struct FlowEventLine {
 
     /// - Parameter workload: the workload whose sidecar reported this connection event.
     package func text(reportedBy workload: String) -> String {
-        let flow = FlowRecordJSON(json: record)
         if flow.event == "gap" { return FlowTable.formatLostFlowRecordsLine(flow, seenBy: workload) }
         let event = flow.event + String(repeating: " ", count: max(0, 7 - flow.event.count))
         var parts = [

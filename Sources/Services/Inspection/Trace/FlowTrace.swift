@@ -1,6 +1,7 @@
 // Merges both sidecars' records of a flow into a timeline, and finds where they disagree. Performs no I/O.
 
 import HostSupport
+import Identity
 
 package struct FlowTrace {
     /// The reporting sidecar.
@@ -92,6 +93,9 @@ package struct FlowTrace {
     /// The sides for which no record was found.
     var sidesWithoutRecords: [Side] { Side.allCases.filter { latestEntry($0) == nil } }
 
+    /// The pool at the far end of a flow between two pools, as the first record names it.
+    var otherPool: PoolName? { entries.first.flatMap { FlowRecordJSON(json: $0.record).foreignPeer?.pool } }
+
     // MARK: Differences between the two sides
 
     var differences: [CallerCalleeMismatch] {
@@ -112,9 +116,12 @@ package struct FlowTrace {
             "port", caller.record["port"].integer.map(String.init),
             callee.record["port"].integer.map(String.init))
         addMismatchIfDifferent("verdict", caller.record["verdict"].text, callee.record["verdict"].text)
-        addMismatchIfDifferent(
-            "policy head", FlowTrace.policyEpochAndHashText(of: caller.record),
-            FlowTrace.policyEpochAndHashText(of: callee.record))
+        // Each pool has its own policy.
+        if otherPool == nil {
+            addMismatchIfDifferent(
+                "policy head", FlowTrace.policyEpochAndHashText(of: caller.record),
+                FlowTrace.policyEpochAndHashText(of: callee.record))
+        }
         addMismatchIfDifferent(
             "state", FlowTrace.flowStateText(of: caller), FlowTrace.flowStateText(of: callee))
         // Compare byte counts only after both sides have closed, because an open flow may have bytes in transit.

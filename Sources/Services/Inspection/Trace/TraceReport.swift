@@ -1,5 +1,6 @@
 // Formats a flow's trace as text or as JSON.
 
+import HostClient
 import HostSupport
 import Identity
 
@@ -39,7 +40,7 @@ package struct TraceReport {
         for (title, key) in [("from", "src"), ("to", "dst")] {
             let end = any.record[key]
             let version = end["version"].text.flatMap { $0.isEmpty ? nil : ", version \($0)" } ?? ""
-            let identity = end["identity"].text.flatMap { $0.isEmpty ? nil : $0 } ?? "outside the mesh"
+            let identity = end.peerIdentityText.flatMap { $0.isEmpty ? nil : $0 } ?? "outside the mesh"
             facts.addRow([title, identity + version])
         }
         for side in FlowTrace.Side.allCases {
@@ -71,7 +72,12 @@ package struct TraceReport {
 
     private var conclusionText: String {
         var lines = trace.sidesWithoutRecords.map { side in
-            "The \(side.rawValue)'s records were not found: it runs on another host or as another user, its"
+            if let pool = trace.otherPool {
+                return "Only the local end is shown: the \(side.rawValue)'s records are in the pool \(pool). "
+                    + "Run mesh trace \(trace.id) on the \(side.rawValue)'s host."
+            }
+            return
+                "The \(side.rawValue)'s records were not found: it runs on another host or as another user, its"
                 + " files were deleted, or it recorded nothing."
         }
         if !differences.isEmpty { lines.append("The two ends differ:") }
@@ -104,15 +110,13 @@ package struct TraceReport {
             "missing": .list(trace.sidesWithoutRecords.map { .text($0.rawValue) }),
             "differences": .list(differing),
             "timeline": .list(timeline), "omitted": .number(trace.omitted),
-        ])
+        ]).addingMembers(trace.otherPool.map { ["other_pool": .text($0.description)] } ?? [:])
     }
 }
 
 extension FlowRecordJSON {
     /// Returns the workload name of the flow's `src` or `dst` end, or its address if that end is outside the mesh.
     func workloadNameOrAddress(ofFlowEnd key: String) -> String {
-        let end = json[key]
-        guard let identity = end["identity"].text, !identity.isEmpty else { return end["addr"].text ?? "?" }
-        return (try? SPIFFEIdentity(parsing: identity))?.workload?.description ?? identity
+        json[key].peerNameText ?? json[key]["addr"].text ?? "?"
     }
 }

@@ -18,9 +18,9 @@ package struct InspectionQueryHandler {
 
     package func response(to query: HostToHostQuery) throws -> JSON {
         switch query.kind {
-        case .flows: return openFlows(of: try visibleInstances(query.name))
+        case .flows: return try openFlows(FlowSelection(query.name))
         case .endedFlows:
-            return endedFlows(in: visibleRecordFiles(query.name), last: query.details["last"].integer ?? 100)
+            return endedFlows(FlowSelection(query.name), last: query.details["last"].integer ?? 100)
         case .refusals: return try refusalsReport(of: query.name)
         case .edges: return try callGraphReport(in: visibleRecordFiles(nil))
         case .status:
@@ -74,11 +74,12 @@ package struct InspectionQueryHandler {
 
     // MARK: Flows
 
-    private func openFlows(of instances: [Instance]) -> JSON {
+    private func openFlows(_ selection: FlowSelection) throws(CommandError) -> JSON {
+        let instances: [Instance] = try visibleInstances(selection.reporter)
         let silent = instances.filter { (try? $0.status.get()) == nil }
         return .object([
             "flows": .list(
-                FlowRecordJSON.openFlows(of: instances).map {
+                FlowRecordJSON.openFlows(of: instances).filter { selection.includes($0.flow) }.map {
                     $0.flow.jsonWithReporter(workload: $0.instance.workload, instance: $0.instance.id)
                 }),
             "silent": .list(silent.map { .text("\($0.workload) (\($0.label))") }),
@@ -87,11 +88,11 @@ package struct InspectionQueryHandler {
 
     /// Returns the final records of up to `last` recent flows that were closed, denied or refused. Only the end of each file is
     /// searched, and the search stops once it has found enough records.
-    private func endedFlows(in files: [FlowRecordFile], last: Int) -> JSON {
+    private func endedFlows(_ selection: FlowSelection, last: Int) -> JSON {
         var found: [JSON] = []
-        for file in files where found.count < last {
+        for file in visibleRecordFiles(selection.reporter) where found.count < last {
             found += file.readLastFlows(bytes: InspectionQueryHandler.tailBytes).filter {
-                ["close", "denied", "refused"].contains($0.event)
+                ["close", "denied", "refused"].contains($0.event) && selection.includes($0)
             }
             .map { $0.jsonWithReporter(workload: file.workload, instance: file.instance) }
         }
@@ -125,7 +126,8 @@ package struct InspectionQueryHandler {
             for file in visibleRecordFiles(nil, from: kept).filter({ !$0.matchesName(name) }).prefix(
                 InspectionQueryHandler.callersMaximum)
             {
-                refusals.addRefusedCalls(to: name, from: file, bytes: InspectionQueryHandler.tailBytes / 8)
+                refusals.addRefusedCalls(
+                    involving: name, from: file, bytes: InspectionQueryHandler.tailBytes / 8)
             }
         }
         for instance in try self.visibleInstances(nil, from: running) {

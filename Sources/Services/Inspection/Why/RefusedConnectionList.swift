@@ -31,7 +31,7 @@ package struct RefusedConnectionList {
             workload: file.workload, record: flow, time: flow.json["time"].text ?? "")
         let key = Key(
             workload: file.workload, direction: flow.json["direction"].text ?? "",
-            source: flow.json["src"]["identity"].text ?? "", tried: refusal.attemptedDestination,
+            source: flow.json["src"].peerIdentityText ?? "", tried: refusal.attemptedDestination,
             rule: refusal.rule)
         refusal.isForeseen =
             found[key]?.isForeseen != false && flow.event == "denied" && flow.json["tried"] == .null
@@ -45,16 +45,15 @@ package struct RefusedConnectionList {
         tallies[key, default: [:]][file.instance] = tally
     }
 
-    /// Adds the refused calls to `callee` from the last `bytes` bytes of a caller's records file.
-    mutating func addRefusedCalls(to callee: String, from file: FlowRecordFile, bytes: Int) {
-        let name = MeshDNSNames.replacingUnderscores(callee)
+    /// Adds the refused calls to `workload` from the last `bytes` bytes of another workload's records file. For a workload of
+    /// another pool, also adds the calls from it, because its own records aren't in this pool.
+    mutating func addRefusedCalls(involving workload: String, from file: FlowRecordFile, bytes: Int) {
+        let name = MeshDNSNames.replacingUnderscores(workload)
         for flow in file.readLastFlows(bytes: bytes) {
-            guard
-                let called = RefusedConnectionReport(workload: file.workload, record: flow, time: "")
-                    .workloadName(
-                        ofFlowEnd: "dst"),
-                called.local?.name == name || called.description == name
-            else { continue }
+            let called: WorkloadName? = flow.json["dst"].peerName?.local
+            guard [called?.name, called?.description, flow.foreignPeer?.description].contains(name) else {
+                continue
+            }
             addIfRefused(flow, from: file)
         }
     }

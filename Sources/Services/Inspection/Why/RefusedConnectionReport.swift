@@ -95,7 +95,8 @@ package struct RefusedConnectionReport {
     package var json: JSON {
         .object([
             "time": .text(time), "workload": .text(workload), "direction": record.json["direction"],
-            "from": record.json["src"]["identity"], "to": record.json["dst"]["identity"],
+            "from": record.json["src"].peerIdentityText.map(JSON.text) ?? .null,
+            "to": record.json["dst"].peerIdentityText.map(JSON.text) ?? .null,
             "tried": .text(attemptedDestination), "rule": .text(rule), "fix": fix.map(JSON.text) ?? .null,
             "count": .number(count),
         ]).addingMembers(record.json["request"] == .null ? [:] : ["request": record.json["request"]])

@@ -26,7 +26,9 @@ package struct RefusedConnectionsReport {
     }
 
     package var knowsWorkload: Bool {
-        placed != nil || !guests.isEmpty || reports.contains { $0.report["known"].bool == true }
+        // This pool has no list of another pool's workloads.
+        if workload.flatMap(PeerName.init(poolArgument:)) != nil { return true }
+        return placed != nil || !guests.isEmpty || reports.contains { $0.report["known"].bool == true }
     }
 
     package func commandOutput(last: Int, isJSON: Bool) throws -> CommandOutput {

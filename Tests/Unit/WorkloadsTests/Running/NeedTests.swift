@@ -50,7 +50,10 @@ import Testing
                 "shop/cache:service_ready", #"unknown dependency condition "service_ready""#,
                 "write cache:started, :healthy or :completed"
             ),
-            ("a/b/c", #""a/b/c" is not a valid workload name"#, "write NAME or NAMESPACE/NAME"),
+            (
+                "a/b/c", #""a/b/c" is not a valid workload name"#,
+                "write NAME or NAMESPACE/NAME; a workload can't wait for another pool"
+            ),
         ] {
             #expect(throws: ConfigurationError(what, fix: fix)) {
                 try ConfigurationGrammar.parseStartDependency(text, namespace: "default")
