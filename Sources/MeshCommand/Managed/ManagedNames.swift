@@ -101,14 +101,15 @@ struct ManagedNames: ParsableArguments {
         }
         try executor.planAndExecute(.change(change, selection, lifecycle))
         var answer: CommandOutput = executor.output(json: options.json)
-        if change == .rollback {
-            let restored: [WorkloadConfiguration] = selection.groups.joined().compactMap {
-                DeploymentOrderDiskReader.readWorkloadSpec(of: $0, in: runner.paths)?.readConfiguration()
-            }
-            answer.warning += PoolCallWarnings.warnings(for: restored, runner.paths).map { $0 + "\n" }
-                .joined()
-        }
+        if change == .rollback { answer.warning += poolWarnings(for: selection, runner.paths) }
         return answer
+    }
+
+    private static func poolWarnings(for selection: WorkloadSelection, _ paths: MeshPaths) -> String {
+        let deployed: [WorkloadConfiguration] = selection.groups.joined().compactMap {
+            DeploymentOrderDiskReader.readWorkloadSpec(of: $0, in: paths)?.readConfiguration()
+        }
+        return PoolCallWarnings.warnings(for: deployed, paths).map { $0 + "\n" }.joined()
     }
 
     /// Resolves all names to workloads in `sources`, so that an unknown name fails before any deployment order is sent.

@@ -151,7 +151,7 @@ import Workloads
             names.isSuperset(of: [
                 "cassandra-0.db.default.svc.cluster.local=default/cassandra-0", "db=default/cassandra-1",
             ]))
-        #expect(last.calls.map(\.target.name) == ["cassandra-0", "cassandra-1"])
+        #expect(last.calls.map(\.target.local?.name) == ["cassandra-0", "cassandra-1"])
     }
 
     @Test("ConfigMaps and Secrets become variables and files")

@@ -341,11 +341,11 @@ struct PolicyCase {
         let from = AuthorizationPreview.SidecarInputs(configuration: own, standing: nil)
         let to = AuthorizationPreview.SidecarInputs(configuration: other, standing: nil)
         return AuthorizationPreview.callerSidecarDecision(
-            callerInputs: from, callee: other.workload, calleeInputs: nil, port: port, at: now
+            callerInputs: from, callee: PeerName(other.workload), calleeInputs: nil, port: port, at: now
         )
         .isAllowed
             && AuthorizationPreview.calleeSidecarDecision(
-                calleeInputs: to, caller: own.workload, callerInputs: nil, port: port, at: now
+                calleeInputs: to, caller: PeerName(own.workload), callerInputs: nil, port: port, at: now
             )
             .isAllowed
     }

@@ -52,7 +52,8 @@ import Testing
         _ = try mesh.write(RecordFixture.file(["{}"]), to: "state/records/shop/old/3f9a.jsonl")
         let names = KnownWorkloadNames(mesh.paths, try Instance.allRunning(in: mesh.paths))
         func has(_ text: String) throws -> Bool {
-            names.contains(try IdentityPattern(parsing: text, namespace: "default", trustDomain: nil))
+            names.contains(
+                PeerPattern(try IdentityPattern(parsing: text, namespace: "default", trustDomain: nil)))
         }
         for name in ["web", "client", "db", "shop/old", "shop/*", "*"] { #expect(try has(name), "\(name)") }
         for name in ["wbe", "old", "other/*"] { #expect(try !has(name), "\(name)") }

@@ -44,7 +44,7 @@ struct ComposePlanTests {
         #expect(web.workload.description == "shop/web")
         #expect(web.image.name == "nginx:1.27" && web.command == ["nginx", "-g", "daemon off;"])
         #expect(web.publish.map(\.spelling) == ["8080:80", "127.0.0.1:8443:443", "53/udp", "49000:90"])
-        #expect(web.calls.map(\.target.name) == ["db-1", "db"] && web.accepts.count == 2)
+        #expect(web.calls.map(\.target.local?.name) == ["db-1", "db"] && web.accepts.count == 2)
         #expect(web.egress.map(\.spelling) == ["public", "lan"] && web.serves == [.any])
         #expect(web.restart == .always)
         #expect(web.needs.map(\.condition) == [.healthy])

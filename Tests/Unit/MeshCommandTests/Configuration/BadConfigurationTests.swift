@@ -105,7 +105,7 @@ struct BadFile: CustomTestStringConvertible, Sendable {
         .web("accepts:\n  - a\n  - default/a\n", 5, "accepts lists default/a twice"),
         .web("accepts: [a/b/c/d]\n", 3, "\"a/b/c/d\" is not a valid workload name"),
         .web("accepts: [a*]\n", 3, "or * for a whole part"),
-        .web("accepts: [other/default/a]\n", 3, "is in the trust domain \"other\""),
+        .web("accepts: [other.org/default/a]\n", 3, "is in the trust domain \"other.org\""),
         .web("accepts: [state]\n", 3, "the workload name \"state\" is reserved"),
         .web(
             "calls:\n", 3,

@@ -98,18 +98,23 @@ struct HTTPPortTests {
         #expect(
             configuration.isHTTP(ServicePort(8080, .tcp)) && !configuration.isHTTP(ServicePort(8080, .udp)))
         #expect(
-            try !authorizer.authorizeInboundByConfig(from: name("client"), port: ServicePort(5432, .tcp))
-                .isAllowed)
+            try !authorizer.authorizeInboundByConfig(
+                from: PeerName(name("client")), port: ServicePort(5432, .tcp)
+            )
+            .isAllowed)
         #expect(
-            try authorizer.authorizeInboundByConfig(from: name("job"), port: ServicePort(5432, .tcp))
-                .isAllowed)
+            try authorizer.authorizeInboundByConfig(
+                from: PeerName(name("job")), port: ServicePort(5432, .tcp)
+            )
+            .isAllowed)
         #expect(
-            try configuration.requestRules(for: name("job"), at: web)?.map(\.description) == [
+            try configuration.requestRules(for: PeerName(name("job")), at: web)?.map(\.description) == [
                 "GET /", "PUT /a",
             ])
-        #expect(try configuration.requestRules(for: name("admin"), at: web) == nil)
+        #expect(try configuration.requestRules(for: PeerName(name("admin")), at: web) == nil)
         #expect(
-            try configuration.requestRules(for: WorkloadName(namespace: "other", name: "job"), at: web) == [])
+            try configuration.requestRules(
+                for: PeerName(WorkloadName(namespace: "other", name: "job")), at: web) == [])
     }
 
     @Test(
@@ -121,7 +126,8 @@ struct HTTPPortTests {
             configuration.allowCallsToPublishedPorts(
                 from: opener,
                 publications: [try PortPublication(parsing: "81:8080"), try PortPublication(parsing: "82:9")])
-            let grant = HTTPRequestPermissions(for: opener, at: ServicePort(8080, .tcp), of: configuration)
+            let grant = HTTPRequestPermissions(
+                for: PeerName(opener), at: ServicePort(8080, .tcp), of: configuration)
             #expect(
                 grant.caller == "outside/clients"
                     && grant.authorizeRequest(method: "PUT", target: [0x2F]) == .refused(.noRule))

@@ -87,7 +87,7 @@ struct SavedEncoding: CustomTestStringConvertible, Sendable {
             """
         let read = try ConfigurationCompiler.compile(Array(text.utf8), file: "w").configuration
         #expect(read.workload.description == "default/web")
-        #expect(read.calls.map(\.target.name) == ["db", "cache"])
+        #expect(read.calls.map(\.target.local?.name) == ["db", "cache"])
         #expect(read.accepts.map(\.from.description) == ["default/client"])
         #expect(read.command == ["echo", "hello"])
     }

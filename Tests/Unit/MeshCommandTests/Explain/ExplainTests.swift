@@ -197,7 +197,7 @@ import Testing
 
     @Test(
         "an invalid name or TO:PORT argument is a usage error",
-        arguments: ["web", "web:0", "web:x", "a/b/c:1", "x.y.z.mesh:1"])
+        arguments: ["web", "web:0", "web:x", "a/b/c/d:1", "x.y.z.mesh:1"])
     func wrong(_ to: String) {
         let mesh = FakeMesh()
         #expect(

@@ -95,7 +95,8 @@ import Workloads
         let client = try WorkloadName(namespace: "default", name: "client")
         let web = try WorkloadName(namespace: "default", name: "web")
         var refusal = RefusalAdvice.RefusedAttempt(
-            rule: RefusalAdvice.notServed, direction: .outbound, source: client, destination: web,
+            rule: RefusalAdvice.notServed, direction: .outbound, source: PeerName(client),
+            destination: PeerName(web),
             address: "",
             port: 53)
         func advice() -> String { RefusalAdvice(refusal)?.description ?? "" }
