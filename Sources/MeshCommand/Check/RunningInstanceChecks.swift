@@ -132,7 +132,7 @@ enum RunningInstanceChecks {
         let peers = instance.report["peers"].list
         let waiting = peers.filter { $0["state"].text != "connected" }
         guard waiting.isEmpty else {
-            let names = waiting.map { "\($0["identity"].text ?? "?") is \($0["state"].text ?? "?")" }
+            let names = waiting.map { "\($0.peerIdentityText ?? "?") is \($0["state"].text ?? "?")" }
             return .note(
                 subject, names.joined(separator: ", "),
                 fix: "check that the peers are running (mesh status on their hosts)"
