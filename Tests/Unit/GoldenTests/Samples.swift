@@ -38,6 +38,7 @@ struct Samples {
         try addAlerts()
         try addAgent()
         try addLineage()
+        try addPools()
     }
 
     mutating func add<T: Equatable>(

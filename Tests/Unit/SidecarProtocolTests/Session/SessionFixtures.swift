@@ -150,6 +150,14 @@ final class SessionPair {
         ]
     }
 
+    init(_ dialler: Session, accepting source: CredentialSource, at now: Now) {
+        self.now = now
+        self.source = source
+        ends = [
+            End(dialler), End(Session(accepting: source, makeEphemeral: TestEphemerals(100).next, at: now)),
+        ]
+    }
+
     /// Both established, with default credentials.
     static func established(
         ciphers: (caller: OptionalRecordCiphers, callee: OptionalRecordCiphers) = ([], [])

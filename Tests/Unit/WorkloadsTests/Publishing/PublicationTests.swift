@@ -45,7 +45,7 @@ struct PublicationTests {
             ("8080,from=home", "network"), ("8080,from=192.0.2.1/24", "192.0.2.0/24"),
             ("8080,proxy=v3", "v1, v2"),
             ("53/udp,proxy=v1", "UDP"), ("8080,fast", "from="), ("8000-8010", "list each port"),
-            ("8080/sctp", "tcp or udp"), ("80:a/b/c:80", "b/c"),
+            ("8080/sctp", "tcp or udp"), ("80:a/b/c/d:80", "b/c/d"),
         ])
     func refusals(text: String, hint: String) {
         do throws(ConfigurationError) {
