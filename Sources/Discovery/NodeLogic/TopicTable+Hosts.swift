@@ -70,8 +70,10 @@ extension TopicTable {
         if !hostHasAnnouncedNewerCertificate(than: chain), addOrUpdateKnownHost(host, effects: &effects) {
             notifyGuests(of: announcement, except: nil, at: now, effects: &effects)
         }
-        offerHostToPools(announcement, effects: &effects)
-        if wasLost || store?.entry(announcement.instance, on: announcement.topic)?.isRenewal == false {
+        if let entry = store?.entry(announcement.instance, on: announcement.topic),
+            wasLost || !entry.isRenewal
+        {
+            offerHostToPools(entry, effects: &effects)
             chooseTrustCarriers(at: now, effects: &effects)
         }
         guard announcement.identity != ownHost, !isGuest else { return }

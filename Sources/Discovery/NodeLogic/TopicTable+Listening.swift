@@ -128,8 +128,7 @@ extension TopicTable {
         }
         return speaksForOthers
             ? .everything
-            : TopicBloomFilter(subscribers.keys).union(guests.topics).union(
-                TopicBloomFilter(linked.foreignSubscribers.keys))
+            : TopicBloomFilter(subscribers.keys).union(guests.topics).union(linked.foreignTopics)
     }
 
     /// Updates this host's topics after subscribers or neighbours have changed. New topics are announced immediately, and unused

@@ -35,6 +35,7 @@ extension TopicTable {
         self.bundle = bundle
         if policy == nil || policy?.store.domain != bundle.id {
             policy = PolicyExchange(domain: bundle.id, keepsReplaced: true)
+            hasNewPolicy = true
         }
         policy?.clearRejectedPolicies()
     }

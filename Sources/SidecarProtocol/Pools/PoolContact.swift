@@ -50,8 +50,10 @@ package struct PoolContact: Hashable, Sendable {
         func isNewer(_ theirs: WallTime?, than ours: WallTime?) -> Bool {
             theirs.map { time in time <= latest && ours.map { $0 < time || $0 > latest } != false } == true
         }
-        if isNewer(other.time, than: time.map { $0 > latest ? $0 : $0 + Limits.poolContactStep }) {
-            time = other.time
+        if let reported = other.time, reported <= latest,
+            time.map({ $0 > latest || $0 + Limits.poolContactStep < reported }) ?? true
+        {
+            time = reported
         }
         let isSameEpoch: Bool = other.receipt.epoch == receipt.epoch
         if other.receipt != receipt,

@@ -85,7 +85,7 @@ package struct PoolMessage: Hashable, Sendable {
         case offer([UInt64])
         case request([UInt64])
         case part(PoolDocument.Kind, total: Int, offset: Int, [UInt8])
-        /// To a sidecar: the requested document has been replaced.
+        /// To a sidecar: the requested document has been replaced. To a host of the own pool: a request has been answered.
         case missing
         /// Asks for the announcements and tombstones of a service of the other pool.
         case subscribe(WorkloadName)

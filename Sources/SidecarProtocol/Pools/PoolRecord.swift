@@ -69,6 +69,23 @@ package struct PoolRecord: Sendable {
             + ownLog.documents(as: .ownStatement) + hosts.keys.sorted().compactMap { hosts[$0]?.offered }
     }
 
+    /// Returns the IDs among `offered` of which the record has no document.
+    package func missingDocuments(among offered: [UInt64]) -> [UInt64] {
+        var held = Set(hosts.values.lazy.map(\.offered.id))
+        guard !offered.allSatisfy(held.contains) else { return [] }
+        held.formUnion((trust.laterDocuments + ownLog.documents(as: .ownStatement)).lazy.map(\.id))
+        held.insert(OfferedPoolDocument(.anchor, [], identity: link.anchorHash).id)
+        return offered.filter { !held.contains($0) }
+    }
+
+    /// Returns whether a chain that has been verified before is still trusted. The signatures aren't checked again, because the other
+    /// pool could otherwise cause thousands of checks with each of its policies.
+    package func stillTrusts(_ chain: CertificateChain) -> Bool {
+        let bundle: TrustBundle = trust.log.bundle
+        return bundle.roots.contains { $0.signingKey.keyID == chain.issuer.issuerKeyID }
+            && !bundle.isVoidedByRootRemoval(chain.issuer) && !trust.isRevoked(chain)
+    }
+
     /// This pool's changes of managers, as documents for the other pool.
     package var ownStatements: [OfferedPoolDocument] { ownLog.documents(as: .statement) }
 
@@ -93,7 +110,7 @@ package struct PoolRecord: Sendable {
         case .ownStatement:
             let statement = try PoolRefusal.wrapping { try ManagerChangeStatement(canonical: document.bytes) }
             return ownLog.append(statement, revokedKeyIDs: []) ? .accepted(.ownStatement) : .none
-        case .host: return add(try verifiedHost(document.bytes, at: now))
+        case .host: return try acceptHost(document.bytes, at: now)
         case .anchor, .bundle, .instance, .tombstone: return .none
         }
     }
@@ -106,14 +123,15 @@ package struct PoolRecord: Sendable {
         return ownLog.statements.count > before
     }
 
-    private func verifiedHost(_ bytes: [UInt8], at now: WallTime) throws(PoolRefusal) -> ForeignHost {
+    private mutating func acceptHost(_ bytes: [UInt8], at now: WallTime) throws(PoolRefusal) -> Change {
         let (host, announcement, chain) = try Self.parseHost(bytes)
+        guard hosts[host.name]?.offered.id != host.offered.id else { return .none }
         // The certificates are checked as of their start, because a node's certificate lasts only an hour.
         let time: WallTime = min(
             now, max(chain.leaf.notBefore, chain.issuer.notBefore) + Limits.certificateBackdating)
         _ = try trust.verify(chain, at: time)
         try PoolRefusal.wrapping { try announcement.verifySignature(certificate: chain.leaf, at: time) }
-        return host
+        return add(host)
     }
 
     private static func parseHost(_ bytes: [UInt8]) throws(PoolRefusal) -> (
@@ -130,7 +148,6 @@ package struct PoolRecord: Sendable {
 
     private mutating func add(_ host: ForeignHost) -> Change {
         if let known = hosts[host.name] {
-            guard known.offered.id != host.offered.id else { return .none }
             guard host.isNewer(than: known) else {
                 return known.isNewer(than: host) ? .outdated(by: known.offered.id) : .none
             }

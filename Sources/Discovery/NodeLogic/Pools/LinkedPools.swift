@@ -14,6 +14,15 @@ struct LinkedPools: Sendable {
     var followers: [PoolLinkID: [TopicTable.ClientConnectionID: Set<WorkloadName>]] = [:]
     /// The connections that subscribe to each topic of this pool.
     var foreignSubscribers: [TopicID: Set<PoolConnectionID>] = [:]
+    /// The keys of `foreignSubscribers`. Topics that have lost their subscribers are removed at the next periodic check.
+    var foreignTopics: TopicBloomFilter = TopicBloomFilter()
+    /// The earliest time at which this host announces itself again for new foreign subscriptions, and whether any are waiting.
+    var nextTopicAnnouncement: MonotonicTime = MonotonicTime(nanoseconds: 0)
+    var hasUnannouncedTopics: Bool = false
+    /// This pool's announced hosts, by name, as they are offered to the linked pools.
+    var ownHosts: [String: ForeignHost] = [:]
+    /// The links of which a document is being requested from a neighbour.
+    var offers: [PoolLinkID: NeighbourOfferQueue] = [:]
     /// The incomplete documents from hosts of the own pool.
     var assemblers: [TopicTable.NeighbourConnectionID: PoolDocumentAssembler] = [:]
     var lastDial: UInt64 = 0
@@ -22,7 +31,7 @@ struct LinkedPools: Sendable {
     var nextDeadline: MonotonicTime?
 
     mutating func wake(at time: MonotonicTime?) {
-        nextDeadline = [nextDeadline, time].compactMap { $0 }.min()
+        nextDeadline = .earlier(nextDeadline, time)
     }
 
     /// The services of a pool that this host's sidecars subscribe to.
@@ -48,9 +57,15 @@ struct LinkedPool: Sendable {
     /// The connections with this pool and the dials to it, oldest first.
     var connections: [PoolConnectionID] = []
     var dialler: PoolDialler = PoolDialler()
-    /// Whether this host is one of those that stay connected without subscriptions, so that revocations cross.
-    var carriesTrust: Bool = false
+    /// Whether this host is one of those that stay connected without subscriptions, so that revocations cross. Nil until this host
+    /// has announced itself.
+    var carriesTrust: Bool?
     var due: MonotonicTime?
+    /// The IDs of the host entries that the neighbours will be offered at `hostOfferDue`.
+    var newHosts: [UInt64] = []
+    var hostOfferDue: MonotonicTime?
+    /// Whether an instance was refused or dropped that may be valid after the next change of the pool's trust.
+    var hasRefusedInstances: Bool = false
     var instances: ForeignInstances = ForeignInstances()
     /// The endpoints that the sidecars were last given as relays.
     var detours: [Endpoint] = []
@@ -68,33 +83,22 @@ struct ForeignConnection: Sendable {
     var since: MonotonicTime
     /// Whether the peer is a host of the linked pool. Until then, only that pool's and this pool's statements are exchanged.
     var isVerified: Bool = false
+    /// Whether the peer has verified this host, and has asked for this pool's documents.
+    var isFollowing: Bool = false
+    /// The earlier connections from the same host, which are closed if this connection lasts.
+    var replaces: [PoolConnectionID] = []
     /// The services of this pool that the peer subscribes to.
     var subscriptions: Set<WorkloadName> = []
     var assembler: PoolDocumentAssembler = PoolDocumentAssembler()
 
     var issuerKeyID: [UInt8]? { chain?.leaf.issuerKeyID }
 
+    var payer: PoolAllowance.Payer {
+        if isVerified, let issuerKeyID { .host(issuerKeyID) } else { .unverified(endpoint?.address) }
+    }
+
     /// Whether this host has dialled the connection, and may send its subscriptions over it.
     var isUsableForCalls: Bool { isVerified && address != nil }
-}
-
-/// Limits the work that another pool can cause. Each host has its own allowance too, so that a stolen host can't use up that of the
-/// whole pool, and thereby keep its own removal from arriving.
-struct PoolAllowance: Sendable {
-    private var whole: TokenBucket = TokenBucket(burst: 32_768, perSecond: 512)
-    private var hosts: [[UInt8]: TokenBucket] = [:]
-
-    /// - Parameter host: the key ID of a verified host's issuer; nil for all peers that aren't verified.
-    mutating func tryTake(_ count: Int, for host: [UInt8]?, at now: MonotonicTime) -> Bool {
-        (0..<count).allSatisfy { _ in
-            hosts[host ?? [], default: TokenBucket(burst: 8_192, perSecond: 128)].tryTakeToken(at: now)
-                && whole.tryTakeToken(at: now)
-        }
-    }
-
-    mutating func forgetIdleHosts(at now: MonotonicTime) {
-        hosts = hosts.filter { !$0.value.isFull(at: now) }
-    }
 }
 
 /// The instances of one linked pool's services that this host subscribes to. They are never gossiped.
@@ -109,6 +113,8 @@ struct ForeignInstances: Sendable {
     }
 
     private var entries: [WorkloadName: [InstanceID: Entry]] = [:]
+
+    private var count: Int { entries.values.reduce(0) { $0 + $1.count } }
 
     /// The live instances of each service.
     func announced(at now: MonotonicTime) -> [WorkloadName: Set<InstanceID>] {
@@ -137,7 +143,7 @@ struct ForeignInstances: Sendable {
 
     private func hasRoom(for name: WorkloadName) -> Bool {
         entries[name]?.count ?? 0 < Limits.providersMaximum
-            && entries.values.reduce(0) { $0 + $1.count } < Limits.poolInstancesMaximum
+            && count < Limits.poolInstancesMaximum
     }
 
     func documents(of name: WorkloadName, at now: MonotonicTime) -> [PoolDocument] {
@@ -153,8 +159,16 @@ struct ForeignInstances: Sendable {
 
     mutating func removeExpired(at now: MonotonicTime) { removeAll { $0.expires <= now } }
 
-    mutating func removeUntrusted(by trust: PoolTrust, at now: WallTime) {
-        removeAll { $0.kind == .instance && (try? trust.verifyInstance($0.sent, at: now)) == nil }
+    /// Returns whether any instance was removed.
+    mutating func removeUntrusted(by record: PoolRecord) -> Bool {
+        let before: Int = count
+        removeAll { entry in
+            guard entry.kind == .instance, let leaf = try? Certificate(canonical: entry.sent.leaf),
+                let issuer = try? Certificate(canonical: entry.sent.issuer)
+            else { return false }
+            return !record.stillTrusts(CertificateChain(leaf: leaf, issuer: issuer))
+        }
+        return count < before
     }
 
     private mutating func removeAll(where isOver: (Entry) -> Bool) {
@@ -165,8 +179,15 @@ struct ForeignInstances: Sendable {
 extension Limits {
     /// The number of a pool's hosts that stay connected to a linked pool without any subscription.
     static let poolTrustCarriers: Int = 3
-    /// The number of hosts of a linked pool to which a host with subscriptions stays connected.
-    static let poolSubscriberConnections: Int = 2
+    /// The number of a linked pool's hosts to which a subscriber or a trust carrier stays connected. With a single connection, a stolen
+    /// host at its other end could withhold its own removal.
+    static let poolDialledConnections: Int = 2
+    /// The number of connections that one host of another pool may have opened, until its latest connection replaces the others.
+    static let poolConnectionsOfHostMaximum: Int = 4
+    /// How long new host entries are collected before the neighbours are offered them, because a pool's hosts arrive one by one.
+    static let poolHostOfferDelay: MonotonicTime.Duration = .milliseconds(200)
+    /// The least interval between the announcements of this host that foreign subscriptions cause.
+    static let poolTopicAnnouncementInterval: MonotonicTime.Duration = .milliseconds(250)
     /// How long a peer that can't be verified may exchange statements, and how many such peers one link may have.
     static let poolCatchUpDuration: MonotonicTime.Duration = .seconds(5)
     static let poolCatchUpsMaximum: Int = 16

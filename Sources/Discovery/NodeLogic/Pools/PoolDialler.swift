@@ -1,7 +1,8 @@
 // Chooses the addresses at which a host dials a linked pool.
 //
 // Each host has its own ranking of the other pool's hosts, which spreads the connections. Addresses that have worked come first, and
-// then public addresses. While connections are missing, one more address is dialled every 250 ms, so a silent host delays little.
+// then public addresses. While connections are missing, one more address is dialled every 250 ms. So a silent host delays little, and
+// a pool that announces other people's addresses can't cause more than four dials a second.
 
 import Identity
 import Primitives
@@ -23,9 +24,11 @@ struct PoolDialler: Sendable {
 
     private static let stagger: MonotonicTime.Duration = .milliseconds(250)
     private static let pendingMaximum: Int = 8
-    /// The longest pause for an address while there is no connection, and while only a second connection is missing.
-    private static let pauseWhileCutOff: MonotonicTime.Duration = .seconds(10)
-    private static let pauseWhileConnected: MonotonicTime.Duration = .seconds(300)
+    /// An address that has worked loses its precedence after this many failures.
+    private static let failuresOfPreferredAddress: UInt64 = 3
+    /// The longest pause for an address while there is no connection, and while a connection isn't urgent.
+    private static let urgentPause: MonotonicTime.Duration = .seconds(10)
+    private static let longPause: MonotonicTime.Duration = .seconds(300)
 
     private var history: [JoinToken.Address: History] = [:]
     private var lastDial: MonotonicTime?
@@ -47,7 +50,9 @@ struct PoolDialler: Sendable {
             }
         }
         let seeds: [JoinToken.Address] = record.anchor.seeds.filter { seed in
-            !all.contains { $0.address == seed }
+            guard case .endpoint(let endpoint) = seed else { return true }
+            return record.link.mayDial(endpoint.address, ownAddresses: ownAddresses)
+                && !all.contains { $0.address == seed }
         }
         return all + seeds.map { Candidate(address: $0, host: nil) }
     }
@@ -62,22 +67,25 @@ struct PoolDialler: Sendable {
     /// Returns the candidate to dial now, if any, and the time at which to ask again.
     ///
     /// - Parameter candidates: the addresses that aren't being dialled, of the hosts that aren't connected.
-    mutating func next(among candidates: [Candidate], pending: Int, isConnected: Bool, at now: MonotonicTime)
+    mutating func next(among candidates: [Candidate], pending: Int, isUrgent: Bool, at now: MonotonicTime)
         -> (dial: Candidate?, due: MonotonicTime?)
     {
         guard pending < Self.pendingMaximum else { return (nil, nil) }
-        let longest: MonotonicTime.Duration = isConnected ? Self.pauseWhileConnected : Self.pauseWhileCutOff
+        let longest: MonotonicTime.Duration = isUrgent ? Self.urgentPause : Self.longPause
         func readyTime(_ candidate: Candidate) -> MonotonicTime {
             guard let known = history[candidate.address], known.failures > 0 else { return now }
             return known.failedAt + min(Self.stagger * (1 << min(known.failures - 1, 16)), longest)
         }
         guard let earliest = candidates.map(readyTime).min() else { return (nil, nil) }
         let due: MonotonicTime =
-            pending > 0 ? max(earliest, lastDial.map { $0 + Self.stagger } ?? now) : earliest
+            max(earliest, lastDial.map { $0 + Self.stagger } ?? now)
         guard due <= now else { return (nil, due) }
-        // The address with the fewest failures goes first, so that every address gets its turn in a large pool.
-        func order(_ candidate: Candidate) -> (Int, UInt64) {
-            (history[candidate.address]?.hasWorked == true ? 0 : 1, history[candidate.address]?.failures ?? 0)
+        // Otherwise the address that has waited longest goes first, so that every address gets its turn in a large pool.
+        func order(_ candidate: Candidate) -> (Int, MonotonicTime) {
+            let known: History = history[candidate.address] ?? History()
+            return (
+                known.hasWorked && known.failures < Self.failuresOfPreferredAddress ? 0 : 1, known.failedAt
+            )
         }
         lastDial = now
         return (candidates.filter { readyTime($0) <= now }.min { order($0) < order($1) }, now + Self.stagger)
@@ -92,6 +100,7 @@ struct PoolDialler: Sendable {
 
     /// Forgets the addresses that the pool no longer has.
     mutating func keepHistory(of candidates: [Candidate]) {
+        guard history.count > candidates.count else { return }
         let current = Set(candidates.map(\.address))
         history = history.filter { current.contains($0.key) }
     }

@@ -28,18 +28,17 @@ extension TopicTable {
     /// Dials or closes connections until a link has as many as this host needs, and sets the link's timer.
     mutating func maintainConnections(of link: PoolLinkID, at now: Now, effects: inout [Effect]) {
         guard let pool = linked.pools[link] else { return }
-        let wanted: Int =
-            linked.wantedServices(of: link).isEmpty
-            ? (pool.carriesTrust ? 1 : 0) : Limits.poolSubscriberConnections
+        let isNeeded: Bool = pool.carriesTrust == true || !linked.wantedServices(of: link).isEmpty
+        let wanted: Int = isNeeded ? Limits.poolDialledConnections : 0
         let usable: [PoolConnectionID] = linked.connections(of: link, where: \.isUsableForCalls)
         var due: [MonotonicTime] = []
         for id in pool.connections {
             guard let connection = linked.connections[id] else { continue }
-            let end: MonotonicTime? =
-                connection.chain == nil || connection.isVerified
-                ? nil : connection.since + Limits.poolCatchUpDuration
+            let isOnTrial: Bool =
+                connection.chain != nil && !connection.isVerified || !connection.replaces.isEmpty
+            let end: MonotonicTime? = isOnTrial ? connection.since + Limits.poolCatchUpDuration : nil
             if let end, end <= now.monotonic {
-                forgetConnection(id, because: "its certificate can't be verified", at: now, effects: &effects)
+                endTrial(of: id, at: now, effects: &effects)
             } else if connection.address != nil, usable.count >= wanted, !usable.prefix(wanted).contains(id) {
                 forgetConnection(
                     id, because: "no longer needed", isFailure: false, at: now, effects: &effects)
@@ -55,6 +54,18 @@ extension TopicTable {
         linked.pools[link]?.due = due.min()
         linked.wake(at: due.min())
         updateDetours(of: link, effects: &effects)
+    }
+
+    /// Closes a connection whose peer still isn't verified. A verified connection instead replaces its host's earlier connections.
+    private mutating func endTrial(of id: PoolConnectionID, at now: Now, effects: inout [Effect]) {
+        guard let connection = linked.connections[id], connection.isVerified else {
+            return forgetConnection(
+                id, because: "its certificate can't be verified", at: now, effects: &effects)
+        }
+        linked.connections[id]?.replaces = []
+        for earlier in connection.replaces {
+            forgetConnection(earlier, because: "the host has connected again", at: now, effects: &effects)
+        }
     }
 
     /// Returns the time at which another address may be dialled.
@@ -78,7 +89,8 @@ extension TopicTable {
         let pending: Int = dialled.count { !$0.isVerified }
         guard
             let (dial, due) = linked.pools[link]?.dialler.next(
-                among: free, pending: pending, isConnected: isConnected, at: now.monotonic)
+                among: free, pending: pending, isUrgent: !isConnected && !record.isOneSided, at: now.monotonic
+            )
         else { return nil }
         guard let dial else { return due }
         linked.lastDial += 1
@@ -108,33 +120,56 @@ extension TopicTable {
         linked.connections[id]?.chain = chain
         linked.connections[id]?.endpoint = endpoint
         linked.connections[id]?.since = now.monotonic
-        // The clock is also believed if the certificate is valid only by that clock, because that is the case to be reported.
-        if let clock, (try? record.trust.verify(chain, at: clock)) != nil {
-            var report: PoolContact = record.contact
-            (report.clockAhead, report.clockReadAt) = (
-                (clock.milliseconds &- now.wall.milliseconds) / 1_000, now.wall
-            )
-            updateContact(report, of: link, from: nil, at: now, effects: &effects)
-        }
         verifyConnection(id, at: now, effects: &effects)
         if linked.connections[id]?.isVerified == false {
-            send(PoolMessage.offers(of: record.ownStatements), on: id, effects: &effects)
-            let catchingUp: [PoolConnectionID] = linked.connections(of: link) {
-                $0.chain != nil && !$0.isVerified
-            }
-            for other in catchingUp.dropLast(Limits.poolCatchUpsMaximum) {
-                forgetConnection(
-                    other, because: "too many unverified connections", at: now, effects: &effects)
-            }
+            limitUnverifiedConnections(after: id, over: link, at: now, effects: &effects)
         }
+        // The peer may need these statements to verify this host.
+        send(PoolMessage.offers(of: record.ownStatements), on: id, effects: &effects)
+        if let clock { compareClock(clock, of: chain, on: id, at: now, effects: &effects) }
         maintainConnections(of: link, at: now, effects: &effects)
+    }
+
+    private mutating func limitUnverifiedConnections(
+        after id: PoolConnectionID, over link: PoolLinkID, at now: Now, effects: inout [Effect]
+    ) {
+        guard hasBudget(id, at: now) else {
+            return forgetConnection(id, because: "too many messages", at: now, effects: &effects)
+        }
+        spend(PoolAllowance.Cost.handshake, on: id, at: now)
+        // Dials aren't counted, so that a removed host can't displace them with its own connections.
+        let accepted: [PoolConnectionID] = linked.connections(of: link) {
+            $0.address == nil && !$0.isVerified
+        }
+        for other in accepted.dropLast(Limits.poolCatchUpsMaximum) {
+            forgetConnection(other, because: "too many unverified connections", at: now, effects: &effects)
+        }
+    }
+
+    /// Reports the other pool's clock. The clock is also believed if the certificate is valid only by that clock, because that is the
+    /// case to be reported.
+    private mutating func compareClock(
+        _ clock: WallTime, of chain: CertificateChain, on id: PoolConnectionID, at now: Now,
+        effects: inout [Effect]
+    ) {
+        guard let link = linked.connections[id]?.link, let record = record(of: link) else { return }
+        var report: PoolContact = record.contact
+        (report.clockAhead, report.clockReadAt) = (
+            (clock.milliseconds &- now.wall.milliseconds) / 1_000, now.wall
+        )
+        var merged: PoolContact = record.contact
+        guard merged.merge(report, at: now.wall), (try? record.trust.verify(chain, at: clock)) != nil else {
+            return
+        }
+        spend(PoolAllowance.Cost.newContact, on: id, at: now)
+        updateContact(report, of: link, from: nil, at: now, effects: &effects)
     }
 
     /// Checks a peer against its pool's current trust. Starts the full exchange once the peer is valid, and closes the connection once
     /// the peer no longer is.
     private mutating func verifyConnection(_ id: PoolConnectionID, at now: Now, effects: inout [Effect]) {
         guard let connection = linked.connections[id], let chain = connection.chain,
-            let record = record(of: connection.link)
+            let record = record(of: connection.link), !connection.isVerified || !record.stillTrusts(chain)
         else { return }
         do throws(PoolRefusal) { _ = try record.trust.verify(chain, at: now.wall) } catch {
             if connection.isVerified || record.trust.isRevoked(chain) {
@@ -143,33 +178,53 @@ extension TopicTable {
             return
         }
         guard !connection.isVerified else { return }
-        let rivals: [PoolConnectionID] = linked.connections(of: connection.link) {
-            $0.isVerified && $0.issuerKeyID == connection.issuerKeyID
-                && ($0.address == nil) == (connection.address == nil)
+        if let reason = admit(id, connection, at: now, effects: &effects) {
+            return forgetConnection(id, because: reason, at: now, effects: &effects)
         }
-        // A host that connects again has lost its earlier connection. A second dial has merely reached the same host.
-        guard connection.address == nil || rivals.isEmpty else {
-            return forgetConnection(id, because: "already connected", at: now, effects: &effects)
-        }
-        for rival in rivals {
-            forgetConnection(rival, because: "the host has connected again", at: now, effects: &effects)
-        }
-        guard connection.address != nil || hasRoomForConnection(over: connection.link) else {
-            return forgetConnection(
-                id, because: "too many connections with other pools", at: now, effects: &effects)
-        }
-        linked.connections[id]?.isVerified = true
         effects.append(
             .log(.info, "connected to host \(chain.issuer.hostName ?? "") of the pool \(record.link.pool)"))
-        send(
-            PoolMessage.offers(of: ownDocuments(for: record)) + [
-                .holds(PoolPolicyReceipt(of: record.trust.policies))
-            ], on: id, effects: &effects)
+        // The peer offers its documents only when asked, because this host would drop them before it has verified the peer.
+        send([.follow], on: id, effects: &effects)
+        if connection.isFollowing { introducePool(on: id, at: now, effects: &effects) }
         sendSubscriptions(on: id, effects: &effects)
         for name in connection.subscriptions.sorted() {
             serveSubscription(to: name, on: id, at: now, effects: &effects)
         }
         reportContact(with: connection.link, at: now, effects: &effects)
+    }
+
+    /// Marks a connection as verified if the limits allow that. Otherwise returns the reason to close the connection.
+    private mutating func admit(
+        _ id: PoolConnectionID, _ connection: ForeignConnection, at now: Now, effects: inout [Effect]
+    ) -> String? {
+        let payer = PoolAllowance.Payer.host(connection.issuerKeyID ?? [])
+        guard linked.pools[connection.link]?.allowance.hasBudget(payer, at: now.monotonic) == true else {
+            return "too many messages"
+        }
+        linked.pools[connection.link]?.allowance.spend(
+            PoolAllowance.Cost.handshake, by: payer, at: now.monotonic)
+        var earlier: [PoolConnectionID] = linked.connections(of: connection.link) {
+            $0.isVerified && $0.issuerKeyID == connection.issuerKeyID
+                && ($0.address == nil) == (connection.address == nil)
+        }
+        if connection.address != nil {
+            guard earlier.isEmpty else { return "already connected" }
+        } else {
+            // The host may have lost its earlier connection. But it may also have dialled a second address of this host, and will then
+            // close the new connection at once. So the earlier connection stays for a few seconds.
+            if earlier.count >= Limits.poolConnectionsOfHostMaximum
+                || !hasRoomForConnection(over: connection.link),
+                let last = earlier.popLast()
+            {
+                forgetConnection(last, because: "the host has connected again", at: now, effects: &effects)
+            }
+            guard hasRoomForConnection(over: connection.link) else {
+                return "too many connections with other pools"
+            }
+        }
+        linked.connections[id]?.replaces = earlier
+        linked.connections[id]?.isVerified = true
+        return nil
     }
 
     private func hasRoomForConnection(over link: PoolLinkID) -> Bool {
@@ -197,7 +252,7 @@ extension TopicTable {
         effects: inout [Effect]
     ) {
         guard let connection = linked.connections[id] else { return }
-        for name in connection.subscriptions { endSubscription(to: name, on: id, at: now, effects: &effects) }
+        for name in connection.subscriptions { endSubscription(to: name, on: id) }
         linked.connections[id] = nil
         linked.pools[connection.link]?.connections.removeAll { $0 == id }
         if let reason { effects.append(.pool(.close(id, because: reason))) }
@@ -214,141 +269,18 @@ extension TopicTable {
 
     /// Applies a change of a pool's managers or policy to connections, instances and sidecars.
     mutating func applyTrustChange(of link: PoolLinkID, at now: Now, effects: inout [Effect]) {
-        guard let trust = record(of: link)?.trust else { return }
+        guard let record = record(of: link) else { return }
         offerTrustToSidecars(of: link, effects: &effects)
-        linked.pools[link]?.instances.removeUntrusted(by: trust, at: now.wall)
+        let hasDropped: Bool = linked.pools[link]?.instances.removeUntrusted(by: record) == true
+        let hadRefused: Bool = linked.pools[link]?.hasRefusedInstances == true
+        linked.pools[link]?.hasRefusedInstances = hasDropped
         let before: [PoolConnectionID] = linked.connections(of: link, where: \.isVerified)
         for id in linked.pools[link]?.connections ?? [] { verifyConnection(id, at: now, effects: &effects) }
+        let receipt = PoolPolicyReceipt(of: record.trust.policies)
         for id in before where linked.connections[id] != nil {
-            send([.holds(PoolPolicyReceipt(of: trust.policies))], on: id, effects: &effects)
+            send([.holds(receipt)], on: id, effects: &effects)
             // The peer then sends all instances again, including those that this node couldn't verify before.
-            sendSubscriptions(on: id, effects: &effects)
-        }
-    }
-
-    // MARK: This pool's documents
-
-    /// The documents that describe this pool to a linked pool, in the order in which they can be verified.
-    private func ownDocuments(for record: PoolRecord) -> [OfferedPoolDocument] {
-        var hosts: [String: ForeignHost] = [:]
-        for entry in store?.hostAnnouncements ?? [] {
-            guard let host = describeForOtherPools(entry), hosts[host.name].map(host.isNewer) ?? true else {
-                continue
-            }
-            hosts[host.name] = host
-        }
-        return record.ownStatements + signedPolicies.map(OfferedPoolDocument.init)
-            + hosts.keys.sorted().compactMap { hosts[$0]?.offered }
-    }
-
-    private func describeForOtherPools(_ entry: AnnouncementStore.Entry) -> ForeignHost? {
-        store?.certificateChain(leafHash: entry.announcement.certificateHash).flatMap {
-            ForeignHost(entry.announcement, bytes: entry.bytes, chain: $0.verified.chain)
-        }
-    }
-
-    func offerToAllPools(_ documents: [OfferedPoolDocument], effects: inout [Effect]) {
-        for id in linked.connections.keys.sorted() where linked.connections[id]?.isVerified == true {
-            send(PoolMessage.offers(of: documents), on: id, effects: &effects)
-        }
-    }
-
-    /// Offers a host's announcement to the linked pools, unless it merely renews the previous one.
-    func offerHostToPools(_ announcement: Announcement, effects: inout [Effect]) {
-        guard !linked.connections.isEmpty,
-            let entry = store?.entry(announcement.instance, on: announcement.topic), !entry.isRenewal,
-            let host = describeForOtherPools(entry)
-        else { return }
-        offerToAllPools([host.offered], effects: &effects)
-    }
-
-    // MARK: Messages
-
-    mutating func handleForeignMessage(
-        _ message: PoolMessage, on id: PoolConnectionID, at now: Now, effects: inout [Effect]
-    ) {
-        guard let connection = linked.connections[id], let record = record(of: connection.link) else {
-            return
-        }
-        do throws(PoolRefusal) {
-            guard message.link == connection.link else { throw PoolRefusal("a message about another link") }
-            try charge(1, to: id, at: now)
-            switch message.body {
-            case .offer(let ids):
-                let held = Set(record.documents.map(\.id))
-                let unknown: [UInt64] = ids.filter { !held.contains($0) }
-                if !unknown.isEmpty { send([.request(unknown)], on: id, effects: &effects) }
-            case .request(let ids):
-                let available: [OfferedPoolDocument] =
-                    connection.isVerified ? ownDocuments(for: record) : record.ownStatements
-                let parts: [PoolMessage.Body] = available.filter { ids.contains($0.id) }.flatMap(
-                    \.document.parts)
-                try charge(parts.count + available.count / 8, to: id, at: now)
-                send(parts, on: id, effects: &effects)
-            case .part(let kind, let total, let offset, let bytes):
-                guard
-                    let progress = linked.connections[id]?.assembler.add(
-                        kind, total: total, offset: offset, bytes)
-                else { return }
-                try handle(progress, on: id, at: now, effects: &effects)
-            case .subscribe(let name): try addSubscription(to: name, on: id, at: now, effects: &effects)
-            case .unsubscribe(let name): endSubscription(to: name, on: id, at: now, effects: &effects)
-            case .holds(let receipt):
-                // A receipt for a policy that doesn't exist would hide every later removal.
-                guard connection.isVerified, receipt.epoch <= signedPolicy?.head.epoch ?? 0 else { return }
-                var report: PoolContact = record.contact
-                (report.receipt, report.confirmedAt) = (receipt, now.wall)
-                updateContact(report, of: connection.link, from: nil, at: now, effects: &effects)
-            case .follow, .missing, .contact, .detours, .unknown: break
-            }
-        } catch {
-            effects.append(.log(.warning, "closing a connection with the pool \(record.link.pool): \(error)"))
-            removeConnection(id, because: "\(error)", at: now, effects: &effects)
-        }
-    }
-
-    mutating func charge(_ count: Int, to id: PoolConnectionID, at now: Now) throws(PoolRefusal) {
-        guard let connection = linked.connections[id] else { return }
-        let host: [UInt8]? = connection.isVerified ? connection.issuerKeyID : nil
-        guard linked.pools[connection.link]?.allowance.tryTake(count, for: host, at: now.monotonic) == true
-        else {
-            throw PoolRefusal("too many messages")
-        }
-    }
-
-    private mutating func handle(
-        _ progress: PoolDocumentAssembler.Progress, on id: PoolConnectionID, at now: Now,
-        effects: inout [Effect]
-    ) throws(PoolRefusal) {
-        guard let connection = linked.connections[id], let record = record(of: connection.link) else {
-            return
-        }
-        let document: PoolDocument
-        switch progress {
-        case .incomplete: return
-        case .outOfOrder: throw PoolRefusal("the parts of a document are out of order")
-        case .tooLarge(.policy) where connection.isVerified: document = record.trust.oversizedPolicyNotice
-        case .tooLarge: throw PoolRefusal("a document is too large")
-        case .complete(let whole):
-            // Only this pool's own hosts may say what this pool has signed or seen.
-            guard [.statement, .policy, .host, .instance, .tombstone].contains(whole.kind) else {
-                throw PoolRefusal("an unexpected document")
-            }
-            guard connection.isVerified || whole.kind == .statement else { return }
-            document = whole
-        }
-        // A policy costs most, because each of this pool's hosts saves it, and each following sidecar compiles it.
-        try charge(document.kind == .policy ? 32 + document.bytes.count / 1_024 : 1, to: id, at: now)
-        do throws(PoolRefusal) {
-            if document.kind == .instance || document.kind == .tombstone {
-                try learnOfInstance(document, in: connection.link, at: now, effects: &effects)
-            } else {
-                _ = try take(document, of: connection.link, from: nil, at: now, effects: &effects)
-            }
-        } catch {
-            // An honest host can also send what this host refuses, such as an instance that has just been revoked.
-            try charge(16, to: id, at: now)
-            effects.append(.log(.info, "ignoring a document of the pool \(record.link.pool): \(error)"))
+            if hadRefused { sendSubscriptions(on: id, effects: &effects) }
         }
     }
 }

@@ -144,16 +144,13 @@ extension TopicTable {
 
     mutating func addSubscription(
         to name: WorkloadName, on id: PoolConnectionID, at now: Now, effects: inout [Effect]
-    ) throws(PoolRefusal) {
+    ) {
         guard name.mayCrossPools, let connection = linked.connections[id],
             connection.subscriptions.count < Limits.poolSubscriptionsMaximum
                 || connection.subscriptions.contains(name)
         else { return }
         linked.connections[id]?.subscriptions.insert(name)
-        guard connection.isVerified else { return }
-        let count: Int = effects.count
-        serveSubscription(to: name, on: id, at: now, effects: &effects)
-        try charge(effects.count - count, to: id, at: now)
+        if connection.isVerified { serveSubscription(to: name, on: id, at: now, effects: &effects) }
     }
 
     /// Listens to a service's topic for a verified peer, and sends the instances that are already known.
@@ -161,7 +158,7 @@ extension TopicTable {
         to name: WorkloadName, on id: PoolConnectionID, at now: Now, effects: inout [Effect]
     ) {
         guard let topic = store?.serviceTopic(of: name) else { return }
-        let isNew: Bool = linked.foreignSubscribers[topic] == nil
+        let count: Int = effects.count
         linked.foreignSubscribers[topic, default: []].insert(id)
         for burial in store?.tombstones(on: topic) ?? [] where burial.wasOfferedToPools {
             send(document(for: burial).parts, on: id, effects: &effects)
@@ -169,18 +166,37 @@ extension TopicTable {
         for entry in store?.announcements(on: topic) ?? [] where now.monotonic < entry.expires {
             send(document(for: entry, at: now)?.parts ?? [], on: id, effects: &effects)
         }
-        if isNew { updateAnnouncedSubscriptions(at: now.monotonic, effects: &effects) }
+        spend(effects.count - count, on: id, at: now)
+        guard !linked.foreignTopics.contains(topic) else { return }
+        linked.foreignTopics = linked.foreignTopics.union(TopicBloomFilter([topic]))
+        linked.hasUnannouncedTopics = true
+        announceForeignTopicsIfDue(at: now.monotonic, effects: &effects)
     }
 
-    mutating func endSubscription(
-        to name: WorkloadName, on id: PoolConnectionID, at now: Now, effects: inout [Effect]
-    ) {
+    /// Announces new foreign subscriptions together, because every announcement of this host goes to all hosts of this pool.
+    mutating func announceForeignTopicsIfDue(at now: MonotonicTime, effects: inout [Effect]) {
+        guard linked.hasUnannouncedTopics else { return }
+        guard linked.nextTopicAnnouncement <= now else {
+            return linked.wake(at: linked.nextTopicAnnouncement)
+        }
+        linked.hasUnannouncedTopics = false
+        linked.nextTopicAnnouncement = now + Limits.poolTopicAnnouncementInterval
+        updateAnnouncedSubscriptions(at: now, effects: &effects)
+    }
+
+    mutating func forgetUnusedForeignTopics(at now: MonotonicTime, effects: inout [Effect]) {
+        let used = TopicBloomFilter(linked.foreignSubscribers.keys)
+        guard used != linked.foreignTopics else { return }
+        linked.foreignTopics = used
+        updateAnnouncedSubscriptions(at: now, effects: &effects)
+    }
+
+    mutating func endSubscription(to name: WorkloadName, on id: PoolConnectionID) {
         linked.connections[id]?.subscriptions.remove(name)
         guard let topic = store?.serviceTopic(of: name), linked.foreignSubscribers[topic]?.remove(id) != nil,
             linked.foreignSubscribers[topic]?.isEmpty == true
         else { return }
         linked.foreignSubscribers[topic] = nil
-        if listening.narrows == nil { updateAnnouncedSubscriptions(at: now.monotonic, effects: &effects) }
     }
 
     func notifyPools(of entry: AnnouncementStore.Entry, at now: Now, effects: inout [Effect]) {

@@ -8,7 +8,8 @@
 //   Only a few hosts are connected to a linked pool: those whose sidecars call it, and the first three in the link's ranking. So a
 //   host's cost depends on its pool's links and its own subscriptions, and not on the number of pools.
 //
-//   Files: TopicTable+PoolConnections (the other pool's nodes), TopicTable+PoolServices (sidecars, subscriptions and announcements).
+//   Files: TopicTable+PoolConnections and TopicTable+PoolMessages (the other pool's nodes), TopicTable+PoolServices (sidecars,
+//   subscriptions and announcements).
 
 import Identity
 import Primitives
@@ -60,6 +61,7 @@ extension TopicTable {
     }
 
     private mutating func endLink(_ id: PoolLinkID, at now: Now, effects: inout [Effect]) {
+        linked.offers[id] = nil
         guard let pool = linked.pools[id] else { return }
         effects.append(.log(.notice, "no longer linked to the pool \(pool.record.link.pool)"))
         // The other pool gets the policy without the link, and can then tell its users why its calls fail.
@@ -90,14 +92,11 @@ extension TopicTable {
         let live: [KnownHost] = knownHostsWithPresence(at: now).filter {
             $0.isHere && ($0.supportsPools || $0.isOwn)
         }
-        let own: [UInt8]? = live.first(where: \.isOwn)?.issuerKeyID
+        guard let own = live.first(where: \.isOwn)?.issuerKeyID else { return }
         for id in linked.pools.keys.sorted() {
-            let rank: UInt64? = own.map { PoolDialler.rank($0, id.bytes) }
+            let rank: UInt64 = PoolDialler.rank(own, id.bytes)
             let carries: Bool =
-                rank.map { rank in
-                    live.count { PoolDialler.rank($0.issuerKeyID, id.bytes) < rank }
-                        < Limits.poolTrustCarriers
-                } ?? false
+                live.count { PoolDialler.rank($0.issuerKeyID, id.bytes) < rank } < Limits.poolTrustCarriers
             guard linked.pools[id]?.carriesTrust != carries else { continue }
             linked.pools[id]?.carriesTrust = carries
             maintainConnections(of: id, at: now, effects: &effects)
@@ -110,6 +109,9 @@ extension TopicTable {
         let id: PoolLinkID = record.link.id
         linked.pools[id] = LinkedPool(record: record)
         if let bundle { _ = linked.pools[id]?.record.follow(ownBundle: bundle) }
+        for entry in store?.hostAnnouncements ?? [] where linked.pools.count == 1 {
+            offerHostToPools(entry, effects: &effects)
+        }
         effects += [.pool(.save(id, isUrgent: true)), .pool(.keysChanged)]
         for neighbour in sortedNeighbours { offerRecord(of: id, to: neighbour, effects: &effects) }
         offerTrustToSidecars(of: id, effects: &effects)
@@ -122,27 +124,57 @@ extension TopicTable {
     /// Passes a document to a link's record, and acts on any change.
     ///
     /// - Parameter neighbour: the host of this pool that has sent the document; nil if the other pool has.
-    /// - Returns: the ID of a newer document that the sender lacks.
     mutating func take(
         _ document: PoolDocument, of id: PoolLinkID, from neighbour: NeighbourConnectionID?, at now: Now,
         effects: inout [Effect]
-    ) throws(PoolRefusal) -> UInt64? {
-        guard let link = linked.links[id] else { return nil }
-        guard linked.pools[id] != nil else {
-            if document.kind == .anchor {
-                install(try PoolRecord(link, anchor: document.bytes), at: now, effects: &effects)
-            }
-            return nil
+    ) throws(PoolRefusal) -> PoolRecord.Change {
+        guard let link = linked.links[id] else { return .none }
+        guard let change = try linked.pools[id]?.record.accept(document, at: now.wall) else {
+            guard document.kind == .anchor else { return .none }
+            install(try PoolRecord(link, anchor: document.bytes), at: now, effects: &effects)
+            return .accepted(.anchor)
         }
-        switch try linked.pools[id]?.record.accept(document, at: now.wall) {
-        case .outdated(let newer)?: return newer
-        case .accepted(let kind)?:
+        guard case .accepted(let kind) = change else { return change }
+        switch kind {
+        case .host: scheduleOfferOfLatestHost(of: id, at: now.monotonic, effects: &effects)
+        case .ownStatement:
+            // The statement may be the one that was missing between the log and this host's roster.
+            if let bundle { _ = linked.pools[id]?.record.follow(ownBundle: bundle) }
             spread(kind, of: id, except: neighbour, effects: &effects)
-            if kind != .host, kind != .ownStatement { applyTrustChange(of: id, at: now, effects: &effects) }
-            maintainConnections(of: id, at: now, effects: &effects)
-        case .none?, nil: break
+        default:
+            spread(kind, of: id, except: neighbour, effects: &effects)
+            applyTrustChange(of: id, at: now, effects: &effects)
         }
-        return nil
+        maintainConnections(of: id, at: now, effects: &effects)
+        return change
+    }
+
+    private mutating func scheduleOfferOfLatestHost(
+        of id: PoolLinkID, at now: MonotonicTime, effects: inout [Effect]
+    ) {
+        guard let host = record(of: id)?.latestHost else { return }
+        linked.pools[id]?.newHosts.append(host.id)
+        effects.append(.pool(.save(id, isUrgent: false)))
+        guard linked.pools[id]?.hostOfferDue == nil else { return }
+        linked.pools[id]?.hostOfferDue = now + Limits.poolHostOfferDelay
+        linked.wake(at: now + Limits.poolHostOfferDelay)
+    }
+
+    private mutating func offerNewHosts(of id: PoolLinkID, effects: inout [Effect]) {
+        guard let pool = linked.pools[id] else { return }
+        linked.pools[id]?.newHosts = []
+        linked.pools[id]?.hostOfferDue = nil
+        let current = Set(pool.record.hosts.values.map(\.offered.id))
+        for ids in Self.split(pool.newHosts.filter(current.contains)) {
+            effects += sortedNeighbours.map { .tell($0, .pool(PoolMessage(id, .offer(ids)))) }
+        }
+    }
+
+    /// Splits a list of IDs into those of single messages.
+    private static func split(_ ids: [UInt64]) -> [[UInt64]] {
+        stride(from: 0, to: ids.count, by: Limits.poolOffersInMessage).map {
+            Array(ids[$0...].prefix(Limits.poolOffersInMessage))
+        }
     }
 
     /// Saves a changed record, and offers its documents of this kind to the neighbours.
@@ -151,12 +183,8 @@ extension TopicTable {
         effects: inout [Effect]
     ) {
         guard let record = record(of: id) else { return }
-        effects.append(.pool(.save(id, isUrgent: kind != .host)))
-        // Of the hosts only the new entry is offered, because a pool's hosts arrive one by one.
-        let changed: [OfferedPoolDocument] =
-            kind == .host
-            ? record.latestHost.map { [$0] } ?? [] : record.documents.filter { $0.document.kind == kind }
-        for offer in PoolMessage.offers(of: changed) {
+        effects.append(.pool(.save(id, isUrgent: true)))
+        for offer in PoolMessage.offers(of: record.documents.filter { $0.document.kind == kind }) {
             for neighbour in sortedNeighbours where neighbour != sender {
                 effects.append(.tell(neighbour, .pool(PoolMessage(id, offer))))
             }
@@ -203,12 +231,17 @@ extension TopicTable {
         switch message.body {
         case .follow: offerRecord(of: id, to: neighbour, effects: &effects)
         case .offer(let ids):
-            let held = Set(record(of: id)?.documents.map(\.id) ?? [])
-            let unknown: [UInt64] = ids.filter { !held.contains($0) }
-            if !unknown.isEmpty { replies = [.request(unknown)] }
+            let missing: [UInt64] = record(of: id)?.missingDocuments(among: ids) ?? ids
+            guard !missing.isEmpty else { return }
+            linked.offers[id, default: NeighbourOfferQueue()].add(missing, from: neighbour)
+            requestNextDocuments(of: id, at: now.monotonic, effects: &effects)
+        case .missing:
+            linked.offers[id]?.finishRequest(to: neighbour)
+            requestNextDocuments(of: id, at: now.monotonic, effects: &effects)
         case .request(let ids):
-            replies = (record(of: id)?.documents ?? []).filter { ids.contains($0.id) }.flatMap(
-                \.document.parts)
+            replies =
+                (record(of: id)?.documents ?? []).filter { ids.contains($0.id) }.flatMap(
+                    \.document.parts) + [.missing]
         case .part(let kind, let total, let offset, let bytes):
             let progress = linked.assemblers[neighbour, default: PoolDocumentAssembler()].add(
                 kind, total: total, offset: offset, bytes)
@@ -216,7 +249,9 @@ extension TopicTable {
             linked.assemblers[neighbour] = nil
             guard case .complete(let document) = progress else { return }
             do throws(PoolRefusal) {
-                if let newer = try take(document, of: id, from: neighbour, at: now, effects: &effects) {
+                if case .outdated(let newer) = try take(
+                    document, of: id, from: neighbour, at: now, effects: &effects)
+                {
                     replies = [.offer([newer])]
                 }
             } catch {
@@ -224,33 +259,58 @@ extension TopicTable {
                     .log(.info, "ignoring a neighbour's document about the pool \(link.pool): \(error)"))
             }
         case .contact(let report): updateContact(report, of: id, from: neighbour, at: now, effects: &effects)
-        case .missing, .subscribe, .unsubscribe, .holds, .detours, .unknown: break
+        case .subscribe, .unsubscribe, .holds, .detours, .unknown: break
         }
         effects += replies.map { .tell(neighbour, .pool(PoolMessage(id, $0))) }
+    }
+
+    private mutating func requestNextDocuments(
+        of id: PoolLinkID, at now: MonotonicTime, effects: inout [Effect]
+    ) {
+        guard var queue = linked.offers.removeValue(forKey: id) else { return }
+        let request = queue.nextRequest(at: now) { neighbour, ids in
+            neighbours[neighbour] == nil ? [] : record(of: id)?.missingDocuments(among: ids) ?? ids
+        }
+        if queue.due != nil { linked.offers[id] = queue }
+        linked.wake(at: queue.due)
+        guard let request else { return }
+        effects += Self.split(request.ids).map {
+            .tell(request.neighbour, .pool(PoolMessage(id, .request($0))))
+        }
     }
 
     // MARK: Timers
 
     mutating func handlePoolDeadline(at now: Now, effects: inout [Effect]) {
         guard let deadline = linked.nextDeadline, deadline <= now.monotonic else { return }
-        let isCheckDue: Bool = linked.nextCheck.map { $0 <= now.monotonic } ?? false
-        if isCheckDue {
-            linked.nextCheck = linked.pools.isEmpty ? nil : now.monotonic + Limits.poolCheckInterval
-            chooseTrustCarriers(at: now, effects: &effects)
+        func isDue(_ time: MonotonicTime?) -> Bool { time.map { $0 <= now.monotonic } == true }
+        if isDue(linked.nextCheck) { checkLinks(at: now, effects: &effects) }
+        for id in linked.pools.filter({ isDue($0.value.due) }).keys.sorted() {
+            maintainConnections(of: id, at: now, effects: &effects)
         }
+        for id in linked.pools.filter({ isDue($0.value.hostOfferDue) }).keys.sorted() {
+            offerNewHosts(of: id, effects: &effects)
+        }
+        for id in linked.offers.filter({ isDue($0.value.due) }).keys.sorted() {
+            requestNextDocuments(of: id, at: now.monotonic, effects: &effects)
+        }
+        let timers: [MonotonicTime?] =
+            linked.pools.values.map { .earlier($0.due, $0.hostOfferDue) } + linked.offers.values.map(\.due)
+        linked.nextDeadline = timers.reduce(linked.nextCheck) { .earlier($0, $1) }
+        announceForeignTopicsIfDue(at: now.monotonic, effects: &effects)
+    }
+
+    private mutating func checkLinks(at now: Now, effects: inout [Effect]) {
+        linked.nextCheck = linked.pools.isEmpty ? nil : now.monotonic + Limits.poolCheckInterval
+        chooseTrustCarriers(at: now, effects: &effects)
+        forgetUnannouncedHosts()
+        forgetUnusedForeignTopics(at: now.monotonic, effects: &effects)
         for id in linked.pools.keys.sorted() {
-            if isCheckDue {
-                linked.pools[id]?.instances.removeExpired(at: now.monotonic)
-                linked.pools[id]?.allowance.forgetIdleHosts(at: now.monotonic)
-                if !linked.connections(of: id, where: \.isVerified).isEmpty {
-                    reportContact(with: id, at: now, effects: &effects)
-                }
-            }
-            if isCheckDue || linked.pools[id]?.due.map({ $0 <= now.monotonic }) == true {
-                maintainConnections(of: id, at: now, effects: &effects)
-            }
+            linked.pools[id]?.instances.removeExpired(at: now.monotonic)
+            linked.pools[id]?.allowance.forgetIdlePayers(at: now.monotonic)
+            if isConnected(over: id) { reportContact(with: id, at: now, effects: &effects) }
+            maintainConnections(of: id, at: now, effects: &effects)
         }
-        linked.nextDeadline = (linked.pools.values.map(\.due) + [linked.nextCheck]).compactMap { $0 }.min()
     }
 
     mutating func reportContact(with id: PoolLinkID, at now: Now, effects: inout [Effect]) {
