@@ -86,7 +86,7 @@ struct ForeignPeerTests {
     func localGuest() throws {
         let guest = try network.start(
             "billing/api", in: hq, calls: ["eu/shop/web"], accepts: ["eu/shop/web"], isGuest: true)
-        #expect(try !reaches(guest, eu.credential("shop/web")))
+        #expect(guest.source.pools.bundles.isEmpty)
         #expect(guest.core.reasonForMissingSession(with: peer("eu/shop/web")) == RefusalAdvice.guestCallsPool)
     }
 
@@ -120,8 +120,8 @@ struct ForeignPeerTests {
         }
     }
 
-    @Test("a rekey keeps the pool", arguments: ["eu", "hq", "us"])
-    func rekey(renewedIn name: String) throws {
+    @Test("a rekey keeps the pool", arguments: ["eu", "hq", "us"], [true, false])
+    func rekey(renewedIn name: String, isStartedByPeer: Bool) throws {
         let us = try TestPool("us", seed: 3)
         try hq.link(to: us, id: 2)
         let api = try network.start(
@@ -129,8 +129,15 @@ struct ForeignPeerTests {
         let pair: SessionPair = try network.connect(eu.credential("shop/web", number: 8), to: api)
         network.open(on: pair)
         let pool: TestPool = try #require([hq, eu, us].first { $0.name.description == name })
-        pair.ends[0].session.renewCredential(
-            try pool.credential("shop/web", number: 9, instance: 8), at: network.now)
+        if isStartedByPeer {
+            pair.ends[0].session.renewCredential(
+                try pool.credential("shop/web", number: 9, instance: 8), at: network.now)
+        } else {
+            // The answering side keeps its static key, but chooses the certificate for that key.
+            let key: X25519KeyPair = pair.ends[0].session.credential.staticKey
+            pair.ends[0].session.own = try pool.credential("shop/web", number: 8, staticKey: key)
+            pair.ends[1].session.beginRekey(at: network.now.monotonic)
+        }
         network.run()
         #expect(pair.ends[1].handshakes == (pool === eu ? 2 : 1) && pair.ends[1].peer?.pool == eu.name)
         #expect(api.openFlowCount == (pool === eu ? 1 : 0))

@@ -190,7 +190,7 @@ final class TestPool {
     /// - Parameter number: determines the keys. The instance ID and the serial number are the same in every pool.
     func credential(
         _ workload: String?, number: UInt16 = 1, host: String = "a", by manager: Manager? = nil,
-        isGuest: Bool = false, instance: UInt16? = nil
+        isGuest: Bool = false, instance: UInt16? = nil, staticKey: X25519KeyPair? = nil
     ) throws -> Credential {
         let issuerKey = SigningKeyPair(seed: SHA256.hash([seed] + host.utf8))
         var issuer: CertificateContents = try TrustFixture.issuerContents(
@@ -198,7 +198,7 @@ final class TestPool {
         (issuer.subject, issuer.notAfter) = (.host(host), certificateEnd ?? issuer.notAfter)
         if isGuest { issuer.labels = [Certificate.guestLabel: [UInt8](repeating: 7, count: 16).hex] }
         let secret: [UInt8] = Self.secret(number, seed: seed, purpose: 1)
-        let (signing, exchange) = (SigningKeyPair(seed: secret), X25519KeyPair(secret: secret))
+        let (signing, exchange) = (SigningKeyPair(seed: secret), staticKey ?? X25519KeyPair(secret: secret))
         let name: WorkloadName? = workload.map { peer($0).nameInPool }
         var leaf = CertificateContents(
             kind: name == nil ? .host : .leaf, trustDomain: trustDomain,
