@@ -86,6 +86,11 @@ extension SidecarCore {
 
     func link(to name: PeerName) -> PoolLink? { name.pool.flatMap { pools.linked[$0]?.link } }
 
+    /// Returns whether no instance of a callee can appear, so that a flow needn't wait for one.
+    func isOfUnlinkedPool(_ name: PeerName) -> Bool {
+        name.isForeign && !isAwaitingPoolNames && link(to: name) == nil
+    }
+
     private mutating func tellNode(_ link: PoolLinkID, _ body: PoolMessage.Body) {
         if isNodeConnected { effects.append(.tellNodeOfPool(PoolMessage(link, body))) }
     }

@@ -199,6 +199,7 @@ extension SidecarCore {
         {
             return cutFlow(id, reason: refusal, notifyPeer: false)
         }
+        if isOfUnlinkedPool(flow.workload) { return cutFlow(id, reason: .untrusted, notifyPeer: false) }
         if subset == .ownHost, callee.isSettled, !hasInstance(in: .ownHost, of: flow.workload) {
             return cutFlow(id, reason: .unreachable, notifyPeer: false)
         }
