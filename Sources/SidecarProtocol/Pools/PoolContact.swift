@@ -1,4 +1,4 @@
-// What the hosts of a pool tell each other about their connections with a linked pool, of which most hosts have none.
+// The state of the connections with a linked pool, which hosts report to each other because most of them have no such connection.
 
 import Identity
 import Primitives

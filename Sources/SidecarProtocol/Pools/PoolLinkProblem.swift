@@ -19,7 +19,7 @@ package enum PoolLinkProblem: Hashable, Sendable {
     case clocksDiffer(seconds: Int64)
     /// This pool has a manager that the other pool can't verify, after a takeover by code.
     case unknownManager
-    /// One of the two pools has changed its managers so often that the link will soon stop following.
+    /// Either pool has changed its managers so often that the link will soon stop following.
     case logNearlyFull
 
     /// The share of the log of statements after which a new anchor is due.
