@@ -122,11 +122,12 @@ func support(_ path: String, _ imports: [Target.Dependency]) -> Target {
 
 /// A program that a test or a benchmark starts.
 func probe(
-    _ path: String, _ imports: [Target.Dependency], exclude: [String] = [], settings: [SwiftSetting] = []
+    _ path: String, _ imports: [Target.Dependency], exclude: [String] = [], settings: [SwiftSetting] = [],
+    linker: [LinkerSetting] = []
 ) -> Target {
     .executableTarget(
         name: lastComponent(of: path), dependencies: imports, path: "Tests/" + path, exclude: exclude,
-        swiftSettings: common + settings)
+        swiftSettings: common + settings, linkerSettings: linker)
 }
 
 /// docs/internals/architecture.md describes these modules.
@@ -335,9 +336,8 @@ let testTargets: [Target] = [
     tests(
         "Simulation/SimulationTests",
         [
-            "Corpus", "Histories", "Identity", "Primitives", "ReplicatedState", "SidecarLogic",
-            "SidecarProtocol",
-            "Simulator", "Workloads",
+            "Corpus", "Histories", "Identity", "NodeLogic", "Primitives", "ReplicatedState", "SidecarLogic",
+            "SidecarProtocol", "Simulator", "Workloads",
         ]),
     support(
         "Simulation/PlannerWorld",
@@ -429,7 +429,9 @@ let testTargets: [Target] = [
         ]),
     probe("Benchmarks/PlannerProbe", ["PlannerWorld"]),
     .systemLibrary(name: "HeapUsage", path: "Tests/Benchmarks/HeapUsage"),
-    probe("Benchmarks/OverlayProbe", ["HeapUsage", "Identity", "Primitives", "Simulator"]),
+    probe(
+        "Benchmarks/OverlayProbe", ["CSodium", "HeapUsage", "Identity", "Primitives", "Simulator"],
+        linker: [.unsafeFlags(["-Xlinker", "--wrap=crypto_sign_verify_detached"])]),
     probe(
         "Benchmarks/PlacementProbe",
         ["Identity", "Orders", "Placement", "Primitives", "SidecarProtocol", "Simulator", "Workloads"]),

@@ -1,6 +1,5 @@
 // The memory and traffic of the nodes in a domain with many guests, on virtual time.
 
-import HeapUsage
 import Identity
 import Primitives
 import Simulator
@@ -28,11 +27,7 @@ func measureGuests(_ count: Int, hosts: Int) throws {
         "sent and received by a host, B/s: \(OverlaySpread(Array(rates[..<hosts]))); for each guest: \(OverlaySpread(added))"
     )
     print("sent and received by a guest, B/s: \(OverlaySpread(Array(rates[hosts...])))")
-    let kilobytes = (0..<hosts + min(count, 100)).map { index in
-        let before = allocatedBytes()
-        world.freeTable(of: index)
-        return Double(before - allocatedBytes()) / 1_000
-    }
+    let kilobytes = (0..<hosts + min(count, 100)).map { tableKilobytes(of: $0, in: &world) }
     print(
         "heap of a host's table, kB: \(OverlaySpread(Array(kilobytes[..<hosts]))); of a guest's: \(OverlaySpread(Array(kilobytes[hosts...])))"
     )
@@ -40,15 +35,7 @@ func measureGuests(_ count: Int, hosts: Int) throws {
 
 /// Each node's bytes per second during one round of renewals.
 private func traffic(of world: inout MeetingWorld) -> [Double] {
-    world.showLife()
-    let before = world.nodes.map { $0.sentBytes + $0.receivedBytes }
+    let meter = TrafficMeter(&world)
     world.run(for: Limits.announcementRenewal)
-    world.showLife()
-    let seconds = Double(Limits.announcementRenewal.milliseconds) / 1_000
-    return zip(world.nodes, before).map { Double($0.sentBytes + $0.receivedBytes - $1) / seconds }
-}
-
-private func allocatedBytes() -> Int {
-    let usage = mallinfo2()
-    return usage.uordblks + usage.hblkhd
+    return meter.rates(&world)
 }

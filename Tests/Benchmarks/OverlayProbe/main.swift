@@ -1,6 +1,7 @@
 // OverlayProbe PICTURE NODES…: how updates spread among so many simulated nodes, as a table and an SVG; `-` for no picture.
 // OverlayProbe hosts COUNT SECONDS: what so many whole nodes say to each other while nothing happens.
 // OverlayProbe guests COUNT HOSTS: the memory and traffic of whole nodes with so many idle guests.
+// OverlayProbe pools COUNT: discovery and trust among so many whole nodes in linked pools; fails if an expectation isn't met.
 
 import Glibc
 import Simulator
@@ -65,6 +66,13 @@ if CommandLine.arguments.dropFirst().first == "guests" {
     }
     try measureGuests(numbers[0], hosts: numbers[1])
     exit(0)
+}
+if CommandLine.arguments.dropFirst().first == "pools" {
+    let numbers: [Int] = CommandLine.arguments.dropFirst(2).compactMap { Int($0) }
+    guard numbers.count == 1, 1_000...20_000 ~= numbers[0] else {
+        fatalError("usage: OverlayProbe pools COUNT, with 1000 to 20000 hosts")
+    }
+    exit(try measurePools(hosts: numbers[0]) ? 0 : 1)
 }
 let counts = CommandLine.arguments.dropFirst(2).compactMap { Int($0) }
 guard !counts.isEmpty, counts.allSatisfy({ 50...2_000_000 ~= $0 }) else {

@@ -56,17 +56,19 @@ struct MeetingMalice {
 
     /// The message with one byte changed.
     private static func forged(_ message: NodeMessage, _ index: Int) -> NodeMessage {
-        func change(_ bytes: [UInt8]) -> [UInt8] {
-            var bytes = bytes
-            if !bytes.isEmpty { bytes[index &* 7_919 % bytes.count] ^= 1 }
-            return bytes
-        }
+        func change(_ bytes: [UInt8]) -> [UInt8] { flippingBit(of: bytes, index) }
         return switch message {
         case .announcement(let bytes, let age): .announcement(change(bytes), age: age)
         case .certificate(let leaf, let issuer): .certificate(leaf: change(leaf), issuer: issuer)
         case .tombstone(let bytes): .tombstone(change(bytes))
         default: message
         }
+    }
+
+    static func flippingBit(of bytes: [UInt8], _ index: Int) -> [UInt8] {
+        var bytes: [UInt8] = bytes
+        if !bytes.isEmpty { bytes[index &* 7_919 % bytes.count] ^= 1 }
+        return bytes
     }
 }
 
@@ -87,9 +89,10 @@ extension MeetingWorld {
         guard conduct == .forges else { return }
         // The same topic, as if its key were known there, and the same name of a host.
         var outsiders = MeetingDomain(random: &random, at: Self.start)
-        let credential = outsiders.credential(.workload(name), on: nodes[index].name, &random)
+        let credential = outsiders.credential(.workload(name), on: nodes[index].name, at: Self.start, &random)
         let announcement = Announcement(
-            topic: domain.topic(name), certificate: credential.certificate, incarnation: 1, sequence: 1,
+            topic: domains[nodes[index].domain].topic(name), certificate: credential.certificate,
+            incarnation: 1, sequence: 1,
             timeToLive: Limits.announcementLife, endpoints: [nodes[index].endpoint], versions: 1...1)
         nodes[index].malice.strange = [
             .certificate(leaf: credential.certificate.encoded, issuer: credential.chain[0].encoded),

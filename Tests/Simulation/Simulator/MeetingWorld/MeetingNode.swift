@@ -10,8 +10,9 @@ import Workloads
 package struct MeetingNode {
     struct Workload {
         let name: WorkloadName
-        let credential: Credential
+        var credential: Credential
         let client: TopicTable.ClientConnectionID
+        let isOffered: Bool
         var sequence: UInt64 = 0
 
         var instance: InstanceID { credential.certificate.contents.instance! }
@@ -25,15 +26,20 @@ package struct MeetingNode {
 
     package let name: String
     package let isGuest: Bool
+    /// The index of the host's domain.
+    package let domain: Int
     let configuration: NodeConfiguration
     /// The host's current address.
     var address: IPAddress
+    /// Further endpoints that the host announces, whether or not it has them.
+    var claimedEndpoints: [Endpoint] = []
     /// The host's side of a partition.
     var side = 0
     /// Counts the runs of its node; nothing that was meant for an earlier one counts.
     var run = 0
     package internal(set) var isAlive = false
-    var table = TopicTable(ownUserID: 0)
+    var deadline: MonotonicTime?
+    package internal(set) var table = TopicTable(ownUserID: 0)
     var neighbourhood = NodeConnectionPlanner()
     var credential: Credential!
     var sequence: UInt64 = 0
@@ -45,6 +51,16 @@ package struct MeetingNode {
     /// Maps each connection's local number to its index in the world's connections.
     var links: [TopicTable.NeighbourConnectionID: Int] = [:]
     package internal(set) var guestLinks: Set<TopicTable.NeighbourConnectionID> = []
+    /// The open connections with other pools, as indices into the world's connections.
+    var foreignLinks: [PoolConnectionID: Int] = [:]
+    /// The dials to other pools that the table hasn't abandoned.
+    var foreignDials: Set<PoolConnectionID> = []
+    /// The services of linked pools that the listening sidecar subscribes to, and the instances that it has been told of.
+    var calls: [PoolLinkID: Set<WorkloadName>] = [:]
+    var toldOfForeign: Set<InstanceID> = []
+    /// The number of effects about linked pools, including the messages about them to neighbours and sidecars.
+    package var poolEffectCount: Int { otherPoolEffects + sent["pool", default: 0] }
+    var otherPoolEffects: Int = 0
     var workloads: [Workload] = []
     var listensTo: Set<WorkloadName> = []
     var told: [InstanceID: Told] = [:]
@@ -60,6 +76,8 @@ package struct MeetingNode {
     // The contents of the host's disk.
     var savedHosts: [UInt8]?
     var savedMemories: [UInt8] = []
+    var savedPolicies: [[UInt8]] = []
+    package internal(set) var savedPools: [PoolLinkID: [UInt8]] = [:]
 
     /// A record's length and seal, and a packet's headers by Ethernet, IPv4 and TCP.
     static let packetBytes = 2 + 16 + acknowledgementBytes
@@ -67,6 +85,17 @@ package struct MeetingNode {
 
     /// The sidecar that listens.
     static let listener = TopicTable.ClientConnectionID(number: 1)
+
+    // The next two methods are mutating, because the compiler would otherwise copy the whole table out of the world's array.
+
+    /// Updates `deadline`, and returns it if it has changed.
+    mutating func takeNewDeadline() -> MonotonicTime? {
+        let next: MonotonicTime? = isAlive ? .earlier(table.nextDeadline, neighbourhood.nextDeadline) : nil
+        defer { deadline = next }
+        return next == deadline ? nil : next
+    }
+
+    mutating func knownHosts(at now: Now) -> [KnownHost] { table.knownHostsWithPresence(at: now) }
 
     /// Accounts for the keepalives due since this connection's last message, and for acknowledging as many of the peer's.
     mutating func showLife(on link: TopicTable.NeighbourConnectionID, until now: MonotonicTime) {
@@ -77,10 +106,14 @@ package struct MeetingNode {
         receivedBytes += signs * (MeetingNode.packetBytes + MeetingNode.acknowledgementBytes)
     }
 
-    var endpoint: Endpoint { Endpoint(address, 7400) }
+    package var endpoint: Endpoint { Endpoint(address, 7400) }
+    var endpoints: [Endpoint] { [endpoint] + claimedEndpoints }
+    package var issuerKeyID: [UInt8] { credential.certificate.issuerKeyID }
+    package var foreignLinkCount: Int { foreignLinks.count }
     package var linkCount: Int { links.count }
 
-    init(_ name: String, at address: IPAddress, seeds: [String], isGuest: Bool = false) {
+    init(_ name: String, in domain: Int, at address: IPAddress, seeds: [String], isGuest: Bool) {
+        self.domain = domain
         self.isGuest = isGuest
         self.name = name
         self.address = address
@@ -112,6 +145,7 @@ extension NodeMessage {
         case .certificate: "certificate"
         case .tombstone: "tombstone"
         case .policy: "policy"
+        case .pool: "pool"
         case .overlay(let message): NodeMessage.gossipSort(message)
         default: "other"
         }

@@ -5,6 +5,8 @@
 //   Each host runs the product's Neighbourhood and TopicTable; this world is their shell: it dials, carries messages and LAN
 //   announcements, and looks at addresses every few seconds. A connection keeps its order. Across a partition, or by an address
 //   that its host no longer has, nothing arrives; after 45 s of silence both ends give it up.
+//
+//   A world can also have several domains, which are then named pools that can be linked (MeetingWorld+Pools).
 
 import Identity
 import NodeLogic
@@ -12,21 +14,24 @@ import Primitives
 import SidecarProtocol
 
 package struct MeetingWorld {
-    private enum Event {
+    enum Event {
         case look(Int, run: Int)
         case announce(Int, run: Int)
         case renew(Int, run: Int)
         case arrive(from: Int, run: Int, address: String)
         case fail(Int, run: Int, address: String)
-        case word(Int, fromFirst: Bool, NodeMessage)
+        case word(Int, fromFirst: Bool, [UInt8])
         case silence(Int)
         case lanAnnouncement(Int, run: Int, LANAnnouncement)
         case silent(Int, run: Int, host: String)
         case dismiss(Int)
         case register(Int, run: Int, TopicTable.ClientConnectionID)
+        case arriveInPool(from: Int, run: Int, PoolConnectionID, PoolLinkID, address: String)
+        case pool(Int, run: Int, PoolInput)
+        case save(Int, run: Int, PoolLinkID)
     }
 
-    private struct End {
+    struct End {
         let node: Int
         let run: Int
         let link: TopicTable.NeighbourConnectionID
@@ -34,14 +39,16 @@ package struct MeetingWorld {
         let address: IPAddress
         /// The dialled address; nil at the accepting end.
         let dialled: String?
+        /// The table's number for a connection with another pool; nil within a domain.
+        var foreign: PoolConnectionID?
     }
 
-    private struct Connection {
+    struct Connection {
         let ends: [End]
         let delay: MonotonicTime.Duration
         var isOpen = true
         /// Messages that were sent, and wait while the path is broken.
-        var waiting: [(fromFirst: Bool, NodeMessage)] = []
+        var waiting: [(fromFirst: Bool, [UInt8])] = []
         var silence: MonotonicTime?
     }
 
@@ -50,46 +57,86 @@ package struct MeetingWorld {
     package private(set) var dials = 0
     /// Whether the network passes multicast on.
     package var passesMulticast = true
+    /// How often nodes look at their addresses. A large world whose hosts don't move saves much time with a longer interval.
+    package var lookInterval: MonotonicTime.Duration = .seconds(3)
+    /// Whether hosts keep the files of their policies and links, without which they can't restart.
+    package var savesPoolFiles: Bool = true
+    package internal(set) var domains: [MeetingDomain] = []
+    /// The addresses that hosts have dialled in order to reach other pools, with the number of dials.
+    package internal(set) var foreignDials: [String: Int] = [:]
+    /// Descriptions of the instances that a host has sent or accepted although they must not cross the link.
+    var leaks: [String] = []
     var random: SeededRandom
-    var domain: MeetingDomain
-    private var connections: [Connection] = []
-    private var events = EventQueue<Event>()
+    var connections: [Connection] = []
+    var events = EventQueue<Event>()
     var lastNumber: UInt64 = 100
-    private var lastAddress: UInt32 = 0x0A4F_0000
+    /// Maps each current endpoint to the index of its host.
+    private(set) var hostsByEndpoint: [String: Int] = [:]
+    private var addressCount: UInt32 = 0
     private var leftAddresses: [IPAddress] = []
     private let capacity: NodeCapacity
-    /// Each node's next deadline in nanoseconds, and the nodes whose deadlines may have changed since.
-    private var deadlines: [UInt64] = []
-    private var changed: Set<Int> = []
+    /// The nodes by their deadlines. An entry is outdated unless its time is the node's `deadline`.
+    private var timers = EventQueue<Int>()
+    /// The nodes whose deadlines may have changed.
+    private var changed: [Int] = []
 
     static let start = WallTime(seconds: 1_800_000_000)
-    var time: Now { Now(monotonic: now, wall: Self.start + (now - MonotonicTime(nanoseconds: 0))) }
+    package var time: Now { Now(monotonic: now, wall: Self.start + (now - MonotonicTime(nanoseconds: 0))) }
 
-    /// All but the first have its first address for a seed, as after `mesh join`.
-    package init(hosts count: Int, seed: UInt64, capacity: NodeCapacity = NodeCapacity()) {
+    /// Creates a world without hosts, to which `addPool` adds some.
+    package init(seed: UInt64, capacity: NodeCapacity = NodeCapacity()) {
         self.capacity = capacity
         random = SeededRandom(seed: seed)
-        domain = MeetingDomain(random: &random, at: Self.start)
         nodes = []
-        for number in 0..<count {
-            lastAddress += 1
-            let seeds = number == 0 ? [] : ["\(nodes[0].endpoint)"]
-            nodes.append(MeetingNode("h\(number)", at: IPAddress(v4: lastAddress), seeds: seeds))
-        }
-        for index in nodes.indices { start(index) }
+    }
+
+    /// Creates a world with one domain that has no name.
+    package init(hosts count: Int, seed: UInt64, capacity: NodeCapacity = NodeCapacity()) {
+        self.init(seed: seed, capacity: capacity)
+        domains = [MeetingDomain(random: &random, at: Self.start)]
+        for _ in 0..<count { addHost(to: 0) }
     }
 
     // MARK: What happens to it
 
+    /// Starts a new host, and returns its index. Its seed is the address of the domain's first live host, as after `mesh join`.
+    ///
+    /// - Parameter isPublic: whether the host has a public address. Other domains can't connect to a private address.
+    @discardableResult
+    package mutating func addHost(to domain: Int, isPublic: Bool = false) -> Int {
+        addNode("h\(domains[domain].members.count)", to: domain, isPublic: isPublic, isGuest: false)
+    }
+
     /// Starts a guest that the first host has invited, and returns its index.
     package mutating func addGuest() -> Int {
-        lastAddress += 1
-        let name = "g\(nodes.count)"
-        domain.guests.insert(name)
+        domains[0].guests.insert("g\(nodes.count)")
+        return addNode("g\(nodes.count)", to: 0, isPublic: false, isGuest: true)
+    }
+
+    private mutating func addNode(_ name: String, to domain: Int, isPublic: Bool, isGuest: Bool) -> Int {
+        let index: Int = nodes.count
+        let seeds: [String] = liveHosts(of: domain).prefix(1).map { "\(nodes[$0].endpoint)" }
         nodes.append(
-            MeetingNode(name, at: IPAddress(v4: lastAddress), seeds: ["\(nodes[0].endpoint)"], isGuest: true))
-        start(nodes.count - 1)
-        return nodes.count - 1
+            MeetingNode(name, in: domain, at: newAddress(isPublic: isPublic), seeds: seeds, isGuest: isGuest))
+        domains[domain].members.append(index)
+        hostsByEndpoint["\(nodes[index].endpoint)"] = index
+        start(index)
+        return index
+    }
+
+    package func liveHosts(of domain: Int) -> [Int] { domains[domain].members.filter { nodes[$0].isAlive } }
+
+    private mutating func newAddress(isPublic: Bool) -> IPAddress {
+        addressCount += 1
+        return IPAddress(v4: (isPublic ? 0x0B00_0000 : 0x0A4F_0000) + addressCount)
+    }
+
+    private mutating func setAddress(_ address: IPAddress, of index: Int) {
+        leftAddresses.append(nodes[index].address)
+        hostsByEndpoint["\(nodes[index].endpoint)"] = nil
+        nodes[index].address = address
+        hostsByEndpoint["\(nodes[index].endpoint)"] = index
+        noticeSilence()
     }
 
     package mutating func start(_ index: Int) {
@@ -100,11 +147,13 @@ package struct MeetingWorld {
         nodes[index].table = TopicTable(ownUserID: 0, capacity: capacity)
         nodes[index].neighbourhood =
             old.isGuest ? NodeConnectionPlanner(guest: old.name) : NodeConnectionPlanner()
-        nodes[index].credential = domain.credential(.host(old.name), on: old.name, &random)
+        nodes[index].credential = domains[old.domain].credential(
+            .host(old.name), on: old.name, at: time.wall, &random)
         nodes[index].sequence = 0
         nodes[index].topics = TopicBloomFilter()
-        hand(.trust(domain.bundle, domain.discoveryKey), to: index)
+        hand(.trust(domains[old.domain].bundle, domains[old.domain].discoveryKey), to: index)
         hand(.saved((try? ExitedInstanceRecord.decodeList(old.savedMemories).memories) ?? []), to: index)
+        for policy in old.savedPolicies { hand(.savedPolicy(policy), to: index) }
         if let saved = old.savedHosts { hand(.savedHosts(saved), to: index) }
         let run = nodes[index].run
         for event in [Event.look(index, run: run), .announce(index, run: run), .renew(index, run: run)] {
@@ -114,32 +163,41 @@ package struct MeetingWorld {
         know(index)
         hand(.connected(MeetingNode.listener, userID: 0), to: index)
         for name in old.listensTo.sorted() { subscribe(index, to: name) }
+        for link in old.calls.keys.sorted() {
+            for name in old.calls[link]?.sorted() ?? [] { tellNode(index, link, .subscribe(name)) }
+        }
     }
 
     package mutating func crash(_ index: Int) {
         guard nodes[index].isAlive else { return }
         nodes[index].isAlive = false
-        changed.insert(index)
-        for place in nodes[index].links.values.sorted() { close(place) }
+        changed.append(index)
+        for place in nodes[index].links.values.sorted() + nodes[index].foreignLinks.values.sorted() {
+            close(place)
+        }
         nodes[index].links = [:]
+        nodes[index].foreignLinks = [:]
         nodes[index].guestLinks = []
+    }
+
+    /// Removes hosts permanently and without a sign, as a power cut does. Their peers notice only the silence.
+    package mutating func vanish(_ indices: [Int]) {
+        for index in indices {
+            nodes[index].isAlive = false
+            nodes[index].side = -1 - index
+            changed.append(index)
+        }
+        noticeSilence()
     }
 
     /// Moves a host to an address that has never been used.
     package mutating func move(_ index: Int) {
-        leftAddresses.append(nodes[index].address)
-        lastAddress += 1
-        nodes[index].address = IPAddress(v4: lastAddress)
-        noticeSilence()
+        setAddress(newAddress(isPublic: !nodes[index].address.isInternal), of: index)
     }
 
     /// Moves a host to a previously used address, as routers reassign them.
     package mutating func moveToLeftAddress(_ index: Int) {
-        guard !leftAddresses.isEmpty else { return }
-        let old = nodes[index].address
-        nodes[index].address = leftAddresses.removeFirst()
-        leftAddresses.append(old)
-        noticeSilence()
+        if !leftAddresses.isEmpty { setAddress(leftAddresses.removeFirst(), of: index) }
     }
 
     /// Partitions the network: each host hears only the hosts on its side.
@@ -153,29 +211,23 @@ package struct MeetingWorld {
     package mutating func run(for duration: MonotonicTime.Duration) {
         let end = now + duration
         while true {
-            var due: (time: MonotonicTime, node: Int?)? = events.next.map { ($0, nil) }
-            deadlines += repeatElement(.max, count: nodes.count - deadlines.count)
-            while let index = changed.popFirst() {
-                let next = [nodes[index].table.nextDeadline, nodes[index].neighbourhood.nextDeadline]
-                    .compactMap { $0 }.min()
-                deadlines[index] = nodes[index].isAlive ? next?.nanoseconds ?? .max : .max
+            while let index = changed.popLast() {
+                if let deadline = nodes[index].takeNewDeadline() { timers.add(index, at: deadline) }
             }
-            if let next = deadlines.min(), next < due?.time.nanoseconds ?? .max {
-                due = (MonotonicTime(nanoseconds: next), deadlines.firstIndex(of: next))
-            }
-            guard let due, due.time <= end else { break }
-            now = max(now, due.time)
-            if let index = due.node {
+            guard let due: MonotonicTime = .earlier(events.next, timers.next), due <= end else { break }
+            now = max(now, due)
+            if events.next == due, let event = events.popFirst()?.event {
+                take(event)
+            } else if let index = timers.popFirst()?.event, nodes[index].deadline == due {
+                nodes[index].deadline = nil
                 hand(.deadline, to: index)
                 follow(nodes[index].neighbourhood.handleTimers(at: now), index)
-            } else if let event = events.popFirst()?.event {
-                take(event)
             }
         }
         now = end
     }
 
-    private func isCurrent(_ index: Int, _ run: Int) -> Bool {
+    func isCurrent(_ index: Int, _ run: Int) -> Bool {
         nodes[index].isAlive && nodes[index].run == run
     }
 
@@ -183,20 +235,8 @@ package struct MeetingWorld {
         switch event {
         case .look(let index, let run):
             guard isCurrent(index, run) else { return }
-            let node = nodes[index]
-            know(index)
-            follow(
-                nodes[index].neighbourhood.updateOwnAddresses(
-                    [node.address], endpoints: [node.endpoint], at: now), index)
-            if node.table.knownHostsWithPresence(at: time).first(where: \.isOwn).map({
-                $0.endpoints != [node.endpoint]
-            })
-                ?? false
-            {
-                announce(index)
-                announceOnLAN(index)
-            }
-            events.add(event, at: now + .seconds(3))
+            look(index)
+            events.add(event, at: now + lookInterval)
         case .announce(let index, let run):
             guard isCurrent(index, run) else { return }
             announce(index)
@@ -213,15 +253,7 @@ package struct MeetingWorld {
                 nodes[index].neighbourhood.handleConnectionEnded(
                     nil, dialledAddress: address, because: "nobody is there", at: now, jitter: random.next()),
                 index)
-        case .word(let place, let fromFirst, let message):
-            guard connections[place].isOpen else { return }
-            guard isWhole(place) else { return connections[place].waiting.append((fromFirst, message)) }
-            let end = connections[place].ends[fromFirst ? 1 : 0]
-            let bytes = message.encoded()
-            nodes[end.node].sentBytes += MeetingNode.acknowledgementBytes
-            nodes[end.node].receivedBytes += MeetingNode.packetBytes + bytes.count
-            // Decoding gives each node its own copy, so that its memory can be measured.
-            hand(.neighbourSaid(end.link, (try? NodeMessage(canonical: bytes)) ?? message), to: end.node)
+        case .word(let place, let fromFirst, let bytes): deliver(bytes, on: place, fromFirst: fromFirst)
         case .dismiss(let place): close(place)
         case .register(let index, let run, let client):
             guard isCurrent(index, run),
@@ -234,125 +266,30 @@ package struct MeetingWorld {
             if isCurrent(index, run) { hand(.discovered(lanAnnouncement), to: index) }
         case .silent(let index, let run, let host):
             if isCurrent(index, run) { hand(.hostIsSilent(host), to: index) }
+        case .arriveInPool(let index, let run, let id, let link, let address):
+            if isCurrent(index, run) { arriveInPool(from: index, id, link, address) }
+        case .pool(let index, let run, let input):
+            if isCurrent(index, run) { hand(.pool(input), to: index) }
+        case .save(let index, let run, let link):
+            if isCurrent(index, run) { save(link, on: index) }
         }
     }
 
-    // MARK: Connections
-
-    /// Whether messages on this connection arrive.
-    private func isWhole(_ index: Int) -> Bool {
-        let ends = connections[index].ends
-        return nodes[ends[0].node].side == nodes[ends[1].node].side
-            && ends.allSatisfy { nodes[$0.node].address == $0.address }
-    }
-
-    /// After something has moved: connections fall silent, or go on with what has waited.
-    private mutating func noticeSilence() {
-        for index in connections.indices where connections[index].isOpen {
-            let isHalf = connections[index].ends.contains { nodes[$0.node].links[$0.link] == nil }
-            if isWhole(index), isHalf {
-                close(index)
-            } else if isWhole(index) {
-                connections[index].silence = nil
-                let waiting = connections[index].waiting
-                connections[index].waiting = []
-                for word in waiting { events.add(.word(index, fromFirst: word.fromFirst, word.1), at: now) }
-            } else if connections[index].silence == nil {
-                connections[index].silence = now
-                events.add(.silence(index), at: now + Limits.silenceTimeout)
-            }
-        }
-    }
-
-    private mutating func delay() -> MonotonicTime.Duration {
-        .init(nanoseconds: 200_000 + random.next() % 20_000_000)
-    }
-
-    private mutating func arrive(_ index: Int, _ run: Int, _ address: String) {
-        guard isCurrent(index, run) else { return }
-        let callee = nodes.indices.first {
-            "\(nodes[$0].endpoint)" == address && nodes[$0].side == nodes[index].side
-        }
-        guard let callee, nodes[callee].isAlive, callee != index else {
-            // A host refuses at once; without a host the dial times out.
-            let duration = callee == nil ? MonotonicTime.Duration.seconds(3) : .milliseconds(1)
-            return events.add(.fail(index, run: run, address: address), at: now + duration)
-        }
-        let ends = [(index, address as String?), (callee, nil)].map { node, dialled in
-            lastNumber += 1
-            return End(
-                node: node, run: nodes[node].run, link: .init(number: lastNumber),
-                address: nodes[node].address, dialled: dialled)
-        }
-        connections.append(Connection(ends: ends, delay: delay()))
-        let place = connections.count - 1
-        for (end, other) in [(ends[0], ends[1]), (ends[1], ends[0])] where connections[place].isOpen {
-            guard nodes[other.node].isGuest else {
-                meet(end, nodes[other.node].name, place)
-                continue
-            }
-            nodes[end.node].links[end.link] = place
-            nodes[end.node].guestLinks.insert(end.link)
-            hand(.guestCame(end.link, issuer: nodes[other.node].credential.chain[0]), to: end.node)
-        }
-    }
-
-    private mutating func meet(_ end: End, _ host: String, _ position: Int) {
-        let index = end.node
-        if let dialled = end.dialled, !nodes[index].neighbourhood.isDialTarget(dialled) {
-            connections[position].isOpen = false
-            return leave(end)
-        }
-        if nodes[index].neighbourhood.isHostExcluded(host, at: now) {
-            close(position)
-            return leave(end)
-        }
-        nodes[index].links[end.link] = position
-        follow(
-            nodes[index].neighbourhood.handleConnectionEstablished(
-                end.link, host, dialledAddress: end.dialled, localAddress: end.address, at: now), index
-        )
-        hand(.neighbourCame(end.link, host: host), to: index)
-        hand(.hostIsLinked(host, issuerKeyID: keyID(of: host), true), to: index)
-        know(index)
-    }
-
-    private func keyID(of host: String) -> [UInt8] {
-        nodes.first { $0.name == host }!.credential.certificate.issuerKeyID
-    }
-
-    private mutating func close(_ index: Int) {
-        guard connections[index].isOpen else { return }
-        connections[index].isOpen = false
-        for end in connections[index].ends { part(end, from: index) }
-    }
-
-    /// Closes one end. The other end notices only if the path works.
-    private mutating func part(_ end: End, from position: Int) {
-        let index = end.node
-        guard isCurrent(index, end.run), nodes[index].links.removeValue(forKey: end.link) != nil else {
-            return
-        }
-        let other = connections[position].ends.first { $0.link != end.link }!
-        let host = nodes[other.node].name
-        hand(.neighbourLeft(end.link), to: index)
-        guard nodes[index].guestLinks.remove(end.link) == nil else { return }
-        hand(.hostIsLinked(host, issuerKeyID: keyID(of: host), false), to: index)
-        know(index)
-        leave(end)
-    }
-
-    private mutating func leave(_ end: End) {
-        follow(
-            nodes[end.node].neighbourhood.handleConnectionEnded(
-                end.link, dialledAddress: end.dialled, because: "closed", at: now, jitter: random.next()),
-            end.node)
+    private mutating func look(_ index: Int) {
+        let (address, endpoints): (IPAddress, [Endpoint]) = (nodes[index].address, nodes[index].endpoints)
+        let hosts: [KnownHost] = nodes[index].knownHosts(at: time)
+        follow(nodes[index].neighbourhood.updateKnownHosts(hosts, at: now), index)
+        follow(nodes[index].neighbourhood.updateOwnAddresses([address], endpoints: endpoints, at: now), index)
+        if !nodes[index].isGuest { hand(.reachable([nodes[index].endpoint]), to: index) }
+        guard let own = hosts.first(where: \.isOwn), own.endpoints != endpoints else { return }
+        announce(index)
+        announceOnLAN(index)
     }
 
     // MARK: The shell of a node
 
-    private mutating func follow(_ effects: [NodeConnectionPlanner.Effect], _ index: Int) {
-        changed.insert(index)
+    mutating func follow(_ effects: [NodeConnectionPlanner.Effect], _ index: Int) {
+        if changed.last != index { changed.append(index) }
         for effect in effects {
             switch effect {
             case .dial(let address):
@@ -376,23 +313,22 @@ package struct MeetingWorld {
         }
     }
 
-    private mutating func know(_ index: Int) {
-        let hosts = nodes[index].table.knownHostsWithPresence(at: time)
+    mutating func know(_ index: Int) {
+        let hosts = nodes[index].knownHosts(at: time)
         follow(nodes[index].neighbourhood.updateKnownHosts(hosts, at: now), index)
     }
 
-    private mutating func announce(_ index: Int) {
+    mutating func announce(_ index: Int) {
         nodes[index].sequence += 1
-        let node = nodes[index]
         let credential = nodes[index].credential!
         var announcement = Announcement(
-            topic: TopicID(name: TopicName.hosts, key: domain.discoveryKey),
-            certificate: credential.certificate, incarnation: 1, sequence: node.sequence,
-            timeToLive: Limits.announcementLife, endpoints: [node.endpoint], versions: 1...1)
-        announcement.capabilities = Announcement.acceptsGuests
-        announcement.extensions[TopicBloomFilter.key] = node.topics.bytes
-        announcement.extensions[KnownHost.missedKey] = node.missed.isEmpty ? nil : node.missed
-        let chain = CertificateChain(leaf: credential.certificate, issuer: credential.chain[0])
+            topic: TopicID(name: TopicName.hosts, key: credential.discoveryKey),
+            certificate: credential.certificate, incarnation: 1, sequence: nodes[index].sequence,
+            timeToLive: Limits.announcementLife, endpoints: nodes[index].endpoints, versions: 1...1)
+        announcement.capabilities = Announcement.acceptsGuests | Announcement.supportsPools
+        announcement.extensions[TopicBloomFilter.key] = nodes[index].topics.bytes
+        announcement.extensions[KnownHost.missedKey] = nodes[index].missed.isEmpty ? nil : nodes[index].missed
+        let chain: CertificateChain = credential.certificateChain
         let bytes = try! announcement.signed(by: credential.signingKey)
         nodes[index].lanAnnouncement = LANAnnouncement(announcement: bytes, chain: chain)
         hand(.announceHost(bytes, chain), to: index)
@@ -401,19 +337,20 @@ package struct MeetingWorld {
     private mutating func announceOnLAN(_ index: Int) {
         guard passesMulticast, !nodes[index].isGuest, let lanAnnouncement = nodes[index].lanAnnouncement
         else { return }
-        for other in nodes.indices
+        for other in domains[nodes[index].domain].members
         where other != index && !nodes[other].isGuest && nodes[other].side == nodes[index].side {
             events.add(.lanAnnouncement(other, run: nodes[other].run, lanAnnouncement), at: now + delay())
         }
     }
 
     mutating func hand(_ input: TopicTable.Input, to index: Int) {
-        changed.insert(index)
+        if changed.last != index { changed.append(index) }
         var effects: [TopicTable.Effect] = []
         nodes[index].table.handle(input, at: time, effects: &effects)
         for effect in effects {
             switch effect {
-            case .tell(let link, let message): say(message, on: link, from: index)
+            case .tell(let link, let message):
+                if let place = nodes[index].links[link] { say(message, on: place, from: index) }
             case .replace(let link, let fault):
                 nodes[index].replacements += 1
                 follow(
@@ -435,6 +372,8 @@ package struct MeetingWorld {
                 nodes[index].savedHosts = bytes
                 know(index)
             case .persist(let bytes): nodes[index].savedMemories += bytes
+            case .persistPolicy: adoptPolicies(on: index)
+            case .pool(let effect): perform(effect, on: index)
             default: break
             }
         }
@@ -442,25 +381,10 @@ package struct MeetingWorld {
 
     /// Whether anybody there takes a connection.
     private mutating func seek(_ host: String, at endpoints: [Endpoint], _ index: Int) {
-        let isThere = nodes.contains {
-            $0.isAlive && $0.side == nodes[index].side && endpoints.contains($0.endpoint)
+        let isThere: Bool = endpoints.compactMap { hostsByEndpoint["\($0)"] }.contains {
+            nodes[$0].isAlive && nodes[$0].side == nodes[index].side
         }
         if !isThere { events.add(.silent(index, run: nodes[index].run, host: host), at: now + .seconds(3)) }
-    }
-
-    private mutating func say(
-        _ message: NodeMessage, on link: TopicTable.NeighbourConnectionID, from index: Int
-    ) {
-        guard let place = nodes[index].links[link], connections[place].isOpen else { return }
-        let fromFirst = connections[place].ends[0].link == link
-        nodes[index].showLife(on: link, until: now)
-        let isOwn = nodes[index].speaksOfItself(message)
-        for (word, later) in nodes[index].malice.words(for: message, isOwn: isOwn) {
-            nodes[index].sentBytes += MeetingNode.packetBytes + word.encoded().count
-            nodes[index].receivedBytes += MeetingNode.acknowledgementBytes
-            nodes[index].sent[word.sort, default: 0] += 1
-            events.add(.word(place, fromFirst: fromFirst, word), at: now + connections[place].delay + later)
-        }
     }
 
     // MARK: What it should come to
@@ -471,7 +395,8 @@ package struct MeetingWorld {
         for (index, node) in nodes.enumerated() where node.isAlive {
             let met = Set(
                 node.links.values.flatMap { connections[$0].ends }.map(\.node).filter { $0 != index })
-            for other in nodes.indices where other != index && nodes[other].isAlive && !met.contains(other) {
+            for other in domains[node.domain].members
+            where other != index && nodes[other].isAlive && !met.contains(other) {
                 problems.append("\(node.name) and \(nodes[other].name) aren't connected")
             }
         }
