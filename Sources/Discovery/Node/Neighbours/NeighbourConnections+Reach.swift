@@ -88,6 +88,20 @@ extension NeighbourConnections {
         return host?.endpoints.first { $0.address == link.address }
     }
 
+    /// Returns the endpoint at which this host can fetch a call that waits at a neighbour. A neighbour behind the same router may
+    /// advertise only the router's public address, which many routers don't forward from inside.
+    func endpointForFetching(from neighbour: TopicTable.NeighbourConnectionID) -> Endpoint? {
+        if let endpoint = listeningEndpoint(of: neighbour) { return endpoint }
+        guard let link = links[neighbour], let name = link.hostName else { return nil }
+        if let dialled = established.first(where: { links[$0]?.hostName == name && links[$0]?.seed != nil }) {
+            return links[dialled]?.endpoint
+        }
+        guard let address = link.address,
+            let port = delegate.hosts.first(where: { $0.name == name })?.endpoints.first?.port
+        else { return nil }
+        return Endpoint(address, port)
+    }
+
     // MARK: Using relays
 
     /// Asks the host at the other end of `link` to relay connections to this host's sidecars, and tells it how to recognize their
@@ -133,7 +147,9 @@ extension NeighbourConnections {
     func fetchConnectionWaitingAtRelay(
         _ number: CallbackID, for callee: InstanceID, from neighbour: TopicTable.NeighbourConnectionID
     ) {
-        guard let endpoint = listeningEndpoint(of: neighbour), let domain, let discoveryKey else { return }
+        guard let endpoint = endpointForFetching(from: neighbour), let domain, let discoveryKey else {
+            return
+        }
         relays.fetchWaitingConnection(
             for: callee, fromRelay: endpoint,
             firstMessage: number.encodeCallbackOpeningMessage(domain: domain, discoveryKey: discoveryKey))

@@ -306,7 +306,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         case .isRelay(let neighbour, let isWilling):
             neighbours?.handleRelayReply(from: neighbour, isWillingToRelay: isWilling)
         case .fetch(let client, let number, let neighbour):
-            guard let endpoint = neighbours?.listeningEndpoint(of: neighbour) else { return }
+            guard let endpoint = neighbours?.endpointForFetching(from: neighbour) else { return }
             perform(.send(client, .reach(.fetch(number, at: [endpoint]))))
         case .passOn(let number, let callee, let neighbour):
             neighbours?.fetchConnectionWaitingAtRelay(number, for: callee, from: neighbour)
