@@ -239,9 +239,13 @@ extension TopicTable {
             linked.offers[id]?.finishRequest(to: neighbour)
             requestNextDocuments(of: id, at: now.monotonic, effects: &effects)
         case .request(let ids):
-            replies =
-                (record(of: id)?.documents ?? []).filter { ids.contains($0.id) }.flatMap(
-                    \.document.parts) + [.missing]
+            let wanted: [PoolDocument] = (record(of: id)?.documents ?? []).filter { ids.contains($0.id) }.map(
+                \.document)
+            replies = wanted.flatMap(\.parts) + [.missing]
+            // A host without the anchor had no record in which to keep the report that came with the offer.
+            if wanted.first?.kind == .anchor, let contact = record(of: id)?.contact {
+                replies.append(.contact(contact))
+            }
         case .part(let kind, let total, let offset, let bytes):
             let progress = linked.assemblers[neighbour, default: PoolDocumentAssembler()].add(
                 kind, total: total, offset: offset, bytes)
