@@ -22,10 +22,10 @@ class Domain:
     patience = 60
     executables = BIN
 
-    def __init__(self, count, joined=None):
+    def __init__(self, count, joined=None, subnet=0):
         """Of COUNT hosts the first JOINED are members, or all."""
         self.folder = tempfile.mkdtemp(prefix="mesh-place.")
-        self.name, self.count = os.path.basename(self.folder), count
+        self.name, self.count, self.subnet = os.path.basename(self.folder), count, subnet
         ip("netns", "add", f"{self.name}-0")
         ip("-n", f"{self.name}-0", "link", "add", "br0", "type", "bridge")
         ip("-n", f"{self.name}-0", "link", "set", "br0", "up")
@@ -34,7 +34,7 @@ class Domain:
             ip("netns", "add", own)
             ip("link", "add", "eth0", "netns", own, "type", "veth", "peer", "name", f"p{host}", "netns", f"{self.name}-0")
             ip("-n", f"{self.name}-0", "link", "set", f"p{host}", "master", "br0", "up")
-            ip("-n", own, "address", "add", f"10.79.0.{host}/24", "dev", "eth0")
+            ip("-n", own, "address", "add", f"10.79.{subnet}.{host}/24", "dev", "eth0")
             for device in ("lo", "eth0"):
                 ip("-n", own, "link", "set", device, "up")
         try:
