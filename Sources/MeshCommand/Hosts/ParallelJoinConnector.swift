@@ -163,6 +163,9 @@ struct ParallelJoinConnector {
 
     // MARK: Error reporting
 
+    private static let natAdvice: String =
+        "if both pools are behind NAT, one of them needs a forwarded port and advertise in node.yaml, or a public host"
+
     /// Explains why no address has answered.
     func connectionError(for purpose: JoinTokenPurpose) -> CommandError {
         let outcomes = attempts.map { attempt -> (FailureReason, JoinConnectionAttempt) in
@@ -181,7 +184,10 @@ struct ParallelJoinConnector {
         case .strange where purpose == .pools:
             return CommandError(
                 "the host at \(attempt.address) doesn't know this token",
-                fix: "a token works once, and only while mesh pool invite waits; run that command again")
+                fix: "a token works once, and only while mesh pool invite waits; run that command again"
+                    + (attempt.endpoint?.address.isInternal == true
+                        ? "; if that pool is in another network, this address leads to the wrong machine; "
+                            + Self.natAdvice : ""))
         case _ where purpose == .pools:
             return CommandError(
                 outcome == .unknownName
@@ -189,8 +195,7 @@ struct ParallelJoinConnector {
                     : "the other pool is not responding at \(addresses)",
                 fix:
                     "allow or forward port \(port)/tcp there, and pass its public address to mesh pool invite --address; "
-                    + "if both pools are behind NAT, one of them needs a forwarded port and advertise in node.yaml, "
-                    + "or a public host")
+                    + Self.natAdvice)
         case .strange where isForGuests:
             return CommandError(
                 "the host at \(attempt.address) doesn't know this token",

@@ -89,7 +89,7 @@ enum PoolReachability {
         return answered
     }
 
-    /// Returns whether the bytes begin a length-prefixed message, as opposed to the greeting or error of another kind of server.
+    /// Returns whether the bytes begin a length-prefixed message, as opposed to the banner or error of another kind of server.
     private static func isHandshakeAnswer(_ bytes: [UInt8]) -> Bool {
         guard bytes.count > 2 else { return false }
         let length: Int = Int(bytes[0]) << 8 | Int(bytes[1])

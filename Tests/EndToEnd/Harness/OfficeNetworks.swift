@@ -29,7 +29,7 @@ final class OfficeNetworks {
             try await networks.addBridge(to: networks.bridge)
             try await body(networks)
         } finally: {
-            for host in networks.all + [networks.bridge] { await host.kill() }
+            for host in networks.all { await host.stopHard() }
             for host in networks.all + [networks.bridge] { await host.end() }
         }
     }

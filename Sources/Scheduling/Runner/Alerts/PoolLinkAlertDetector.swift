@@ -19,7 +19,7 @@ struct PoolLinkAlertDetector {
     /// How long a change stays raised, which must suffice for a manager to learn of it.
     private static let changeDuration: MonotonicTime.Duration = .seconds(600)
     /// How long a problem must last. A new link, a new host and a fresh removal all have a problem for a moment.
-    private static let patience: MonotonicTime.Duration = .seconds(60)
+    private static let minimumDuration: MonotonicTime.Duration = .seconds(60)
 
     private var found: [AlertCondition] = []
     private var nextLook: MonotonicTime = MonotonicTime(nanoseconds: 0)
@@ -57,7 +57,7 @@ struct PoolLinkAlertDetector {
             guard let problem = problems.first else { continue }
             let since: MonotonicTime = brokenSince[link.id] ?? now
             broken[link.id] = since
-            guard now >= since + Self.patience else { continue }
+            guard now >= since + Self.minimumDuration else { continue }
             let text: String = problem.description(for: link.pool) + usage().dependentsClause(for: link.pool)
             found.append(AlertCondition(.poolLink, link.pool.description, on: host, text))
         }

@@ -84,13 +84,18 @@ extension Host {
         try await stream(target, as: workload, then: "head -n 1").outcome().line
     }
 
+    /// Returns whether a call gets no answer. A call to a service without a known instance would wait for 30 s, and is given up earlier.
+    func isUnanswered(_ target: String, as workload: String = "web") async throws -> Bool {
+        try await stream(target, as: workload, then: "timeout 2 head -n 1").outcome().output.isEmpty
+    }
+
     func awaitAnswer(_ answer: String, from target: String, sourceLocation: SourceLocation = #_sourceLocation)
         async throws
     {
         try await eventually(
             "\(answer) to answer \(name)", within: DataHosts.slow, sourceLocation: sourceLocation
         ) {
-            try await call(target) == answer
+            try await stream(target, then: "timeout 5 head -n 1").outcome().line == answer
         }
     }
 }

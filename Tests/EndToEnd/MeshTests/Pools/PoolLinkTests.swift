@@ -30,27 +30,15 @@ struct PoolLinkTests {
             try await e2.awaitAnswer("api@h2", from: Self.api)
             #expect(try await e2.call("api") == "api@e2")
             #expect(try await e2.call("eu/default/api") == "api@e2")
-            #expect(try await e2.call("hq/default/open") == "")
-            #expect(try await e2.call(Self.api, as: "other") == "")
+            #expect(try await e2.isUnanswered("hq/default/open"))
+            #expect(try await e2.isUnanswered(Self.api, as: "other"))
             #expect(try await h2.mesh("why", "api").output.contains("add eu/default/other to the accepts"))
-            #expect(try await h1.call("api") == "", "the local namesake of an accepted caller")
-            #expect(try await u1.call(Self.api) == "", "links aren't transitive")
+            #expect(try await h1.isUnanswered("api"), "the local namesake of an accepted caller")
+            #expect(try await u1.isUnanswered(Self.api), "links aren't transitive")
             #expect(try await u1.mesh("why", "web").output.contains("the pool isn't linked"))
             #expect(try await e2.poolLink(to: "hq")?["reachable"].number == 2)
 
-            try await h1.does([
-                "policy", "apply", try h1.mesh.write("mesh-policy: 1\nunmatched: configs\n", to: "p.yaml"),
-            ])
-            for (locker, pattern) in [(e1, "web"), (h1, "api"), (h1, "eu/*/*"), (e1, Self.api)] {
-                let stream = try e2.stream(Self.api)
-                try await stream.says("api@h2")
-                let lock = try await locker.mesh("lock", pattern, "--ttl", "1h")
-                #expect(lock.isSuccess && !lock.error.contains("confirmed"), "\(lock)")
-                _ = try await stream.outcome()
-                #expect(try await e2.call(Self.api) == "")
-                try await locker.does(["unlock", pattern])
-                try await e2.awaitAnswer("api@h2", from: Self.api)
-            }
+            try await cutFlowsByLocks(h1, e1, caller: e2)
 
             // The removed host never learns of its removal, so only hq can cut its flow.
             let stolen = try e2.stream(Self.api)
@@ -59,7 +47,7 @@ struct PoolLinkTests {
             let removal = try await e1.mesh("hosts", "remove", "e2")
             #expect(removal.isSuccess && !removal.error.contains("confirmed"), "\(removal)")
             _ = try await stolen.outcome()
-            #expect(try await e2.call(Self.api) == "")
+            #expect(try await e2.isUnanswered(Self.api))
 
             let last = try e1.stream(Self.api)
             try await last.says("api@h2")
@@ -71,7 +59,7 @@ struct PoolLinkTests {
             #expect(try await h2.mesh("check").output.contains("eu isn't linked (used by default/api)"))
             #expect(try await h1.link("eu", at: e1).contains("linked to hq"))
             try await e1.awaitAnswer("api@h2", from: Self.api)
-            #expect(try await e2.call(Self.api) == "")
+            #expect(try await e2.isUnanswered(Self.api))
 
             try await e1.does(["pool", "unlink", "hq"])
             await e2.stopHard()
@@ -82,6 +70,22 @@ struct PoolLinkTests {
                 return try await e2.poolLink(to: "eu") != nil && files?.count == 1
             }
             for host in hosts { await host.stopHard() }
+        }
+    }
+
+    private func cutFlowsByLocks(_ h1: Host, _ e1: Host, caller e2: Host) async throws {
+        try await h1.does([
+            "policy", "apply", try h1.mesh.write("mesh-policy: 1\nunmatched: configs\n", to: "p.yaml"),
+        ])
+        for (locker, pattern) in [(e1, "web"), (h1, "api"), (h1, "eu/*/*"), (e1, Self.api)] {
+            let stream = try e2.stream(Self.api)
+            try await stream.says("api@h2")
+            let lock = try await locker.mesh("lock", pattern, "--ttl", "1h")
+            #expect(lock.isSuccess && !lock.error.contains("confirmed"), "\(lock)")
+            _ = try await stream.outcome()
+            #expect(try await e2.isUnanswered(Self.api))
+            try await locker.does(["unlock", pattern])
+            try await e2.awaitAnswer("api@h2", from: Self.api)
         }
     }
 
@@ -108,7 +112,7 @@ struct PoolLinkTests {
                     stop_signal: SIGKILL
                     expose: [5432]
                     x-mesh: {accepts: [eu/p/web, hq/p/web]}
-                  web: {\(DataHosts.idle), x-mesh: {calls: ["hq/p/db:5432"]}}
+                  web: {\(DataHosts.idle), x-mesh: {calls: [db, "hq/p/db:5432"]}}
                 """
             for (name, pool) in pools { try await pool.hosts[0].createPool(name) }
             try await hosts[0].link("eu", at: hosts[1])
@@ -144,7 +148,32 @@ struct PoolLinkTests {
                 "web", ["--call", Self.api], ["sh", "-c", "\(curl)/open; \(curl)/closed -o /dev/null"]
             ).outcome()
             #expect(answers.output == "web.default.eu.pool.mesh 200\n 403\n", "\(answers)")
+            try await callByDatagramAndForward(hosts[0], hosts[1])
             for host in hosts { await host.stopHard() }
+        }
+    }
+
+    private func callByDatagramAndForward(_ hq: Host, _ eu: Host) async throws {
+        let script = """
+            import socket
+            server = socket.socket(type=socket.SOCK_DGRAM)
+            server.bind(("", 5300))
+            while True:
+                data, peer = server.recvfrom(99)
+                server.sendto(data.upper(), peer)
+            """
+        let echo = try hq.launch(
+            "echo", ["--serve", "5300/udp", "--accept", "eu/default/web"], try hq.mesh.python("echo", script))
+        try await echo.receives(on: 5300)
+        let ask = "exec 3<>/dev/udp/echo.default.hq.pool.mesh/5300; echo hello >&3; timeout 20 head -n 1 <&3"
+        let answer = try await eu.launch("web", ["--call", "hq/default/echo:5300"], ["bash", "-c", ask])
+            .outcome()
+        #expect(answer.line == "HELLO", "\(answer)")
+
+        _ = try eu.start(["mesh", "forward", "--as", "web", "18080:\(Self.api):8080"], as: "forward")
+        try await eventually("the forwarded port to answer") {
+            try await eu.start(["curl", "-s", "http://127.0.0.1:18080/open"], as: "curl").outcome().output
+                == "web.default.eu.pool.mesh"
         }
     }
 
@@ -163,7 +192,7 @@ struct PoolLinkTests {
             // The two instances have one name, so the caller may dial whichever instance it learns of.
             try await old.serve("api", accepting: "*/*")
             try await h.awaitAnswer("api@old", from: "api")
-            #expect(try await e.call(Self.api) == "")
+            #expect(try await e.isUnanswered(Self.api))
             try await h.serve("api", accepting: "eu/default/*")
             try await e.awaitAnswer("api@h", from: Self.api)
             for _ in 0..<4 { #expect(try await e.call(Self.api) == "api@h") }

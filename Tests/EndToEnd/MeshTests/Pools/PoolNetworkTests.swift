@@ -82,15 +82,14 @@ struct PoolNetworkTests {
             try await hq[1].serve("api", accepting: "eu/default/web")
             try await eu[1].serve("back", accepting: "hq/default/web")
             try await eu[1].awaitAnswer("api@h2", from: Self.api)
-            let stream = try eu[1].stream(Self.api)
-            try await stream.says("api@h2")
-            #expect(try await eu[1].mesh("check").output.contains("only one host of hq is reachable"))
+            try await eu[0].does(["apply", try eu[0].sleeper("shop", "calls: [\(Self.api)]")])
+            #expect(try await eu[0].mesh("check").output.contains("only one host of hq is reachable"))
             #expect(try await hq[1].mesh("check").output.contains("eu can reach only h1"))
             let back = try await hq[0].mesh("apply", try hq[0].sleeper("web", "calls: [eu/default/back]"))
-            #expect(back.error.contains("eu") && back.error.contains("reach"), "\(back)")
+            #expect(back.error.contains("no host of the pool eu has an address"), "\(back)")
 
             await hq[0].stopHard()
-            let checked = try await eu[1].mesh("check")
+            let checked = try await eu[0].mesh("check")
             #expect(
                 !checked.isSuccess && checked.output.contains("no host of hq accepts a connection"),
                 "\(checked)")
@@ -138,7 +137,7 @@ struct PoolNetworkTests {
             try await hq[2].createPool("hq")
             try await hq[2].serve("api", accepting: "eu/default/web")
             try await eu.does(["apply", try eu.sleeper("shop", "calls: [\(Self.api)]")])
-            #expect(try await eu.call(Self.api) == "")
+            #expect(try await eu.isUnanswered(Self.api))
             let (command, token) = try await hq[2].invitePool("eu")
             #expect(command.output.contains("default/api accepts eu/default/web"))
             let refused = try await eu.mesh("pool", "link", token)
