@@ -145,7 +145,8 @@ private func simulate(hosts count: Int) throws -> IdleCost? {
     ]
     let costs: [IdleCost] = groups.map { name, hosts in
         let bytes = OverlaySpread(hosts.map { rates[$0] })
-        let sample: [Int] = stride(from: 0, to: hosts.count, by: max(1, hosts.count / 100)).map { hosts[$0] }
+        // The sample is small, because each measurement walks all free blocks of the heap.
+        let sample: [Int] = stride(from: 0, to: hosts.count, by: max(1, hosts.count / 10)).map { hosts[$0] }
         let kilobytes = OverlaySpread(sample.map { tableKilobytes(of: $0, in: &pools.world) })
         print("    \(name): sent and received, B/s: \(bytes); heap of its table, kB: \(kilobytes)")
         return IdleCost(bytesPerSecond: bytes.median, kilobytes: kilobytes.median)
