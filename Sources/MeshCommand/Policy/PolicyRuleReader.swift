@@ -92,6 +92,12 @@ struct PolicyRuleReader {
             rule.channels = try PolicyRuleReader.parseChannels(value, values)
         }
         if let value = values["requests"] {
+            guard !rule.to.namesPools else {
+                throw ConfigurationProblem(
+                    line: value.line,
+                    "a rule about requests has another pool in to, but only the callee's pool can enforce such a rule",
+                    fix: "move the rule to that pool's policy, or to the callee's accepts")
+            }
             let texts: [String] = try PolicyRuleReader.parseStrings(value, "requests")
             rule.requests = try value.attachingLineToErrors { () throws(ConfigurationError) in
                 try RequestRule.parseList(texts)

@@ -80,14 +80,17 @@ package struct CompiledPolicy: Sendable {
         if let rule = firstMatchingRuleLabel(of: denies, channelDenies, question, .deny, time) {
             return PolicyVerdict(isAllowed: false, rule: ruleLabel(rule), reason: .policy)
         }
-        if question.isInspected == false,
+        // Only a callee's sidecar sees requests, and a callee in another pool doesn't enforce this policy.
+        let isForeign: Bool = question.to.workload.isForeign
+        let hidesRequests: Bool = isForeign || question.isInspected == false
+        if hidesRequests,
             let rule = labelOfFirstMatchingHTTPRule(withAction: .deny, for: question, at: time)
         {
-            return PolicyVerdict(
-                isAllowed: false, rule: ruleLabel(rule + ", at a port that is not http"), reason: .policy)
+            let place: String = isForeign ? ", in another pool" : ", at a port that is not http"
+            return PolicyVerdict(isAllowed: false, rule: ruleLabel(rule + place), reason: .policy)
         }
         if let rule = allowingRuleLabel(question, time)
-            ?? (question.isInspected == false
+            ?? (hidesRequests
                 ? nil : labelOfFirstMatchingHTTPRule(withAction: .allow, for: question, at: time))
         {
             return PolicyVerdict(isAllowed: true, rule: ruleLabel(rule), reason: .finished)

@@ -178,7 +178,9 @@ package struct RefusalAdvice: Hashable, Sendable, CustomStringConvertible {
         }
         if words[2].hasPrefix("deny[") { return changePolicy }
         if words[2] == PolicyRule.Kind.requests.rawValue {
-            return "declare the port as http, or narrow that policy rule with to and ports"
+            return to.isForeign
+                ? "narrow that policy rule with to, since it can't see the requests to another pool"
+                : "declare the port as http, or narrow that policy rule with to and ports"
         }
         guard words.dropFirst(2).joined(separator: " ") == unmatched else { return nil }
         return

@@ -26,6 +26,21 @@ struct PoolPolicyTests {
         #expect(try generator.digest() == "591b3fd27f554542028b93b6efe3dc046cfac7d6a150bf80f42ffef0fe74d924")
     }
 
+    @Test("a rule about requests closes a flow into another pool, and never opens one")
+    func requestsToOtherPool() throws {
+        var document = PolicyDocument(
+            trustDomain: try #require(TrustDomainID([UInt8](repeating: 1, count: 32))), epoch: 1,
+            issuedAt: LocalRuleGenerator.time, mode: .enforce, unmatched: .configs)
+        for action in [PolicyRule.Action.deny, .allow] {
+            var rule = PolicyRule(action, name: "requests", from: .anyone, to: .anyone)
+            if action == .allow { rule.to = .init(peers: [PeerPattern(peer("hq/shop/api"))]) }
+            rule.requests = [try RequestRule(parsing: "GET /a")]
+            (document.allRules, document.unmatched) = ([rule], action == .deny ? .configs : .deny)
+            #expect(!verdict(document, from: "shop/web", to: "hq/shop/api").isAllowed)
+            #expect(verdict(document, from: "hq/shop/web", to: "shop/api").isAllowed == (action == .deny))
+        }
+    }
+
     @Test("no config and no policy without a three-part name admits a peer of another pool")
     func admitsNoForeignPeer() throws {
         var generator = LocalRuleGenerator(numbers: SeededNumbers(state: 2))
