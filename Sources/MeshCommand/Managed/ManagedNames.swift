@@ -31,7 +31,9 @@ struct ManagedNames: ParsableArguments {
 
     /// Returns the pattern `NAMESPACE/*`, which matches all workloads of the current directory's compose project.
     static func currentProjectWildcardPattern() throws -> String {
-        try requireCurrentComposeProject().namespace + "/*"
+        let project: ProjectNameQualifier = try requireCurrentComposeProject()
+        try PoolSelection.requirePool(of: project)
+        return project.namespace + "/*"
     }
 
     /// Resolves the names, and stops, restarts, removes or rolls back their workloads.

@@ -130,7 +130,29 @@ enum PoolSelection {
     static func requirePool(of project: LoadedComposeProject?, on host: SSHHost?, _ paths: MeshPaths)
         throws(CommandError)
     {
-        guard let project, let pool = project.plan.pool else { return }
+        guard let project else { return }
+        try require(project.plan.pool, of: project.source, on: host, paths)
+    }
+
+    /// Does the same for the project in the current directory, before a command uses that project to select workloads or volumes.
+    static func requirePool(of project: ProjectNameQualifier) throws {
+        try require(
+            project.pool, of: "the project in \(project.checkout ?? ".")", on: try SSHHost.fromEnvironment(),
+            .current())
+    }
+
+    /// Does the same for the arguments that are compose files.
+    static func requirePools(ofFilesAmong names: [String]) throws {
+        for name in names where name.contains(".") && FileStatus(name) != nil {
+            let files = try? ApplyInputFiles([SymlinkPreservingPath.absolute(name)], trustDomain: nil)
+            try requirePool(of: files?.compose, on: try SSHHost.fromEnvironment(), .current())
+        }
+    }
+
+    private static func require(_ pool: PoolName?, of source: String, on host: SSHHost?, _ paths: MeshPaths)
+        throws(CommandError)
+    {
+        guard let pool else { return }
         let problem: String
         if var host {
             guard host.pool != pool else { return }
@@ -147,7 +169,7 @@ enum PoolSelection {
             problem = "this host \(membership(own))"
         }
         throw CommandError(
-            "\(project.source) belongs to the pool \(pool), but \(problem); nothing was changed",
+            "\(source) belongs to the pool \(pool), but \(problem); nothing was changed",
             fix: "run mesh \(option) \(pool) \(typedCommand)")
     }
 

@@ -27,6 +27,12 @@ enum CommandArgumentQualifier {
     static func qualifyNames(_ given: [String], of parsed: any ParsableCommand) throws -> (
         [String], any ParsableCommand
     ) {
+        if let command = parsed as? any NamingCommand,
+            command is Stop || command is Restart || command is Rm || command is Rollback
+                || command is ImageUpdate
+        {
+            try PoolSelection.requirePools(ofFilesAmong: command.subjectNames.compactMap { $0 })
+        }
         guard var command = parsed as? any NamingCommand,
             command.subjectNames.contains(where: {
                 $0?.contains("/") == false || isBindMountPath($0, of: parsed)
@@ -54,6 +60,7 @@ enum CommandArgumentQualifier {
                 break
             }
         }
+        if let project, words != given { try PoolSelection.requirePool(of: project) }
         return (words, command)
     }
 }

@@ -2,13 +2,17 @@
 
 import Identity
 
+extension ComposeProject {
+    /// The pool that the project belongs to; nil if the file names none, or if the name is invalid and is reported as a finding.
+    package var pool: PoolName? {
+        root["x-mesh"]?[ComposePlan.poolKey]?.text.flatMap(PoolName.init(parsing:))
+    }
+}
+
 extension ComposePlan {
     static let poolKey: String = "pool"
 
-    /// The pool that the project belongs to; nil if the file names none, or if the name is invalid and is reported as a finding.
-    package var pool: PoolName? {
-        project.root["x-mesh"]?[ComposePlan.poolKey]?.text.flatMap(PoolName.init(parsing:))
-    }
+    package var pool: PoolName? { project.pool }
 
     /// Refuses an empty name too, because an unset variable would otherwise let the project start in any pool.
     static func findingsForInvalidPool(of project: ComposeProject) -> [ComposeFinding] {

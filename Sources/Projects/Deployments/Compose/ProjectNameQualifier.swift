@@ -20,6 +20,8 @@ package struct ProjectNameQualifier {
     /// The directory of the first compose file. Nil if only `COMPOSE_PROJECT_NAME` names the project, in which case unqualified
     /// names are assumed to belong to the project.
     package private(set) var checkout: String?
+    /// The pool that the compose file names; nil if it names none, or can't be read.
+    package private(set) var pool: PoolName?
     private var services: Set<String>?
     private var volumes: Set<String>?
     /// The project's directory, and the host paths of its writable bind mounts.
@@ -64,6 +66,7 @@ package struct ProjectNameQualifier {
             services = Set(entries.map { ProgramName.sanitized($0.key) })
             volumes = Set(project.namedVolumes.map(\.meshName))
             binds = (project.directory, project.writableBinds)
+            pool = project.pool
             return
         }
         let keys: [String] = ProjectNameQualifier.composeFileLines(of: directory).flatMap(
