@@ -53,7 +53,9 @@ enum PoolReachability {
                 .map { (host.name, $0) }
         }
         let seeds: [(String?, Endpoint)] = record.anchor.seeds.flatMap(ParallelJoinConnector.endpoints)
-            .compactMap { $0.map { (nil, $0) } }
+            .compactMap { $0 }.filter { record.link.mayDial($0.address, ownAddresses: ownAddresses) }.map {
+                (nil, $0)
+            }
         let message: [UInt8] = NodeSession.PoolHandshake(record).probe(ephemeral: ephemeral)
         return (announced + seeds.filter { seed in !announced.contains { $0.1 == seed.1 } }).map {
             Target(link: record.link.id, host: $0, endpoint: $1, message: message)

@@ -84,7 +84,7 @@ final class PoolConnections: NeighbourLinkDelegate {
         }
         connections[id] = Connection(link: record.link.id)
         let handshake = NodeSession.PoolHandshake(record)
-        bootstrap(id, seed: nil) {
+        bootstrap(id, seed: nil, link: record.link) {
             NodeSession(
                 accepting: own, pool: handshake, makeEphemeral: HostCredentialRenewer.makeEphemeralKey,
                 at: .current())
@@ -99,7 +99,7 @@ final class PoolConnections: NeighbourLinkDelegate {
         else { return report(.closed(id)) }
         connections[id] = Connection(link: link)
         let handshake = NodeSession.PoolHandshake(record)
-        bootstrap(id, seed: "\(address)") {
+        bootstrap(id, seed: "\(address)", link: record.link) {
             try NodeSession(
                 dialling: own, pool: handshake, makeEphemeral: HostCredentialRenewer.makeEphemeralKey,
                 at: .current())
@@ -112,7 +112,8 @@ final class PoolConnections: NeighbourLinkDelegate {
     }
 
     private func bootstrap(
-        _ id: PoolConnectionID, seed: String?, session: @escaping @Sendable () throws -> NodeSession
+        _ id: PoolConnectionID, seed: String?, link: PoolLink,
+        session: @escaping @Sendable () throws -> NodeSession
     ) -> ClientBootstrap {
         let bound = NIOLoopBound(self, eventLoop: server.eventLoop)
         return ClientBootstrap(group: server.eventLoop).channelOption(
@@ -126,7 +127,8 @@ final class PoolConnections: NeighbourLinkDelegate {
                 if bound.value.connections[id]?.handlers.append(handler) == nil {
                     handler.close("no longer needed")
                 }
-                try channel.pipeline.syncOperations.addHandler(handler)
+                let filter = PoolAddressFilter { link.mayDial($0, ownAddresses: []) }
+                try channel.pipeline.syncOperations.addHandlers(filter, handler)
             }
         }
     }
