@@ -146,7 +146,10 @@ struct PingReport {
         }
         let problem = told["problem"].text.map { "; last attempt: \($0)" } ?? ""
         return "no session, \(told["state"].text ?? "?"); announced at \(places.joined(separator: ", "))"
-            + problem + "; is that port open from here?"
+            + problem
+            + (pool == nil
+                ? "; is that port open from here?"
+                : "; does its accepts name this pool, and is that port open from here?")
     }
 
     private func sessionText(_ session: JSON) -> String {

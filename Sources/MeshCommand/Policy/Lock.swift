@@ -51,7 +51,12 @@ struct Lock: Command {
                 answer.warning += "mesh: \(pool) isn't linked, but was locked anyway; see mesh pool list\n"
             }
         } else if !known.contains(pattern) {
-            let fix = known.suggestion(for: identity) ?? "it may run on another host"
+            let meant: PoolLink? = draft.document.links.first {
+                $0.pool.description == identity.prefix { $0 != "/" }
+            }
+            let fix: String =
+                meant.map { "to lock the pool \($0.pool), write '\($0.pool)/*/*'" }
+                ?? known.suggestion(for: identity) ?? "it may run on another host"
             answer.warning +=
                 Table.sanitized(
                     "mesh: the name \(pattern) is unknown on this host, but was locked anyway; \(fix)")

@@ -1,6 +1,7 @@
 import ArgumentParser
 import HostClient
 import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
 import Workloads
@@ -54,6 +55,11 @@ struct PolicyApply: Command {
             throw CommandError("there are no conflicting policies on this host", fix: "omit --settle")
         }
         notes += draft.notes
+        let named: Set<PoolName> = Set(
+            file.rules.flatMap { $0.from.patterns + $0.to.patterns }.compactMap(\.pool))
+        notes += named.subtracting(draft.document.links.map(\.pool)).sorted().map {
+            "the rules name the pool \($0), which isn't linked"
+        }
         let rollout = try LocalPolicyDistribution(try draft.signed(), paths, within: within)
         // Check again that the sidecars support the policy's request rules. A sidecar may not have responded to the first check,
         // or may have started since.

@@ -86,7 +86,7 @@ enum PoolChecks {
             return [
                 .error(
                     "link",
-                    "no host of \(pool) accepts a connection from this host, so calls into \(pool) fail\(users)",
+                    "no host of \(pool) accepts a connection from this host, so the calls of \(usage.callers(of: pool).map(\.description).joined(separator: ", ")) fail",
                     fix: "start its hosts, and open port 7400/tcp of at least one of them")
             ]
         }

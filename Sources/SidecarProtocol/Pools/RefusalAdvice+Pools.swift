@@ -29,7 +29,10 @@ extension RefusalAdvice {
         case "not in serves", notServed: return "add port \(refusal.port) to the serves of \(target)"
         case down: return "see the output of \(target): nothing listens there"
         case notRunning: return "start \(target), with \(accepted) in its accepts"
-        case notReached: return "see mesh ping \(callee) and mesh check for the cause"
+        // A callee can't verify a pool that its config doesn't name, and so refuses the handshake without a reason.
+        case notReached:
+            return
+                "check that the accepts of \(target) name \(accepted); otherwise see mesh ping \(callee) and mesh check"
         case poolNotLinked:
             return "link the pools with mesh pool invite and mesh pool link; see mesh pool list"
         case poolNotTrusted, poolNotReached: return "see mesh check for the state of the link to \(pool)"
