@@ -197,8 +197,8 @@ struct PoolLinkTests {
             try await e.awaitAnswer("api@h", from: Self.api)
             for _ in 0..<4 { #expect(try await e.call(Self.api) == "api@h") }
 
-            try await h.does(["apply", try h.sleeper("both", "replicas: 2", "accepts: [eu/default/web]")])
-            #expect(try await h.places("both") == ["h"])
+            try await h.does(["apply", try h.sleeper("both", "instances: 2", "accepts: [eu/default/web]")])
+            #expect(try await h.places("both") == ["h", "h"])
             try await h.does(["lock", "eu/*/*", "--ttl", "1h"])
             try await h.does(["apply", try h.sleeper("local", "hosts: [old]")])
             #expect(try await h.places("local") == ["old"])
