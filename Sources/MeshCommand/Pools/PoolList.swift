@@ -12,6 +12,8 @@ struct PoolList: Command {
             REACHABLE is the number of the pool's hosts that accept a connection from this host now. POLICY is \
             confirmed if the pool has this pool's current revocations and locks. CALLS counts the workloads \
             here that may call the pool (out), and that accept its calls (in).
+
+            Exit codes: 0 listed, even if a link has a problem (see mesh check); 1 the links can't be read.
             """, aliases: ["ls"])
 
     @OptionGroup var options: ReportOptions

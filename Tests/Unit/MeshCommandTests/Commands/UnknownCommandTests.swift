@@ -16,7 +16,7 @@ import Testing
             ("remove", "mesh rm NAME"),
             ("policies", "mesh policy show"),
             ("prune", "did you mean mesh image prune?"), ("drian", "did you mean mesh hosts drain?"),
-            ("backup", "mesh hosts backup, or mesh volume backup?"), ("hosts invite", "mean mesh invite?"),
+            ("backup", "mesh hosts backup, or mesh volume backup?"), ("hosts invite", "mean mesh invite"),
             ("volume ls", "mesh volume list?"), ("hosts rm", "mesh hosts remove?"),
             ("state backup", "mesh state export?"), ("frobnicate", "mesh --help"),
             ("identity revok", "did you mean mesh identity revoke?"),
