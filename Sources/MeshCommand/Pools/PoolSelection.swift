@@ -144,15 +144,29 @@ enum PoolSelection {
     /// Does the same for the arguments that are compose files.
     static func requirePools(ofFilesAmong names: [String]) throws {
         for name in names where name.contains(".") && FileStatus(name) != nil {
-            let files = try? ApplyInputFiles([SymlinkPreservingPath.absolute(name)], trustDomain: nil)
-            try requirePool(of: files?.compose, on: try SSHHost.fromEnvironment(), .current())
+            let file: String = SymlinkPreservingPath.absolute(name)
+            let pool: ProjectPool =
+                (try? ApplyInputFiles([file], trustDomain: nil)).map {
+                    $0.compose?.plan.pool ?? .unrestricted
+                }
+                ?? ProjectNameQualifier.pool(ofUnloadableFiles: [file])
+            try require(pool, of: file, on: try SSHHost.fromEnvironment(), .current())
         }
     }
 
-    private static func require(_ pool: PoolName?, of source: String, on host: SSHHost?, _ paths: MeshPaths)
+    private static func require(
+        _ restriction: ProjectPool, of source: String, on host: SSHHost?, _ paths: MeshPaths
+    )
         throws(CommandError)
     {
-        guard let pool else { return }
+        if case .unknown(let reason) = restriction {
+            throw CommandError(
+                "cannot tell which pool \(source) belongs to: \(reason); nothing was changed",
+                fix:
+                    "correct x-mesh.pool or set its variable, or select services by their full names, as in shop/web",
+                exitCode: 2)
+        }
+        guard case .named(let pool) = restriction else { return }
         let problem: String
         if var host {
             guard host.pool != pool else { return }

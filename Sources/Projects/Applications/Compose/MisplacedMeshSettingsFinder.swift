@@ -69,6 +69,11 @@ struct MisplacedMeshSettingsFinder {
         return true
     }
 
+    static func isMisspeltPoolKey(_ key: String) -> Bool {
+        !ConfigurationKey.all.contains { $0.name == key }
+            && likelyIntendedKey(for: key, among: [ComposePlan.poolKey]) != nil
+    }
+
     /// Returns the key that `key` probably misspells. Also recognizes the singular `copy`, and `{copies:2}`, which YAML reads as
     /// a single key.
     private static func likelyIntendedKey(for key: String, among keys: [String]) -> String? {

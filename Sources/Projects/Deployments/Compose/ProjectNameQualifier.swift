@@ -20,8 +20,7 @@ package struct ProjectNameQualifier {
     /// The directory of the first compose file. Nil if only `COMPOSE_PROJECT_NAME` names the project, in which case unqualified
     /// names are assumed to belong to the project.
     package private(set) var checkout: String?
-    /// The pool that the compose file names; nil if it names none, or can't be read.
-    package private(set) var pool: PoolName?
+    package private(set) var pool: ProjectPool = .unrestricted
     private var services: Set<String>?
     private var volumes: Set<String>?
     /// The project's directory, and the host paths of its writable bind mounts.
@@ -69,6 +68,7 @@ package struct ProjectNameQualifier {
             pool = project.pool
             return
         }
+        pool = ProjectNameQualifier.pool(ofUnloadableFiles: directory.files)
         let keys: [String] = ProjectNameQualifier.composeFileLines(of: directory).flatMap(
             ProjectNameQualifier.likelyYAMLKeys)
         (services, volumes) = (Set(keys.map { ProgramName.sanitized($0) }), Set(keys))
@@ -120,6 +120,24 @@ package struct ProjectNameQualifier {
     }
 
     // MARK: Reading
+
+    /// Reads the pool from files that can't be loaded as a project. Variables aren't expanded.
+    package static func pool(ofUnloadableFiles files: [String]) -> ProjectPool {
+        var pool: ProjectPool = .unrestricted
+        for path in files {
+            guard let text = readText(path) else { continue }
+            let words: [Substring] = text.split { $0.isWhitespace || "{,".contains($0) }
+            guard words.contains("x-mesh:") else { continue }
+            let source = ComposeSourceFile(path: path, directory: "/")
+            if let root = try? ComposeYAMLParser.parseNonEmptyDocuments(Array(text.utf8), source).first {
+                let found = ProjectPool(root: root)
+                if found != .unrestricted { pool = found }
+            } else if words.contains("pool:") {
+                pool = .unknown(reason: "the file is not valid YAML")
+            }
+        }
+        return pool
+    }
 
     private static func hasEncryptedValuePrefix(_ value: String) -> Bool { value.hasPrefix("ENC[") }
 

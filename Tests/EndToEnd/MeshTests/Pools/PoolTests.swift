@@ -69,6 +69,7 @@ struct PoolTests {
             try a.mesh.write(Self.project, to: "laptop/p/compose.yaml")
             try a.mesh.write(
                 "mesh: 1\npools: {eu: [gone, c, b, a], hq: c, us: c}\n", to: "laptop/config/pools.yaml")
+            try Self.writeDoubtfulProjects(a.mesh)
             for (command, error) in [
                 ("mesh up -d", "run mesh --pool eu up -d"),
                 ("mesh --pool hq apply", "run mesh --pool eu apply"),
@@ -77,6 +78,11 @@ struct PoolTests {
                 ("mesh --pool hq stop", "belongs to the pool eu"),
                 ("mesh --pool hq restart web", "belongs to the pool eu"),
                 ("cd ..; mesh --pool hq stop p/compose.yaml", "belongs to the pool eu"),
+                ("cd ../unset; mesh --pool hq compose down -v", "is not a valid pool name"),
+                ("cd ../unset; mesh --pool hq stop web", "is not a valid pool name"),
+                ("cd ../misspelt; mesh --pool hq down -v", "x-mesh has no key pools"),
+                ("cd ../broken; mesh --pool hq stop web", "belongs to the pool eu"),
+                ("cd ..; mesh --pool hq stop broken/compose.yaml", "belongs to the pool eu"),
                 ("MESH_HOST=ssh://c mesh --pool eu ps", "MESH_HOST names c"),
                 ("mesh --pool us ps", "no destination of the pool us"),
                 ("mesh --pool asia ps", "lists only eu, hq, us"),
@@ -107,6 +113,16 @@ struct PoolTests {
             }
             try await eu.type(b, "--pool", "eu", "rm", "p/web")
             for host in [b, c] { await host.stopHard() }
+        }
+    }
+
+    private static func writeDoubtfulProjects(_ mesh: Mesh) throws {
+        for (name, old, new) in [
+            ("unset", "pool: eu", "pool: '${POOL}'"), ("misspelt", "pool:", "pools:"),
+            ("broken", "WORD=sesame", "'WORD=${TAG:?}'"),
+        ] {
+            try mesh.write(
+                project.replacingOccurrences(of: old, with: new), to: "laptop/\(name)/compose.yaml")
         }
     }
 
