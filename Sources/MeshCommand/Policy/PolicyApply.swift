@@ -60,6 +60,11 @@ struct PolicyApply: Command {
         notes += named.subtracting(draft.document.links.map(\.pool)).sorted().map {
             "the rules name the pool \($0), which isn't linked"
         }
+        let patterns: Set<String> = Set(
+            file.rules.flatMap { $0.from.patterns + $0.to.patterns }.map(\.description))
+        notes += draft.document.links.map(\.pool).filter { patterns.contains("\($0)/*") }.map {
+            "\($0)/* is a local namespace; for the pool \($0), write \($0)/*/*"
+        }
         let rollout = try LocalPolicyDistribution(try draft.signed(), paths, within: within)
         // Check again that the sidecars support the policy's request rules. A sidecar may not have responded to the first check,
         // or may have started since.

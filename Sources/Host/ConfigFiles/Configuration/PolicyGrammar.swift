@@ -48,8 +48,18 @@ package enum PolicyGrammar {
             throw ConfigurationError(
                 "\"\(text)\" has no namespace, which a policy requires", fix: "write \(spelled)")
         }
-        return try ConfigurationGrammar.parsePeerPattern(text, namespace: "", trustDomain: trustDomain)
-            .resolved(inPool: ownPool)
+        let pattern: PeerPattern = try ConfigurationGrammar.parsePeerPattern(
+            text, namespace: "", trustDomain: trustDomain)
+        let resolved: PeerPattern = pattern.resolved(inPool: ownPool)
+        // The result would be `*/*`, which in a denial also covers the workloads of other pools.
+        guard pattern.pool == nil || resolved != .anyone else {
+            throw ConfigurationError(
+                "\"\(text)\" names this whole pool, which a policy can't do",
+                fix:
+                    "list its namespaces, or write */*, which in a deny rule or a lock also covers other pools"
+            )
+        }
+        return resolved
     }
 
     package static func parseIdentityPattern(

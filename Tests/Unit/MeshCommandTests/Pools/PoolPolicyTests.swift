@@ -48,6 +48,7 @@ struct PoolPolicyTests {
             ("rules:\n  - deny: {from: hq/shop/web, to: us/shop/db}", "both from and to are in other pools"),
             ("rules:\n  - allow: {to: hq/shop/web, channels: orders}", "channels don't cross pools"),
             ("rules:\n  - deny: {to: hq/shop/web, requests: ['POST /*']}", "only the callee's pool"),
+            ("rules:\n  - deny: {from: 'eu/*/*'}", "names this whole pool"),
             ("rules:\n  - allow: {from: '*/shop/web'}", "name each pool"),
             ("revoke:\n  - {identity: hq/shop/web}", "mesh lock 'hq/shop/web'"),
         ])
