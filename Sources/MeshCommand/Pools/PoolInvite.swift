@@ -47,12 +47,14 @@ struct PoolInvite: Command {
         try StandardOutput.write(Array(instructions(token, for: pool, linker).utf8))
 
         while let request = try listener.waitForNextRequest() {
+            guard request.content.pool.name == pool else {
+                let problem: String =
+                    "the token is for the pool \(pool), not for \(request.content.pool.name)"
+                request.send(.refused("\(problem); use it on a host of \(pool), or create another token"))
+                StandardError.write("mesh: refused \(request.peer.address): \(problem); still waiting\n")
+                continue
+            }
             do {
-                guard request.content.pool.name == pool else {
-                    throw CommandError(
-                        "the token is for the pool \(pool), not for \(request.content.pool.name)",
-                        fix: "run mesh pool invite \(request.content.pool.name) in \(own.name)")
-                }
                 try linker.check(request.content.pool)
                 guard request.content.isConfirmed else {
                     request.send(.introduced(own))

@@ -28,7 +28,9 @@ extension RefusalAdvice {
         case "no rule in accepts": return "add \(accepted) to the accepts of \(target)"
         case "not in serves", notServed: return "add port \(refusal.port) to the serves of \(target)"
         case down: return "see the output of \(target): nothing listens there"
-        case notRunning: return "start \(target), with \(accepted) in its accepts"
+        case notRunning:
+            return
+                "start \(target), or add \(accepted) to its accepts, without which other pools can't find it"
         // A callee can't verify a pool that its config doesn't name, and so refuses the handshake without a reason.
         case notReached:
             return

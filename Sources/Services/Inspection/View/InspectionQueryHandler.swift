@@ -2,6 +2,7 @@
 
 import HostClient
 import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
 import Workloads
@@ -123,11 +124,13 @@ package struct InspectionQueryHandler {
             }
         }
         if let name {
+            // A workload of another pool has no records here, so the files of its peers are the only source.
+            let share: Int = PeerName(poolArgument: name) == nil ? 8 : 1
             for file in visibleRecordFiles(nil, from: kept).filter({ !$0.matchesName(name) }).prefix(
                 InspectionQueryHandler.callersMaximum)
             {
                 refusals.addRefusedCalls(
-                    involving: name, from: file, bytes: InspectionQueryHandler.tailBytes / 8)
+                    involving: name, from: file, bytes: InspectionQueryHandler.tailBytes / share)
             }
         }
         for instance in try self.visibleInstances(nil, from: running) {

@@ -94,7 +94,7 @@ struct PoolLinkTests {
         #expect(try await us.mesh("join", token).error.contains("mesh pool link"))
         #expect(try await eu.mesh("pool", "link", try await hq.invite()).error.contains("mesh join"))
         #expect(try await us.mesh("pool", "link", token).error.contains("for the pool eu, not for us"))
-        #expect(try await !command.outcome().isSuccess)
+        #expect(try await command.end().error.contains("still waiting"))
         #expect(try await eu.mesh("pool", "link", token).error.contains("doesn't know this token"))
         #expect(try await hq.does(["pool", "list"]).contains("has no links"))
     }
