@@ -36,7 +36,8 @@ struct PoolUnlink: Command {
         return try LocalPolicyDistribution(try draft.signed(), paths, within: 10).makeCommandOutput(
             changeDescription: "unlinked \(pool)",
             notes: draft.notes
-                + (users.isEmpty ? [] : ["calls with \(pool) are refused from now on\(users)"]),
+                + (users.isEmpty
+                    ? [] : ["each host refuses calls with \(pool) once it has this policy\(users)"]),
             json: options.json)
     }
 }

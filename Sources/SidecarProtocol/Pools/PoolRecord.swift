@@ -90,9 +90,7 @@ package struct PoolRecord: Sendable {
     package var ownStatements: [OfferedPoolDocument] { ownLog.documents(as: .statement) }
 
     /// Whether the other pool's policy no longer has this link.
-    package var isOneSided: Bool {
-        trust.obstacle == nil && !PoolLinks(of: trust.policies).usable.contains { $0.id == link.id }
-    }
+    package var isOneSided: Bool { trust.hasEndedLink }
 
     /// Returns whether the other pool can follow this pool's managers to those of `bundle`. It can't after a takeover by code.
     package func canBeFollowed(to bundle: TrustBundle) -> Bool {

@@ -95,6 +95,11 @@ package struct PoolTrust: Sendable {
         return epoch < max(link.policyEpoch, 1) ? .noPolicy : nil
     }
 
+    /// Whether the pool's policy no longer has this link.
+    package var hasEndedLink: Bool {
+        obstacle == nil && !PoolLinks(of: policies).usable.contains { $0.id == link.id }
+    }
+
     // MARK: Documents
 
     /// The documents for a sidecar, in the order in which they can be verified.

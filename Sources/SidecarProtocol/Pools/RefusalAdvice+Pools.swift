@@ -6,6 +6,7 @@ import Primitives
 extension RefusalAdvice {
     // These rule names are part of the record format.
     package static let poolNotLinked: String = "the pool isn't linked"
+    package static let poolEndedLink: String = "the other pool has ended the link"
     package static let poolNotTrusted: String = "the pool's revocations aren't known"
     package static let poolNotReached: String = "no host of the pool is reached"
     package static let guestCallsPool: String = "a guest can't call other pools"
@@ -35,7 +36,7 @@ extension RefusalAdvice {
         case notReached:
             return
                 "check that the accepts of \(target) name \(accepted); otherwise see mesh ping \(callee) and mesh check"
-        case poolNotLinked:
+        case poolNotLinked, poolEndedLink:
             return "link the pools with mesh pool invite and mesh pool link; see mesh pool list"
         case poolNotTrusted, poolNotReached: return "see mesh check for the state of the link to \(pool)"
         case guestCallsPool: return "run the caller on a host"

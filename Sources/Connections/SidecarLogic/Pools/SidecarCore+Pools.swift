@@ -88,7 +88,8 @@ extension SidecarCore {
 
     /// Returns whether no instance of a callee can appear, so that a flow needn't wait for one.
     func isOfUnlinkedPool(_ name: PeerName) -> Bool {
-        name.isForeign && !isAwaitingPoolNames && link(to: name) == nil
+        guard let pool = name.pool, !isAwaitingPoolNames else { return false }
+        return pools.linked[pool]?.hasEnded ?? true
     }
 
     private mutating func tellNode(_ link: PoolLinkID, _ body: PoolMessage.Body) {
@@ -171,6 +172,8 @@ extension SidecarCore {
 
     /// Applies a change of a pool's link or trust to handshakes, flows, sessions and known instances.
     private mutating func enforceTrust(of pool: PoolName) {
+        let hasEnded: Bool = pools.linked[pool]?.trust?.hasEndedLink == true
+        pools.linked[pool]?.hasEnded = hasEnded
         let trust: PoolTrust? = pools.linked[pool]?.usableTrust
         authorizer.setRestrictions(trust?.restrictions(at: now), of: pool)
         effects.append(.trustPool(pool, trust?.log.bundle))
@@ -217,6 +220,7 @@ extension SidecarCore {
     func obstacle(to pool: PoolName) -> String? {
         guard credential?.chain.first?.isGuest != true else { return RefusalAdvice.guestCallsPool }
         guard let linked = pools.linked[pool] else { return RefusalAdvice.poolNotLinked }
+        if linked.hasEnded { return RefusalAdvice.poolEndedLink }
         if linked.usableTrust == nil { return RefusalAdvice.poolNotTrusted }
         return linked.detours.isEmpty ? RefusalAdvice.poolNotReached : nil
     }

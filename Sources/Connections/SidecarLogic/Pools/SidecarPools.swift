@@ -11,11 +11,13 @@ struct SidecarPools {
         @Boxed var trust: PoolTrust?
         /// Whether all documents of the node's first offer have arrived. Before that, a revocation may still be missing.
         var isLoaded: Bool = false
+        /// Whether the pool has ended the link. A host of that pool may not know this yet, and would still accept calls.
+        var hasEnded: Bool = false
         /// The pool's hosts to which this host's node is connected.
         var detours: [Endpoint] = []
 
         /// The pool's trust, if its workloads may be trusted now.
-        var usableTrust: PoolTrust? { isLoaded && trust?.obstacle == nil ? trust : nil }
+        var usableTrust: PoolTrust? { isLoaded && !hasEnded && trust?.obstacle == nil ? trust : nil }
     }
 
     var linked: [PoolName: LinkedPool] = [:]

@@ -93,6 +93,16 @@ struct PoolCallTests {
         #expect(web.openFlowCount == 1)
     }
 
+    @Test("a caller honours the other pool's unlink, even if the callee's host doesn't know of it")
+    func endedByOtherPool() throws {
+        let (web, api) = try openFlow()
+        try hq.changePolicy { $0.links = [] }
+        try network.spread(from: hq, to: eu)
+        network.call("hq/billing/api", from: web)
+        #expect(web.core.flows.isEmpty && api.deliveries.count == 1)
+        #expect(web.records.last?.rule == RefusalAdvice.poolEndedLink)
+    }
+
     @Test("a pool's rules, locks and revocations never apply to another pool's workloads")
     func policiesStayAtHome() throws {
         let (web, api) = try openFlow()
