@@ -106,8 +106,7 @@ enum PoolChecks {
                 ?? "no host here announces an address that \(pool) can reach; its calls depend on the address in the link's token, if any"
             findings.append(.note("link", problem, fix: opening))
         }
-        let contact: String = status.record?.contact.time.map { ", last contact at \($0.rfc3339)" } ?? ""
-        return [.ok("link", "\(pool): \(reachable) of \(status.hostCount) hosts reachable\(contact)")]
+        return [.ok("link", "\(pool): \(reachable) of \(status.hostCount) hosts reachable")]
             + findings
     }
 
