@@ -140,12 +140,17 @@ struct Join: Command {
 
         try work.stopUserWorkloadsBeforeJoin()
         var kept = StateStoreMigration(paths)
+        if let former = current?.bundle, former.id != grant.bundle.id {
+            kept.notes += try FormerDomainData.setAside(leaving: former, paths)
+        }
         try kept.exportStates()
         TrustDomainMigration.stopNode(paths)
         let aside = try TrustDomainMigration.moveDomainFilesAside(paths, current)
         try TrustDomainMigration.installTrustGrant(grant, issuerKey: secret, paths)
         try kept.importStates(options.directories)
         try listening.saveListenAddressToNodeConfig(addingSeeds: [call.address.description])
+        // The runner was stopped if the former domain's data was set aside.
+        _ = try? RunnerClient.connectOrStartIfWorkloadsExist(options.directories.value)
         let node = try RunningNodeClient(options.directories.value)
         let isLinked = try node.waitUntilAnotherNodeConnects(within: 10)
         let isReachable = isLinked ? try node.waitForInviterToConnectBack(within: 4) : nil

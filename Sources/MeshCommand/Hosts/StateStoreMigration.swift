@@ -20,7 +20,7 @@ struct StateStoreMigration {
     private let directory: String
     private var kept: [ExportedState] = []
     /// Messages to show to the user.
-    private(set) var notes: [String] = []
+    var notes: [String] = []
 
     init(_ paths: MeshPaths) {
         self.paths = paths

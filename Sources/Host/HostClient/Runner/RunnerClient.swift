@@ -85,11 +85,23 @@ package final class RunnerClient {
         guard let process, let again = try RunnerClient(paths), (try? again.listInstances()) != nil else {
             return nil
         }
+        terminateRunner(process, paths)
+        return nil
+    }
+
+    /// Ends the runner, if one is running. Its programs keep running, and the next runner adopts them.
+    package static func stopRunner(_ paths: MeshPaths) throws(CommandError) {
+        guard let client = try RunnerClient(paths), let process = client.line?.connection.peerProcess else {
+            return
+        }
+        terminateRunner(process, paths)
+    }
+
+    private static func terminateRunner(_ process: pid_t, _ paths: MeshPaths) {
         kill(process, SIGTERM)
         for _ in 0..<1_000 where FileStatus(paths.runnerSocket) != nil && kill(process, 0) == 0 {
             usleep(10_000)
         }
-        return nil
     }
 
     private static func startAndConnect(_ directories: MeshDirectories) throws(CommandError) -> RunnerClient {

@@ -177,6 +177,44 @@ struct PoolLinkTests {
         }
     }
 
+    @Test("a host that moves to another pool brings no hosts, data or alert receivers with it")
+    func movingHost() async throws {
+        try await LocalNetwork.with("e1", "e2", "h1") { hosts in
+            let (e1, e2, h1) = (hosts[0], hosts[1], hosts[2])
+            let (eu, hq) = (try await DataHosts([e1, e2]), try await DataHosts([h1]))
+            func file(_ settings: String) -> String {
+                "services:\n  db: {\(DataHosts.idle), volumes: ['data:/data'], x-mesh: {\(settings)}}\nvolumes: {data: {}}"
+            }
+            try await e1.createPool("eu")
+            try await h1.createPool("hq")
+            for host in [h1, e1] {
+                let receiver = "mesh: 1\nalerts: [{hook: 'http://127.0.0.1:9/\(host.name)', only: [site]}]\n"
+                try await host.does(["apply", try host.mesh.write(receiver, to: "alerts.yaml")])
+            }
+            try await eu.apply(file("copies: 2"), on: e1)
+            try await eu.inside("db", "echo eu > /data/rows", from: e1)
+            try await eu.copy("db", from: e1)
+            try await eu.type(e1, "hosts", "drain", "e2")
+            func receivers(_ host: Host) -> String { ProcessFile.read(host.mesh.state + "/alerts/settings") }
+            try await eventually("e2 to have the receivers of eu") { receivers(e2).contains(":9/e1") }
+
+            let moved = try await eu.type(
+                e2, "join", "--leave", "--host", "e2", try await h1.invite("--managers"))
+            #expect(
+                moved.contains("volumes, states, deployments, history and alert settings were moved"),
+                "\(moved)")
+            try await eventually("e2 to have the receivers of hq") { receivers(e2).contains(":9/h1") }
+            try await eventually("hq to have exactly its two hosts") {
+                try JSON(parsing: try await h1.mesh("ps", "--wide", "--json").output)["hosts"].list
+                    .compactMap { $0["host"].text }.sorted() == ["e2", "h1"]
+            }
+            #expect(try await hq.volumes(h1).isEmpty && receivers(h1).contains(":9/h1"))
+            try await hq.apply(file("hosts: [e2]"), on: h1)
+            #expect(try await hq.inside("db", "busybox ls /data", from: h1) == "")
+            for host in hosts { await host.stopHard() }
+        }
+    }
+
     @Test("a host of the previous release works in a linked pool, and admits no caller from another pool")
     func previousRelease() async throws {
         try await LocalNetwork.with("h", "old", "e") { hosts in
