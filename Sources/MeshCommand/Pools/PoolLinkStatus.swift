@@ -50,6 +50,7 @@ struct PoolLinkStatus {
     var policySummary: String {
         if problems.contains(.contested) { return "contested" }
         if problems.contains(.oneSided) { return "ended" }
+        if problems.contains(.diverged) { return "different" }
         guard let record, record.trust.obstacle == nil else { return "missing" }
         if problems.contains(where: { if case .disconnected = $0 { true } else { false } }) {
             return "unknown"

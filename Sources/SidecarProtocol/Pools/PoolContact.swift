@@ -9,24 +9,44 @@ package struct PoolPolicyReceipt: Hashable, Sendable {
     package private(set) var epoch: UInt64 = 0
     /// A hash of the revocations, which doesn't change when only rules or locks do.
     private var revocations: UInt64 = 0
+    private var locks: UInt64 = 0
+    /// Whether the other pool has stated a higher epoch than this pool had reached.
+    private var isAhead: Bool = false
 
     package init() {}
 
     package init(of policies: [SignedPolicy]) {
+        func hash(_ texts: [String]) -> UInt64 {
+            texts.isEmpty ? 0 : CBOR.texts(Set(texts).sorted()).shortHash
+        }
         let valid: [SignedPolicy] = policies.validPolicies
         epoch = valid.map(\.head.epoch).max() ?? 0
-        let subjects = Set(valid.flatMap(\.document.revocations).map(\.subject.description))
-        revocations = subjects.isEmpty ? 0 : CBOR.texts(subjects.sorted()).shortHash
+        revocations = hash(valid.flatMap(\.document.revocations).map(\.subject.description))
+        locks = hash(valid.flatMap(\.document.locks).map { "\($0.pattern) \($0.until.milliseconds)" })
+    }
+
+    /// Limits the epoch to this pool's own. A receipt for a policy that doesn't exist would otherwise hide all later receipts.
+    package func limited(toEpoch own: UInt64) -> PoolPolicyReceipt {
+        var result: PoolPolicyReceipt = self
+        (result.epoch, result.isAhead) = (min(epoch, own), epoch > own)
+        return result
     }
 
     package func hasSameRevocations(as other: PoolPolicyReceipt) -> Bool { revocations == other.revocations }
 
-    var item: CBOR { .array([.unsigned(epoch), .unsigned(revocations)]) }
+    /// Returns whether the other pool enforces changes that this pool doesn't have, as after a restore from an older disk.
+    package func diverges(from own: PoolPolicyReceipt) -> Bool {
+        isAhead || epoch == own.epoch && self != own
+    }
+
+    var item: CBOR { .array([.unsigned(epoch), .unsigned(revocations), .unsigned(locks), .bool(isAhead)]) }
 
     init(_ item: CBOR) throws(CBORError) {
-        let fields = try CBORFields(array: item, of: "receipt of a policy", count: 2)
+        let fields = try CBORFields(array: item, of: "receipt of a policy", atLeast: 4)
         epoch = try fields.unsigned(0)
         revocations = try fields.unsigned(1)
+        locks = try fields.unsigned(2)
+        isAhead = try fields.bool(3)
     }
 }
 

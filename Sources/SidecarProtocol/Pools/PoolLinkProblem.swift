@@ -15,6 +15,8 @@ package enum PoolLinkProblem: Hashable, Sendable {
     case untrusted(PoolTrust.Obstacle)
     /// The other pool hasn't confirmed this pool's latest revocations.
     case behindOnRemoval
+    /// The other pool enforces revocations or locks of this pool that this pool's policy doesn't have.
+    case diverged
     /// The other pool's clock is ahead by this many seconds, or behind if the number is negative.
     case clocksDiffer(seconds: Int64)
     /// This pool has a manager that the other pool can't verify, after a takeover by code.
@@ -43,7 +45,10 @@ package enum PoolLinkProblem: Hashable, Sendable {
         }
         guard silence != nil else { return found }
         if let obstacle = record.trust.obstacle { found.append(.untrusted(obstacle)) }
-        if !contact.receipt.hasSameRevocations(as: PoolPolicyReceipt(of: ownPolicies)) {
+        let own = PoolPolicyReceipt(of: ownPolicies)
+        if contact.receipt.diverges(from: own) {
+            found.append(.diverged)
+        } else if !contact.receipt.hasSameRevocations(as: own) {
             found.append(.behindOnRemoval)
         }
         if !record.trust.log.isFull,
@@ -70,6 +75,8 @@ package enum PoolLinkProblem: Hashable, Sendable {
             "\(pool) has changed its managers more than \(Limits.poolStatementsMaximum) times, so calls with \(pool) are refused"
         case .behindOnRemoval:
             "\(pool) hasn't confirmed the latest removal or revocation, and may still accept those keys"
+        case .diverged:
+            "\(pool) enforces another version of this pool's revocations and locks, as happens after a restore from an older disk"
         case .clocksDiffer(let seconds):
             "the clocks of \(pool) are \(seconds.magnitude) s \(seconds > 0 ? "ahead" : "behind"), so certificates may be refused"
         case .unknownManager: "\(pool) can't verify a manager that has taken over here"
@@ -81,6 +88,7 @@ package enum PoolLinkProblem: Hashable, Sendable {
         let relink: String = "link the pools again with mesh pool invite and mesh pool link"
         return switch self {
         case .noRecord: "connect this host to another host of this pool, or " + relink
+        case .diverged: "repeat any removal or revocation that was lost here, and then " + relink
         case .oneSided: "run mesh pool unlink \(pool), or " + relink
         case .disconnected, .behindOnRemoval, .untrusted(.noPolicy):
             "check that a host of either pool accepts connections on port 7400/tcp; if all addresses have changed, "

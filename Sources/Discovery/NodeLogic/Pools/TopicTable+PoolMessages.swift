@@ -83,9 +83,9 @@ extension TopicTable {
                 try handle(progress, on: id, at: now, effects: &effects)
             case .subscribe(let name): addSubscription(to: name, on: id, at: now, effects: &effects)
             case .unsubscribe(let name): endSubscription(to: name, on: id)
-            case .holds(let receipt):
-                // A receipt for a policy that doesn't exist would hide every later removal.
-                guard connection.isVerified, receipt.epoch <= signedPolicy?.head.epoch ?? 0,
+            case .holds(let stated):
+                let receipt: PoolPolicyReceipt = stated.limited(toEpoch: signedPolicy?.head.epoch ?? 0)
+                guard connection.isVerified,
                     receipt != record.contact.receipt, receipt.epoch >= record.contact.receipt.epoch
                 else { return }
                 spend(PoolAllowance.Cost.newContact, on: id, at: now)

@@ -148,6 +148,11 @@ struct PoolNetworkTests {
             try await eu.awaitAnswer("api@spare", from: Self.api)
             try await hq[1].serve("old", accepting: "eu/default/web")
             #expect(try await eu.isUnanswered("hq/default/old"), "eu's copy of the policy never goes back")
+            try await eventually("hq to learn that eu has a later policy of hq") {
+                try await hq[1].poolLink(to: "eu")?["policy"].text == "different"
+            }
+            try await hq[1].does(["lock", "nothing", "--ttl", "1h"])
+            #expect(try await hq[1].mesh("check").output.contains("eu enforces another version"))
             #expect(try await us.poolLink(to: "hq")?["reachable"].number == 0)
             await hq[1].stopHard()
 

@@ -190,7 +190,7 @@ extension MeetingWorld {
     private static func receipt(epoch: UInt64, hash: UInt64) -> PoolMessage.Body {
         let item: CBOR = .array([
             .unsigned(120), .bytes([UInt8](repeating: 0, count: 16)), .unsigned(8),
-            .array([.unsigned(epoch), .unsigned(hash)]),
+            .array([.unsigned(epoch), .unsigned(hash), .unsigned(0), .bool(false)]),
         ])
         guard case .pool(let message)? = try? NodeMessage(canonical: item.encoded()) else {
             preconditionFailure("a receipt has a new encoding")
