@@ -90,7 +90,9 @@ struct LocalPolicyDistribution {
     /// Throws if the node couldn't write the policy.
     func requireStored() throws(CommandError) {
         guard let unwritten else { return }
-        throw CommandError("cannot write \(unwritten)", fix: "free disk space, and run the command again")
+        throw CommandError(
+            "the change is in force, but \(unwritten) can't be written, so a restart of this host may lose it",
+            fix: "free disk space, and then check the result")
     }
 
     /// Returns the command's output about the rollout.
