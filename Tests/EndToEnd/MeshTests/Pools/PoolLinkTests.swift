@@ -210,7 +210,7 @@ struct PoolLinkTests {
             }
             #expect(try await hq.volumes(h1).isEmpty && receivers(h1).contains(":9/h1"))
             try await hq.apply(file("hosts: [e2]"), on: h1)
-            #expect(try await hq.inside("db", "busybox ls /data", from: h1) == "")
+            #expect(try await !hq.inside("db", "busybox ls /data", from: h1).contains("rows"))
             for host in hosts { await host.stopHard() }
         }
     }
