@@ -56,6 +56,7 @@ extension WorkloadSpec {
         launch.preparation = preparation
         launch.files = files
         launch.environment += configuration.httpProgramPorts.sorted().map { "\($0)/http" }
+        launch.environment += configuration.namedPools.isEmpty ? [] : ["names pools"]
         launch.environment += projectDirectories.map(\.digest)
         launch.environment += runsAsProcessOne ? [MeshPaths.processOneName] : []
         if let first = instanceAddressInfo(forSlot: 0, on: "host") {

@@ -31,7 +31,9 @@ package struct WorkloadSpecDiff: Hashable, Sendable {
             fixed.append("names")
         }
         // A sidecar from before an upgrade would reject a config that names a pool, and go on with its former rules.
-        if spec.namesPools, !old.namesPools { fixed.append("its first name in another pool") }
+        if before.namedPools.isEmpty, !after.namedPools.isEmpty {
+            fixed.append("its first name in another pool")
+        }
         if before.httpProgramPorts != after.httpProgramPorts { fixed.append("its http ports") }
         if old.directory != spec.directory, after.dependsOnWorkingDirectory { fixed.append("its directory") }
         // Compare the standard input setting only if the old spec has a `composeOrigin`. Specs from earlier releases have none.

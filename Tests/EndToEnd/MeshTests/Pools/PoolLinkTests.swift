@@ -237,6 +237,11 @@ struct PoolLinkTests {
 
             try await h.does(["apply", try h.sleeper("both", "instances: 2", "accepts: [eu/default/web]")])
             #expect(try await h.places("both") == ["h", "h"])
+            try await h.does(["apply", try h.sleeper("late", "hosts: [h]")])
+            let first = try await h.launchers()["default/late.1"]
+            try await h.does(["apply", try h.sleeper("late", "hosts: [h]", "accepts: [eu/default/web]")])
+            #expect(
+                try await h.launchers()["default/late.1"] != first, "an older sidecar couldn't reload this")
             try await h.does(["lock", "eu/*/*", "--ttl", "1h"])
             try await h.does(["apply", try h.sleeper("local", "hosts: [old]")])
             #expect(try await h.places("local") == ["old"])
