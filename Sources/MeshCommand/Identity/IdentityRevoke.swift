@@ -69,7 +69,8 @@ struct IdentityRevoke: Command {
         let names = revocations.map(\.subject.description).joined(separator: ", ")
         var output: CommandOutput = rollout.makeCommandOutput(
             changeDescription: "revoked \(names)", notes: draft.notes, json: options.json)
-        output.warning += PoolLinkStatus.warningNamingUnconfirmedPools(of: rollout.policy, paths)
+        output.warning +=
+            rollout.auditWarning + PoolLinkStatus.warningNamingUnconfirmedPools(of: rollout.policy, paths)
         return output
     }
 

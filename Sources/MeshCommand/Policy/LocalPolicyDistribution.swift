@@ -87,6 +87,13 @@ struct LocalPolicyDistribution {
 
     var isDone: Bool { places.allSatisfy(\.isDone) }
 
+    /// A warning for a command that blocks something, or an empty string if the policy is enforced.
+    var auditWarning: String {
+        policy.document.mode == .enforce
+            ? ""
+            : "mesh: the policy has mode: audit, so this domain's sidecars only record what they would block; apply mode: enforce\n"
+    }
+
     /// Throws if the node couldn't write the policy.
     func requireStored() throws(CommandError) {
         guard let unwritten else { return }

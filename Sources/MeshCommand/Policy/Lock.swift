@@ -43,6 +43,7 @@ struct Lock: Command {
                 "blocked all traffic of \(pattern) until \(WallTime.rfc3339(seconds: Int(until.seconds)))",
             notes: draft.notes,
             json: options.json)
+        answer.warning += rollout.auditWarning
         if pattern.pool == nil {
             answer.warning += PoolLinkStatus.warningNamingUnconfirmedPools(of: rollout.policy, paths)
         }

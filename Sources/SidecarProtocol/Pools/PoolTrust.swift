@@ -142,13 +142,14 @@ package struct PoolTrust: Sendable {
         }
     }
 
+    /// Revocations apply even if the other pool only audits its policy, because a stolen key endangers this pool too.
     private static func revocationsAndLocks(of policy: SignedPolicy) -> CompiledPolicy {
         let whole: PolicyDocument = policy.document.resolvingOwnPool
         var reduced = PolicyDocument(
-            trustDomain: whole.trustDomain, epoch: whole.epoch, issuedAt: whole.issuedAt, mode: whole.mode,
+            trustDomain: whole.trustDomain, epoch: whole.epoch, issuedAt: whole.issuedAt, mode: .enforce,
             unmatched: .configs)
         reduced.revocations = whole.revocations
-        reduced.locks = whole.locks.filter { $0.pattern.pool == nil }
+        reduced.locks = whole.mode == .enforce ? whole.locks.filter { $0.pattern.pool == nil } : []
         return CompiledPolicy(reduced, head: policy.head)
     }
 
@@ -177,12 +178,12 @@ package struct PoolTrust: Sendable {
         let subject: PolicySubject? = PolicySubject(chain.leaf, issuer: chain.issuer)
         return chain.issuer.revocableKeyIDs.contains(where: isRevoked(keyID:))
             || compiled.contains { policy in
-                policy.document.mode == .enforce && subject.map(policy.isRevoked) == true
+                subject.map(policy.isRevoked) == true
             }
     }
 
     func isRevoked(keyID: [UInt8]) -> Bool {
-        compiled.contains { $0.document.mode == .enforce && $0.isRevoked(keyID: keyID) }
+        compiled.contains { $0.isRevoked(keyID: keyID) }
     }
 
     /// Verifies the announcement of an instance that is offered to other pools.

@@ -41,7 +41,7 @@ struct PoolCallTests {
 
     enum Withdrawal: CaseIterable {
         case foreignLock, foreignRevocation, removedHost, removedManager, oversizedPolicy, localLock,
-            localDenial, unlink, reload
+            localDenial, unlink, reload, removalUnderAudit, foreignUnlink
     }
 
     @Test("hq cuts an open flow from eu without the help of eu's sidecar", arguments: Withdrawal.allCases)
@@ -57,6 +57,11 @@ struct PoolCallTests {
             }
         case .removedHost:
             try eu.changePolicy { $0.revocations = [PolicyRevocation(.issuer(keyID: issuer), reason: "")] }
+        case .removalUnderAudit:
+            try eu.changePolicy {
+                ($0.mode, $0.revocations) = (.audit, [PolicyRevocation(.issuer(keyID: issuer), reason: "")])
+            }
+        case .foreignUnlink: try eu.changePolicy { $0.links = [] }
         case .removedManager:
             try eu.admitManager()
             try eu.removeManager()
