@@ -66,7 +66,9 @@ struct HostsRestore: Command {
         DomainSchedulingMembership.joinSchedulingIfPermitted(options.directories)
         let node = try RunningNodeClient(options.directories.value)
         let isAlone = label.nodeFile.isEmpty
-        let isLinked = try isAlone || node.waitUntilAnotherNodeConnects(within: 10)
+        // A pool of one host listens for its linked pools, and has no neighbour to wait for.
+        let isOnlyHostOfPool: Bool = !links.isEmpty && !DomainHosts.isEligibleForDomainScheduling(paths)
+        let isLinked = try isAlone || isOnlyHostOfPool || node.waitUntilAnotherNodeConnects(within: 10)
         if !isAlone, let advice = MeshNodeServiceUnit(paths).enableAtBoot() { notes.append(advice) }
         if let advice = RunnerBootUnit().enableAtBoot() { notes.append(advice) }
         return makeOutput(for: label, notes: notes, isConnected: isLinked)

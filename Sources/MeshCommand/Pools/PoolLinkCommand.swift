@@ -33,6 +33,13 @@ struct PoolLinkCommand: Command {
                 "the pool at \(first.address) doesn't match the token",
                 fix: "don't trust that host; create a new token on the intended host")
         }
+        guard first.peer.address.canBelongToRemoteHost,
+            !HostEndpoints.localAddresses(port: first.peer.port).contains(.endpoint(first.peer))
+        else {
+            throw CommandError(
+                "\(other.name) answers at \(first.peer), which is on this machine; nothing was changed",
+                fix: "link pools on different machines, or in different network namespaces")
+        }
         try check(other, linker)
         _ = try linker.startNode()
         let second = try Self.ask(PoolLinkRequest(own, isConfirmed: true), at: [first.address], token)

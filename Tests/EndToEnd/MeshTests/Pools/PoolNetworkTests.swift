@@ -142,7 +142,8 @@ struct PoolNetworkTests {
 
             let words = try hq[1].mesh.write("correct horse battery\n", to: "words")
             let restored = try await hq[1].mesh("hosts", "restore", backup, "--passphrase-file", words)
-            #expect(restored.output.contains("the backup has links to eu;"), "\(restored)")
+            #expect(
+                restored.isSuccess && restored.output.contains("the backup has links to eu;"), "\(restored)")
             try point(to: "203.0.113.2")
             try await hq[1].serve("api", accepting: "eu/default/web")
             try await eu.awaitAnswer("api@spare", from: Self.api)
