@@ -49,10 +49,15 @@ extension ComposeServiceParser {
         guard !given.namedPools.isEmpty, given.spelledOutPeers.allSatisfy(\.isForeign),
             given.accepts.allSatisfy({ $0.from.pool != nil })
         else { return nil }
+        // An entry for the same service in some pool may mean this project's own service, in a file for several pools.
+        let kept: Set<WorkloadName> = Set(given.spelledOutPeers.map(\.nameInPool))
         let replaced: [String] =
             switch key {
-            case "calls": configuration.calls.map(\.target.nameInPool.name)
-            case "accepts": configuration.accepts.compactMap(\.from.exactName?.nameInPool.name)
+            case "calls":
+                configuration.calls.map(\.target.nameInPool).filter { !kept.contains($0) }.map(\.name)
+            case "accepts":
+                configuration.accepts.compactMap(\.from.exactName?.nameInPool).filter { !kept.contains($0) }
+                    .map(\.name)
             case "names":
                 configuration.names.map(\.name).filter { name in !given.names.contains { $0.name == name } }
             default: []
