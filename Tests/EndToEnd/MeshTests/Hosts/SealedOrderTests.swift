@@ -167,7 +167,10 @@ struct SealedOrderTests {
             _ = try await a.mesh("apply", try file("late", "second-hush", on: a, "hosts: [b]"))
             try await joinAsReleased(b, "*")
             try await eventually("late to run on b") { seen("late") == ["second-hush"] }
-            #expect(try await check().contains("b runs an earlier release"))
+            // The join may have restarted the store of `a`, which reports nothing about the domain until it is back.
+            try await eventually("the note about b") {
+                try await check().contains("b runs an earlier release")
+            }
 
             let installed = b.mesh.directory + "/old-bin"
             try await a.succeed([
