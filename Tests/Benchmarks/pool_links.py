@@ -6,14 +6,27 @@ from domains import Domain, ip
 
 
 def connect(domains: list[Domain]) -> None:
-    """Makes each domain's bridge a router, and joins the routers in the first domain's namespace. The domains need distinct subnets."""
+    """Makes each domain's bridge a router, and connects the routers. The domains need distinct subnets."""
     core = f"{domains[0].name}-0"
     ip("-n", core, "link", "add", "core", "type", "bridge")
     ip("-n", core, "link", "set", "core", "up")
     for domain in domains:
         router, device = f"{domain.name}-0", "core" if domain is domains[0] else "up0"
         if domain is not domains[0]:
-            ip("link", "add", "up0", "netns", router, "type", "veth", "peer", "name", f"down{domain.subnet}", "netns", core)
+            ip(
+                "link",
+                "add",
+                "up0",
+                "netns",
+                router,
+                "type",
+                "veth",
+                "peer",
+                "name",
+                f"down{domain.subnet}",
+                "netns",
+                core,
+            )
             ip("-n", core, "link", "set", f"down{domain.subnet}", "master", "core", "up")
             ip("-n", router, "link", "set", "up0", "up")
         ip("-n", router, "address", "add", f"10.78.0.{domain.subnet + 1}/24", "dev", device)
@@ -31,8 +44,14 @@ def fix_neighbours(domain: Domain) -> None:
     hosts = range(1, domain.count + 1)
     addresses = {host: domain.run(host, "cat", "/sys/class/net/eth0/address").strip() for host in hosts}
     for host in hosts:
-        lines = [f"neigh replace 10.79.{domain.subnet}.{other} lladdr {addresses[other]} dev eth0\n" for other in hosts if other != host]
-        subprocess.run(["ip", "-n", f"{domain.name}-{host}", "-batch", "-"], input="".join(lines), text=True, check=True)
+        lines = [
+            f"neigh replace 10.79.{domain.subnet}.{other} lladdr {addresses[other]} dev eth0\n"
+            for other in hosts
+            if other != host
+        ]
+        subprocess.run(
+            ["ip", "-n", f"{domain.name}-{host}", "-batch", "-"], input="".join(lines), text=True, check=True
+        )
 
 
 def link(inviting: Domain, other: Domain, other_name: str, at: int = 1) -> None:
