@@ -40,7 +40,10 @@ struct PoolLinkAlertDetector {
         guard let (policies, bundle) = trust() else { return found }
         let links = PoolLinks(of: policies)
         noteChanges(to: links.all, isPool: !policies.isEmpty, onHost: host, paths, at: now)
-        found = changes.keys.sorted().compactMap { changes[$0]?.condition }
+        // Only the managers, which send the alerts, report a change. It would otherwise enlarge every heartbeat of every host.
+        let isManager: Bool =
+            bundle.roster.managers.isEmpty || bundle.roster.managers.contains { $0.host == host }
+        found = isManager ? changes.keys.sorted().compactMap { changes[$0]?.condition } : []
 
         let paths: MeshPaths = paths.withCurrentDomain
         var broken: [PoolLinkID: MonotonicTime] = [:]

@@ -189,10 +189,16 @@ struct PoolNetworkTests {
             }
             try await h1.link("eu", at: e1)
             try await h1.link("us", at: u1)
+            try await eventually("the manager of hq to report the link") {
+                try await h1.mesh("alerts").output.contains("us is now linked")
+            }
             try await eventually("the alert about the new link") {
                 try await u1.mesh("alerts").output.contains("hq is now linked as the trust domain")
             }
             try await h1.does(["pool", "unlink", "us"])
+            try await eventually("the manager of hq to report the unlink") {
+                try await h1.mesh("alerts").output.contains("us was unlinked")
+            }
 
             try await h2.serve("api", accepting: "eu/default/web")
             let stream = try e2.stream(Self.api)
