@@ -16,7 +16,8 @@ final class PoolAddressFilter: ChannelOutboundHandler {
 
     init(isAllowed: @escaping (IPAddress) -> Bool) { self.isAllowed = isAllowed }
 
-    func connect(context: ChannelHandlerContext, to address: SocketAddress, promise: EventLoopPromise<Void>?) {
+    func connect(context: ChannelHandlerContext, to address: SocketAddress, promise: EventLoopPromise<Void>?)
+    {
         guard let endpoint = Endpoint(address), isAllowed(endpoint.address) else {
             promise?.fail(Refusal())
             return
