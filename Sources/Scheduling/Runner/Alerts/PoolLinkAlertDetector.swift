@@ -34,11 +34,11 @@ struct PoolLinkAlertDetector {
         trust: () -> (policies: [SignedPolicy], bundle: TrustBundle)?, usage: () -> PoolUsage
     ) -> [AlertCondition] {
         guard now >= nextLook else { return found }
-        let started: MonotonicTime = .current()
-        // Wait longer after a slow check, so that verifying the records of many links doesn't keep mesh-runner busy.
-        defer { nextLook = now + max(Self.interval, (MonotonicTime.current() - started) * 200) }
+        nextLook = now + Self.interval
         guard let (policies, bundle) = trust() else { return found }
         let links = PoolLinks(of: policies)
+        // Wait longer with many links, so that verifying their records doesn't keep mesh-runner busy.
+        nextLook = now + max(Self.interval, .milliseconds(500) * UInt64(links.all.count))
         noteChanges(to: links.all, isPool: !policies.isEmpty, onHost: host, paths, at: now)
         // Only the managers, which send the alerts, report a change. It would otherwise enlarge every heartbeat of every host.
         let isManager: Bool =
