@@ -116,7 +116,7 @@ struct IdentityHandler {
     func certificatesResponse() -> AdminResponse {
         .json { json in
             json.member("leaf", hex: driver.identity.credentials?.current.certificate.encoded)
-            // Readers take these certificates for the own domain's, so those of other pools are omitted.
+            // Readers take these certificates for the local domain's, so those of other pools are omitted.
             let peers: [SessionPeer] = driver.sessions.links.values.compactMap(\.peer).filter {
                 $0.pool == nil
             }

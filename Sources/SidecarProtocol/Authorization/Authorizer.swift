@@ -34,7 +34,7 @@ package struct Decision: Hashable, Sendable {
 package struct Authorizer {
     package let gate: DecisionEpochCounter
     @Boxed package private(set) var configuration: WorkloadConfiguration
-    /// The configuration in which the own pool's name is replaced by local names. Decisions use this form.
+    /// The configuration in which the local pool's name is replaced by local names. Decisions use this form.
     @Boxed package private(set) var resolvedConfiguration: WorkloadConfiguration
     package private(set) var ownPool: PoolName?
     /// The revocations and locks of each linked pool whose workloads are trusted. A workload of any other pool is denied.

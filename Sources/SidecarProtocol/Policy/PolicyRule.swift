@@ -119,7 +119,7 @@ package struct PolicySubject: Hashable, Sendable {
 
     /// Creates a subject from a certificate, or returns nil if it isn't a workload's certificate.
     ///
-    /// - Parameter pool: the linked pool whose trust bundle has verified the certificate; nil for the own domain.
+    /// - Parameter pool: the linked pool whose trust bundle has verified the certificate; nil for the local domain.
     package init?(_ certificate: Certificate, issuer: Certificate? = nil, pool: PoolName? = nil) {
         guard let workload = certificate.identity?.workload else { return nil }
         self.workload = PeerName(workload, in: pool)

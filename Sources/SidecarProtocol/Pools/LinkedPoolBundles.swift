@@ -15,13 +15,13 @@ struct AcceptedDomains {
     private let own: TrustBundle?
     private let pools: [PoolName: TrustBundle]
 
-    /// Accepts callers from the own domain and from all pools.
+    /// Accepts callers from the local domain and from all pools.
     init(callersOf own: TrustBundle, pools: LinkedPoolBundles?) {
         self.own = own
         self.pools = pools?.bundles ?? [:]
     }
 
-    /// Accepts one domain alone: the linked pool `pool`, or the own domain if `pool` is nil.
+    /// Accepts one domain alone: the linked pool `pool`, or the local domain if `pool` is nil.
     init(only pool: PoolName?, own: TrustBundle, pools: LinkedPoolBundles?) {
         self.own = pool == nil ? own : nil
         self.pools = pools?.bundles.filter { $0.key == pool } ?? [:]

@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   Everything that one pool knows of another is a document that proves itself, by a signature or by a hash in the own policy. All
+//   Everything that one pool knows of another is a document that proves itself, by a signature or by a hash in the local policy. All
 //   three kinds of connection therefore use one exchange:
 //
 //       offer(IDs) ──▶ request(the unknown IDs) ──▶ part, part, …
@@ -15,7 +15,7 @@ import Workloads
 
 package struct PoolDocument: Hashable, Sendable {
     package enum Kind: UInt64, CaseIterable, Sendable {
-        /// A `PoolAnchor`, for the hosts of the own pool.
+        /// A `PoolAnchor`, for the hosts of the local pool.
         case anchor = 1
         /// The anchor's trust bundle alone, for sidecars.
         case bundle = 2
@@ -26,7 +26,7 @@ package struct PoolDocument: Hashable, Sendable {
         case oversizedPolicy = 5
         /// A host's announcement, as a `CertifiedMessage`.
         case host = 6
-        /// A `ManagerChangeStatement` of the own pool, which its hosts keep for the other pool.
+        /// A `ManagerChangeStatement` of the local pool, which its hosts keep for the other pool.
         case ownStatement = 7
         /// An instance's announcement or tombstone, as a `CertifiedMessage`.
         case instance = 8
@@ -85,14 +85,14 @@ package struct PoolMessage: Hashable, Sendable {
         case offer([UInt64])
         case request([UInt64])
         case part(PoolDocument.Kind, total: Int, offset: Int, [UInt8])
-        /// To a sidecar: the requested document has been replaced. To a host of the own pool: a request has been answered.
+        /// To a sidecar: the requested document has been replaced. To a host of the local pool: a request has been answered.
         case missing
         /// Asks for the announcements and tombstones of a service of the other pool.
         case subscribe(WorkloadName)
         case unsubscribe(WorkloadName)
         /// To the other pool: the policy of the receiver's pool that the sender enforces.
         case holds(PoolPolicyReceipt)
-        /// To a host of the own pool.
+        /// To a host of the local pool.
         case contact(PoolContact)
         /// To a sidecar: the connected hosts of the other pool, which may relay its calls.
         case detours([Endpoint])

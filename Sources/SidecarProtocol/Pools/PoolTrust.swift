@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   The own policy names the other pool's trust bundle by its hash. From that bundle on, the pool's signed statements tell which
+//   The local policy names the other pool's trust bundle by its hash. From that bundle on, the pool's signed statements tell which
 //   managers it has, and its signed policy tells which identities it has revoked or locked. Nothing else in that policy is used,
 //   and nothing here ever applies to an identity of another domain.
 //

@@ -50,7 +50,7 @@ extension RefusalAdvice {
 }
 
 extension PortAccessDecisions {
-    /// Marks the policy rules in a foreign callee's verdicts as those of its pool. Advice would otherwise point at the own policy.
+    /// Marks the policy rules in a foreign callee's verdicts as those of its pool. Advice would otherwise point at the local policy.
     package func attributingPolicyRules(to pool: PoolName) -> PortAccessDecisions {
         var result: PortAccessDecisions = self
         // The peer chooses the text, and advice skips leading spaces and "callee: ". So the word counts wherever it is.

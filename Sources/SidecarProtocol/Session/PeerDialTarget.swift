@@ -12,7 +12,7 @@ package struct PeerDialTarget: Hashable, Sendable {
     package var staticKey: X25519PublicKey
     /// The peer's certificate must name this workload.
     package var workload: WorkloadName
-    /// The link to the peer's pool, whose trust bundle alone may verify the peer; nil for the own domain.
+    /// The link to the peer's pool, whose trust bundle alone may verify the peer; nil for the local domain.
     @Boxed package var link: PoolLink?
     /// The discovery topic under which the peer announced itself.
     package var topic: TopicID

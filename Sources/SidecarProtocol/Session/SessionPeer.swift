@@ -6,7 +6,7 @@ package struct SessionPeer: Sendable {
     package var certificate: Certificate
     /// The issuer that signed `certificate`.
     package var issuer: Certificate
-    /// The linked pool whose trust bundle has verified the peer; nil for the own domain. A rekey never changes the pool.
+    /// The linked pool whose trust bundle has verified the peer; nil for the local domain. A rekey never changes the pool.
     package let pool: PoolName?
     /// The earliest expiry among the leaf, issuer and root certificates, without any allowance for clock skew.
     package var validUntil: WallTime

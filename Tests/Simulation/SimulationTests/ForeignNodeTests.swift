@@ -71,7 +71,7 @@ struct ForeignNodeTests {
     private let hq: Int = TwoPools.hq
     private let api: WorkloadName = TwoPools.api
 
-    @Test("a foreign node is neither neighbour nor guest, and can state nothing about the own pool")
+    @Test("a foreign node is neither neighbour nor guest, and can state nothing about the local pool")
     func isNoNeighbour() throws {
         var pools = TwoPools(seed: 1, eu: 2, hq: 1)
         var node = DrivenTable(pools.world, host: pools.caller)
@@ -81,7 +81,7 @@ struct ForeignNodeTests {
         let policies: [SignedPolicy] = node.table.signedPolicies
         let peer: Credential = pools.world.makeCredential(ofHost: "h7", in: hq)
         let id: PoolConnectionID = node.accept(peer, over: pools.link).id
-        // These documents of the own pool are genuine, and would be accepted from a neighbour.
+        // These documents of the local pool are genuine, and would be accepted from a neighbour.
         let local: PoolDocument = pools.world.makeInstance(of: api, on: 0)
         pools.world.replaceManager(of: eu)
         let statements: [[UInt8]] = pools.world.domains[eu].bundle.roster.statements.map(\.encoded)
@@ -113,7 +113,7 @@ struct ForeignNodeTests {
     }
 
     @Test(
-        "a foreign guest, a host of the own pool and an outsider get no document, and are disconnected after 5 s"
+        "a foreign guest, a host of the local pool and an outsider get no document, and are disconnected after 5 s"
     )
     func unverifiedPeers() {
         var pools = TwoPools(seed: 1, eu: 1, hq: 1)

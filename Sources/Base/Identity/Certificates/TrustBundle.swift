@@ -171,7 +171,7 @@ package struct VerifiedIdentity: Hashable, Sendable {
     /// The earliest expiry time of the leaf, issuer and root certificates, with no allowance for clock skew. A sidecar closes its
     /// own flows at this time.
     package let validUntil: WallTime
-    /// The linked pool whose trust bundle has verified the chain; nil for the own domain. A certificate never determines the pool.
+    /// The linked pool whose trust bundle has verified the chain; nil for the local domain. A certificate never determines the pool.
     package var pool: PoolName?
 
     package var certificate: Certificate { chain.leaf }

@@ -5,7 +5,7 @@
 
 /// The name of a workload that a sidecar calls or accepts: `namespace/name`, or `pool/namespace/name` in a linked pool.
 package struct PeerName: Hashable, Sendable, Comparable, CustomStringConvertible {
-    /// The workload's pool; nil for the own domain.
+    /// The workload's pool; nil for the local domain.
     package let pool: PoolName?
     /// The name that the workload has inside its own domain. Use `local` to compare it with the workloads of this domain.
     package let nameInPool: WorkloadName
@@ -21,7 +21,7 @@ package struct PeerName: Hashable, Sendable, Comparable, CustomStringConvertible
         self = name
     }
 
-    /// The workload's name if it belongs to the own domain; otherwise nil.
+    /// The workload's name if it belongs to the local domain; otherwise nil.
     package var local: WorkloadName? { pool == nil ? nameInPool : nil }
 
     package var isForeign: Bool { pool != nil }
@@ -44,7 +44,7 @@ package struct PeerName: Hashable, Sendable, Comparable, CustomStringConvertible
     package static func != (left: PeerName, right: WorkloadName) -> Bool { !(left == right) }
 }
 
-/// A pattern of peers' names. A pattern without a pool matches only the own domain, and the pool is never a wildcard.
+/// A pattern of peers' names. A pattern without a pool matches only the local domain, and the pool is never a wildcard.
 package struct PeerPattern: Hashable, Sendable, CustomStringConvertible {
     package let pool: PoolName?
     /// The pattern for the namespace and the name.
@@ -81,7 +81,7 @@ package struct PeerPattern: Hashable, Sendable, CustomStringConvertible {
     /// The pattern `*/*`.
     package static let anyone: PeerPattern = PeerPattern(IdentityPattern.everything)
 
-    /// The pattern if it is about the own domain; otherwise nil.
+    /// The pattern if it is about the local domain; otherwise nil.
     package var local: IdentityPattern? { pool == nil ? patternInPool : nil }
 
     /// The only name that the pattern matches; nil if the pattern has a wildcard.

@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   The own policy says which pools are linked. The node delivers each pool's documents, and this sidecar verifies them itself. Any
+//   The local policy says which pools are linked. The node delivers each pool's documents, and this sidecar verifies them itself. Any
 //   change of a pool's trust reauthorizes all flows before another byte moves, as a new policy does.
 //
 //   A session with another pool carries only flows and their verdicts. Policies, replicas, channels and instance addresses end at
@@ -211,7 +211,7 @@ extension SidecarCore {
         return nil
     }
 
-    /// Whether another session with a linked pool would take the room that is reserved for the own pool.
+    /// Whether another session with a linked pool would take the room that is reserved for the local pool.
     var hasNoRoomForForeignSession: Bool {
         links.values.count { $0.session?.pool != nil } >= Limits.foreignSessionsMaximum
     }

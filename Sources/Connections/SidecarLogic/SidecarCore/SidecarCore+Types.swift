@@ -63,7 +63,7 @@ extension SidecarCore {
         /// successful connection resets the count.
         var requests: UInt64 = 0
 
-        /// The linked pool whose trust bundle has verified the certificate; nil for the own domain.
+        /// The linked pool whose trust bundle has verified the certificate; nil for the local domain.
         var pool: PoolName?
 
         var host: String? { issuer.hostName }

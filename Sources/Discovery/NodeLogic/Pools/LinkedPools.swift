@@ -23,7 +23,7 @@ struct LinkedPools: Sendable {
     var ownHosts: [String: ForeignHost] = [:]
     /// The links of which a document is being requested from a neighbour.
     var offers: [PoolLinkID: NeighbourOfferQueue] = [:]
-    /// The incomplete documents from hosts of the own pool.
+    /// The incomplete documents from hosts of the local pool.
     var assemblers: [TopicTable.NeighbourConnectionID: PoolDocumentAssembler] = [:]
     var lastDial: UInt64 = 0
     /// The time of the next periodic check, and the earliest time at which any timer is due.

@@ -1,4 +1,4 @@
-// Orders the requests for a link's documents within the own pool.
+// Orders the requests for a link's documents within the local pool.
 
 import Identity
 import Primitives

@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   The own policy lists the links. Every host stores a `PoolRecord` for each of them, which it gets from its disk, from its neighbours
+//   The local policy lists the links. Every host stores a `PoolRecord` for each of them, which it gets from its disk, from its neighbours
 //   or from the other pool. A document that changes a record is offered to all neighbours, and to the sidecars that follow the link.
 //
 //   Only a few hosts are connected to a linked pool: those whose sidecars call it, and the first three in the link's ranking. So a

@@ -10,7 +10,7 @@ package enum WorkloadArgument {
         PeerName(poolArgument: text)?.resolved(inPool: StoredPolicyReader.poolNameIfReadable(paths))
     }
 
-    /// Returns `pool/namespace/name` for another pool's workload, and `namespace/name` if `text` spells out the own pool. All
+    /// Returns `pool/namespace/name` for another pool's workload, and `namespace/name` if `text` spells out the local pool. All
     /// other text is returned unchanged.
     package static func resolved(_ text: String, in paths: MeshPaths) -> String {
         peer(text, in: paths)?.description ?? text

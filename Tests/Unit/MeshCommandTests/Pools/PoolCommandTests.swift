@@ -51,7 +51,7 @@ struct PoolCommandTests {
         #expect(text.contains("the pool hq offers no instance"), "\(text)")
     }
 
-    @Test("a forwarded port keeps a foreign name whole, and the own pool's name means the local workload")
+    @Test("a forwarded port keeps a foreign name whole, and the local pool's name means the local workload")
     func forwardedPort() throws {
         let own: PoolName? = PoolName(parsing: "eu")
         let foreign = try ForwardedPort(parsing: "15432:hq/shop/db:5432", namespace: "shop", ownPool: own)

@@ -14,7 +14,7 @@ struct PoolPolicyTests {
             at: PolicyCompilerTests.now)
     }
 
-    @Test("the own pool's name means the local name, and the printed policy compiles to the same entries")
+    @Test("the local pool's name means the local name, and the printed policy compiles to the same entries")
     func roundTrip() throws {
         let file: CompiledPolicyFile = try Self.compile(
             """

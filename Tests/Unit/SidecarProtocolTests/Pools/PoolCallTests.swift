@@ -193,7 +193,7 @@ struct PoolCallTests {
         #expect(api.openFlowCount == 1)
     }
 
-    @Test("the own pool's name means the local service")
+    @Test("the local pool's name means the local service")
     func ownName() throws {
         let api = try network.start("billing/api", in: hq, accepts: ["hq/shop/*"])
         let web = try network.start("shop/web", in: hq, calls: ["hq/billing/api"])
@@ -214,7 +214,7 @@ struct PoolCallTests {
         #expect(web.sessions.count == Limits.foreignCalleeSessionsMaximum && web.openFlowCount == 1)
     }
 
-    @Test("other pools get 768 of a sidecar's sessions, and the own pool still gets more")
+    @Test("other pools get 768 of a sidecar's sessions, and the local pool still gets more")
     func sessionLimit() throws {
         let api = try network.start("billing/api", in: hq, accepts: ["eu/shop/web", "shop/web"])
         try network.connect(eu.credential("shop/web", number: 2), to: api)
@@ -336,7 +336,7 @@ struct PoolCallTests {
     }
 
     @Test(
-        "a foreign callee's verdict can't advise a change of the own policy",
+        "a foreign callee's verdict can't advise a change of the local policy",
         arguments: ["", " ", "callee: "])
     func forgedVerdict(prefix: String) throws {
         let (web, api) = try openFlow()

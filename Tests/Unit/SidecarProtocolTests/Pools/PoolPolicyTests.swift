@@ -122,7 +122,7 @@ struct PoolPolicyTests {
         #expect((lock != nil) == covers)
     }
 
-    @Test("a rule or a lock that spells out the own pool applies to the local workloads")
+    @Test("a rule or a lock that spells out the local pool applies to the local workloads")
     func ownPool() throws {
         var document: PolicyDocument = try PolicyFixture().document([
             poolRule(.deny, from: "hq/shop/web", to: "hq/shop/*")
@@ -218,7 +218,7 @@ struct PoolPolicyTests {
         }
     }
 
-    @Test("a link that claims the own pool's name, domain ID or trust domain never applies")
+    @Test("a link that claims the local pool's name, domain ID or trust domain never applies")
     func ownClaims() throws {
         let hq = try TestPool("hq", seed: 1)
         for other in [

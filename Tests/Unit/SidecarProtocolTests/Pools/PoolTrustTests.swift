@@ -225,7 +225,7 @@ struct PoolTrustTests {
         }
     }
 
-    @Test("an anchor counts only with the hash that the own policy has")
+    @Test("an anchor counts only with the hash that the local policy has")
     func anchor() throws {
         let record: PoolRecord = hq.records[eu.name]!
         let other = PoolAnchor(

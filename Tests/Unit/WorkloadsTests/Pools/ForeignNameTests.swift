@@ -23,7 +23,7 @@ struct ForeignNameTests {
     }
 
     @Test(
-        "a first part is a pool, unless it is the own trust domain",
+        "a first part is a pool, unless it is the local trust domain",
         arguments: [
             ("eu/shop/web", "eu/shop/web"), ("eu/*/*", "eu/*/*"), ("web.shop.eu.pool.mesh:80", "eu/shop/web"),
             ("d/shop/web", "shop/web"), ("eu/*", "eu/*"), ("web.eu.mesh", "eu/web"),
