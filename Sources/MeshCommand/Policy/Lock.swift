@@ -104,12 +104,11 @@ extension PolicyGrammar {
     {
         let isQualified: Bool =
             text.contains("/") || text.hasSuffix(".pool.mesh") && text.count { $0 == "." } == 4
-        let pattern: PeerPattern = try withParseErrorAsUsageError { () throws(ConfigurationError) in
+        return try withParseErrorAsUsageError { () throws(ConfigurationError) in
             try parseIdentityPattern(
                 isQualified ? text : "default/\(text)",
-                trustDomain: StoredTrustState.trustDomainName(paths))
+                trustDomain: StoredTrustState.trustDomainName(paths),
+                ownPool: StoredPolicyReader.poolNameIfReadable(paths))
         }
-        return pattern.pool == nil
-            ? pattern : pattern.resolved(inPool: try StoredPolicyReader.poolName(paths))
     }
 }
