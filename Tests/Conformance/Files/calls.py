@@ -260,8 +260,8 @@ def mkdir(side, new_path, directory_mode):
 
 
 @call(3)
-def rmdir(side, directory):
-    os.rmdir(directory)
+def rmdir(side, subdirectory):
+    os.rmdir(subdirectory)
 
 
 @call(5)
@@ -285,8 +285,8 @@ def symlink(side, target, new_path):
 
 
 @call(1)
-def readlink(side, path):
-    return os.readlink(path)
+def readlink(side, symbolic_link):
+    return os.readlink(symbolic_link)
 
 
 @call(1)
@@ -394,7 +394,7 @@ def fsetxattr(side, slot, attribute, attribute_length, salt):
 
 @call(2)
 def getxattr(side, path, any_attribute):
-    return digest(os.getxattr(path, any_attribute))
+    return {name: attempt(os.getxattr, path, name) for name in (any_attribute, *os.listxattr(path))}
 
 
 @call(1)

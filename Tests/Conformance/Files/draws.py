@@ -48,8 +48,8 @@ class Draw:
     def slots_of(self, is_kind) -> list[int]:
         return [slot for slot, file in sorted(self.plain.files.items()) if is_kind(os.fstat(file).st_mode)]
 
-    def path_of(self, is_kind) -> str:
-        paths = [path for path, mode in self.paths if is_kind(mode)]
+    def path_of(self, is_kind, first: int = 0) -> str:
+        paths = [path for path, mode in self.paths[first:] if is_kind(mode)]
         return self.pick(paths) if paths and self.chance(0.92) else self.any_path()
 
     def name(self) -> str:
@@ -71,6 +71,12 @@ class Draw:
 
     def directory(self):
         return self.path_of(stat.S_ISDIR)
+
+    def subdirectory(self):
+        return self.path_of(stat.S_ISDIR, first=1)
+
+    def symbolic_link(self):
+        return self.path_of(stat.S_ISLNK)
 
     def target(self):
         # No target is absolute or contains "..", so no call can leave its directory.
