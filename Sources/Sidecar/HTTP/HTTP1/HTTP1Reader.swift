@@ -87,10 +87,12 @@ final class HTTP1Reader {
         if !body.isEmpty { body.removeAll(keepingCapacity: body.capacity <= 16) }
         if kind != .chunkedBodies, method.isEmpty, !readMethod(&input) { return event }
         // llhttp rejects bytes above 127 in a target, but curl sends them and servers accept them. So give llhttp a letter in
-        // place of each such byte.
-        while !isTargetComplete, let index = Self.firstNonASCIIIndex(inLineOf: input) {
-            parse(&input, atMost: index)
+        // place of each such byte. The search stops at each line feed, so that it doesn't scan the body.
+        while !isTargetComplete, let index = input.firstIndex(where: { $0 >= 0x80 || $0 == 0x0A }) {
+            let endsLine: Bool = input[index] == 0x0A
+            parse(&input, atMost: endsLine ? index + 1 : index)
             guard event == .needsInput else { return event }
+            if endsLine { continue }
             guard !isTargetComplete, !target.isEmpty else { break }
             withUnsafeBytes(of: UInt8(ascii: "x")) {
                 var letter: UnsafeRawBufferPointer = $0
@@ -149,12 +151,6 @@ final class HTTP1Reader {
     }
 
     private func fail(_ reason: String) { (event, problem) = (.malformed, reason) }
-
-    private static func firstNonASCIIIndex(inLineOf input: UnsafeRawBufferPointer) -> Int? {
-        input.drop { $0 == 0x0D || $0 == 0x0A }.firstIndex { $0 >= 0x80 || $0 == 0x0A }.flatMap {
-            input[$0] == 0x0A ? nil : $0
-        }
-    }
 
     private func parse(_ input: inout UnsafeRawBufferPointer, atMost limit: Int = .max) {
         // llhttp needs a valid address even for empty input.

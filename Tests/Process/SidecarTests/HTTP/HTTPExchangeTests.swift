@@ -261,6 +261,18 @@ struct HTTPExchangeTests {
         return exchange
     }
 
+    @Test(
+        "a byte above 127 after the target is refused in the same way, however the request is split",
+        arguments: ["\né", "\n\né", "\naé", "|é", "||é", " é", " Hé"])
+    func byteAfterTarget(_ ending: String) {
+        let bytes = HTTP1ConnectionStateMachine.bytes("POST /ok/é?\(ending) HTTP/1.0|Content-Length: 2||ab")
+        let whole = Self.serve(bytes, step: .max)
+        #expect(whole.statuses == ["400"] && whole.forwarded.isEmpty)
+        for step in 1..<bytes.count {
+            #expect(Self.serve(bytes, step: step).events == whole.events, "\(step)")
+        }
+    }
+
     @Test("whatever a caller sends, the program gets only well-formed, allowed requests")
     func mutations() throws {
         let requests: Mutations.Property = (
