@@ -38,6 +38,10 @@ EXPECTED = {
         "The server reads and writes through the page cache of the files below the mount, which needs no alignment.",
         lambda plain, served: plain == "EINVAL" and served == "correct",
     ),
+    "shifted ranges": Difference(
+        "The kernel refuses FALLOC_FL_COLLAPSE_RANGE and FALLOC_FL_INSERT_RANGE for every FUSE mount.",
+        lambda plain, served: served == "ENOTSUP",
+    ),
     "holes of an open file": Difference(
         "While a file is open with O_RDWR, a mapping may hold stores that the server hasn't seen. The server then "
         "reports the whole file as data.",

@@ -7,10 +7,10 @@ from scenarios import SCENARIOS
 from tools import FIO_ENGINES, PYTHON_TESTS, STRESSORS
 
 ACCOUNTS = {"root": "root", "user": "an ordinary user", "single": "an ordinary user without subordinate ids"}
-# Linux has neither chflags nor the ACLs of NFSv4, which the suite's other groups test.
+# The suite skips its other groups on Linux.
 PJDFSTEST = (
-    "chmod", "chown", "ftruncate", "link", "mkdir", "mkfifo", "mknod", "open", "posix_fallocate", "rename", "rmdir",
-    "symlink", "truncate", "unlink", "utimensat",
+    "chmod", "chown", "ftruncate", "link", "mkdir", "mkfifo", "mknod", "open", "rename", "rmdir", "symlink",
+    "truncate", "unlink", "utimensat",
 )  # fmt: skip
 GROUPS = {
     "scenarios": list(SCENARIOS),

@@ -72,7 +72,8 @@ def file_system():
     for mode in (system.COLLAPSE_RANGE, system.INSERT_RANGE):
         with opened("shifted", CREATE) as file:
             os.write(file, noise(3 * BLOCK, 0))
-            yield f"fallocate with mode {mode}", attempt(system.fallocate, file, mode, BLOCK, BLOCK)
+            result = attempt(system.fallocate, file, mode, BLOCK, BLOCK)
+            yield f"fallocate with mode {mode}", result, "shifted ranges"
         os.unlink("shifted")
 
 

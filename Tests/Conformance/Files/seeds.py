@@ -63,6 +63,7 @@ def compare(seed: int, count: int) -> list[str]:
     draw = Draw(seed, sides[0])
     # Looking at the files fills and refreshes the kernel's caches, which can both expose a defect and hide one.
     survey_share, time_share = ((1, 0.25), (0.03, 0.03))[seed % 2]
+    surveyed = 0
     try:
         for number in range(1, count + 1):
             step = draw.step()
@@ -78,7 +79,9 @@ def compare(seed: int, count: int) -> list[str]:
             if chance < survey_share:
                 after = [survey(side) for side in sides]
                 untimed = stored_paths(sides, after)
-                judge(f"after {title}", *(changes(*pair, untimed) for pair in zip(before, after, strict=True)))
+                described = [changes(*pair, untimed) for pair in zip(before, after, strict=True)]
+                judge(f"after {title} (equal after step {surveyed})", *described)
+                surveyed = number
         untimed = stored_paths(sides, [survey(side) for side in sides])
         judge("the final tree", *(trees.describe(side.root, untimed) for side in sides))
         return sorted(untimed)
