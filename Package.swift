@@ -64,6 +64,11 @@ let logging: Target.Dependency = .product(name: "Logging", package: "swift-log")
 let argumentParser: Target.Dependency = .product(name: "ArgumentParser", package: "swift-argument-parser")
 let yams: Target.Dependency = .product(name: "Yams", package: "Yams")
 
+let serviceImports: [Target.Dependency] = [
+    "AgentLogic", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Orders", "Placement", "Primitives",
+    "SystemIO", "Workloads",
+]
+
 /// The directories of Sources that group Swift modules. The other modules are at its top.
 let groups: [String: [String]] = [
     "Base": ["Identity", "Primitives", "SystemIO", "Workloads"],
@@ -72,7 +77,8 @@ let groups: [String: [String]] = [
     "State": ["ReplicatedState", "StateFiles"],
     "Scheduling": ["Orders", "Placement", "Runner"],
     "Services": [
-        "Agent", "AgentLogic", "DockerAPI", "Images", "Inspection", "Sites", "StatusPage", "Volumes",
+        "Agent", "AgentLogic", "DockerAPI", "Images", "Inspection", "Sites", "StatusPage", "VolumeServer",
+        "VolumeServerLogic", "Volumes",
     ],
     "Projects": ["Applications", "Deployments", "Planning"],
     "Host": ["ConfigFiles", "HostClient", "HostSupport"],
@@ -138,6 +144,7 @@ let productTargets: [Target] = [
     .systemLibrary(name: "CNetlink", path: "Sources/C/CNetlink", pkgConfig: "libnl-route-3.0"),
     .target(name: "CCrypto", path: "Sources/C/CCrypto"),
     .target(name: "CLinuxShims", path: "Sources/C/CLinuxShims"),
+    .target(name: "CVolumeServer", path: "Sources/C/CVolumeServer"),
     // Lua for scripts of the state, loaded when the first one comes.
     .target(name: "CLua", path: "Sources/C/CLua", linkerSettings: [.linkedLibrary("dl")]),
 
@@ -154,6 +161,7 @@ let productTargets: [Target] = [
     pure("Rendezvous", ["Primitives"]),
     pure("Placement", ["Identity", "Orders", "Primitives", "Workloads"], busy + small),
     pure("AgentLogic", ["Identity", "Orders", "Placement", "Primitives", "Workloads"], small),
+    pure("VolumeServerLogic", ["Primitives"]),
 
     shell("SystemIO", ["CLinuxShims", "Primitives"], busy),
     shell(
@@ -167,9 +175,7 @@ let productTargets: [Target] = [
         [
             "CLinuxShims", "CLua", "CSlirp", "Identity", "Primitives", "ReplicatedState", "SidecarLogic",
             "SidecarProtocol", "StateFiles", "SystemIO", "Transport", "Workloads", logging, nioCore,
-            nioEmbedded, nioHPACK, nioHTTP,
-            nioHTTP2,
-            nioPosix,
+            nioEmbedded, nioHPACK, nioHTTP, nioHTTP2, nioPosix,
         ], busy),
     shell("StateFiles", ["ReplicatedState"], small),
     shell(
@@ -178,14 +184,21 @@ let productTargets: [Target] = [
             "CLinuxShims", "Identity", "NodeLogic", "Primitives", "Rendezvous", "SidecarProtocol", "SystemIO",
             "Transport", "Workloads", logging, nioCore, nioPosix,
         ], small),
-    shell("Launcher", ["CLinuxShims", "CNetlink", "Identity", "Primitives", "SystemIO", "Workloads"], small),
+    shell(
+        "Launcher",
+        ["CLinuxShims", "CNetlink", "Identity", "Primitives", "SystemIO", "VolumeServerLogic", "Workloads"],
+        small),
     shell(
         "Runner",
         [
             "CLinuxShims", "Identity", "Orders", "Placement", "Primitives", "SidecarProtocol", "SystemIO",
             "Workloads",
-        ],
-        busy + small),
+        ], busy + small),
+
+    // Only `mesh` links this module, but every write to a served volume passes through it, so it is optimized for speed.
+    shell(
+        "VolumeServer",
+        ["CLinuxShims", "CVolumeServer", "HostSupport", "Primitives", "SystemIO", "VolumeServerLogic"], busy),
 
     command("Applications", ["Identity", "Orders", "Primitives", "Workloads"]),
     command(
@@ -194,9 +207,7 @@ let productTargets: [Target] = [
             "AgentLogic", "Applications", "Identity", "Orders", "Placement", "Primitives", "SidecarProtocol",
             "Workloads",
         ]),
-    command(
-        "HostSupport", ["CLinuxShims", "Identity", "Primitives", "SystemIO", "Workloads"],
-        busy),
+    command("HostSupport", ["CLinuxShims", "Identity", "Primitives", "SystemIO", "Workloads"], busy),
     command(
         "ConfigFiles",
         [
@@ -209,30 +220,15 @@ let productTargets: [Target] = [
             "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "HostSupport", "Identity", "Orders",
             "Placement", "Primitives", "SidecarProtocol", "SystemIO", "Workloads",
         ], unoptimized),
-    command(
-        "Images",
-        [
-            "AgentLogic", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Orders", "Placement",
-            "Primitives", "SystemIO", "Workloads",
-        ], unoptimized),
-    command(
-        "Sites",
-        [
-            "AgentLogic", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Orders", "Placement",
-            "Primitives", "SystemIO", "Workloads",
-        ], unoptimized),
+    command("Images", serviceImports, unoptimized),
+    command("Sites", serviceImports, unoptimized),
     command(
         "Volumes",
         [
             "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport",
             "Identity", "Images", "Orders", "Placement", "Primitives", "SystemIO", "Workloads",
         ]),
-    command(
-        "Inspection",
-        [
-            "AgentLogic", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Orders", "Placement",
-            "Primitives", "SidecarProtocol", "SystemIO", "Workloads",
-        ]),
+    command("Inspection", serviceImports + ["SidecarProtocol"]),
     command(
         "Agent",
         [
@@ -240,12 +236,7 @@ let productTargets: [Target] = [
             "Inspection", "Orders", "Placement", "Primitives", "SidecarProtocol", "Sites", "SystemIO",
             "Volumes", "Workloads",
         ], unoptimized),
-    command(
-        "DockerAPI",
-        [
-            "AgentLogic", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Images", "Inspection",
-            "Orders", "Placement", "Primitives", "SystemIO", "Workloads",
-        ], unoptimized),
+    command("DockerAPI", serviceImports + ["Images", "Inspection"], unoptimized),
     command(
         "StatusPage",
         [
@@ -265,7 +256,7 @@ let productTargets: [Target] = [
             "Agent", "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "Deployments", "DockerAPI",
             "HostClient", "HostSupport", "Identity", "Images", "Inspection", "Orders", "Placement",
             "Planning", "Primitives", "ReplicatedState", "SidecarLogic", "SidecarProtocol", "Sites",
-            "StateFiles", "StatusPage", "SystemIO", "Volumes", "Workloads", argumentParser,
+            "StateFiles", "StatusPage", "SystemIO", "VolumeServer", "Volumes", "Workloads", argumentParser,
         ], unoptimized),
 
     executable("mesh-launch", "Launcher"),
@@ -293,6 +284,7 @@ let testTargets: [Target] = [
             "Identity", "Orders", "Placement", "Primitives", "SeededInput", "SystemIO", "Volumes",
             "Workloads",
         ]),
+    tests("Unit/VolumeServerTests", ["SeededInput", "VolumeServerLogic"]),
     tests("Unit/PrimitivesTests", ["Primitives", "SeededInput"]),
     tests(
         "Unit/GoldenTests",
@@ -375,9 +367,8 @@ let testTargets: [Target] = [
         "Process/SidecarTests",
         [
             "CLinuxShims", "Identity", "Primitives", "ReplicatedState", "SeededInput", "Sidecar",
-            "SidecarLogic",
-            "SidecarProtocol", "Simulator", "StateFiles", "SystemIO", "Transport", "Workloads",
-            "mesh-sidecar", nioCore, nioEmbedded, nioHPACK, nioHTTP2, nioPosix,
+            "SidecarLogic", "SidecarProtocol", "Simulator", "StateFiles", "SystemIO", "Transport",
+            "Workloads", "mesh-sidecar", nioCore, nioEmbedded, nioHPACK, nioHTTP2, nioPosix,
         ]),
     tests(
         "Process/NodeTests",
@@ -399,8 +390,12 @@ let testTargets: [Target] = [
         ], exclude: ["liar.py", "world.py"]),
     probe("Process/UserSpaceStackProbe", ["CLinuxShims", "Sidecar", "UserSpaceStackAttack"]),
     .target(name: "UserSpaceStackAttack", path: "Tests/Process/UserSpaceStackAttack"),
-    tests("Process/ConfinementTests", ["CLinuxShims", "ConfinementProbe", "Node", "Sidecar", "SystemIO"]),
-    probe("Process/ConfinementProbe", ["CLinuxShims", "ConfinementAttack", "Node", "Sidecar", "SystemIO"]),
+    tests(
+        "Process/ConfinementTests",
+        ["CLinuxShims", "ConfinementProbe", "Node", "Sidecar", "SystemIO", "VolumeServer"]),
+    probe(
+        "Process/ConfinementProbe",
+        ["CLinuxShims", "ConfinementAttack", "Node", "Sidecar", "SystemIO", "VolumeServer"]),
     .target(
         name: "ConfinementAttack", dependencies: ["CLinuxShims"], path: "Tests/Process/ConfinementAttack"),
 
@@ -411,8 +406,7 @@ let testTargets: [Target] = [
         "EndToEnd/MeshTests", ["Harness", "Histories"],
         exclude: [
             "OneHost/Control/otlp-collector.py", "OneHost/Control/browse.py",
-            "OneHost/Datapaths/probe-client.py",
-            "OneHost/Datapaths/probe-server.py",
+            "OneHost/Datapaths/probe-client.py", "OneHost/Datapaths/probe-server.py",
         ]),
 
     probe(

@@ -58,6 +58,8 @@ struct LaunchPlan {
     var notify: SystemdNotifySocketPaths?
     /// Renews the certificate if this launch runs on a guest (a container that has joined the domain); otherwise nil.
     @Boxed var guest: GuestCertificateRenewer?
+    /// The server through which the workload reaches its named volumes, or nil if they are mounted directly.
+    @Boxed var volumeServer: VolumeServerConnection?
     /// The command line's overrides of the config file.
     var flags = LaunchFlags()
 

@@ -96,6 +96,7 @@ struct LaunchPreparation {
                 configuration, in: owner.paths, storesChoice: arguments.action == .launch))
         plan.digest = owner.digest
         plan.guest = guest
+        plan.volumeServer = earlyLaunch.volumeServer
         plan.isForOtherUser = owner.account.userID != account.userID
         plan.published = published
         plan.isProcessOne = image != nil && runsAsPID1(configuration)
@@ -201,6 +202,8 @@ struct LaunchPreparation {
                 images.first { $0.identity.writer != .anybody }?.identity ?? image.identity
             } else { try IDMappingPlan.forUserSetting(configuration.user, launcherAccount: account) }
         guard arguments.action == .launch else { return identity }
+        earlyLaunch.volumeServer = try VolumeServerConnection(
+            for: images.map(\.image), project: configuration.workload.namespace, paths, account, programs)
         // A gateway is a sidecar without a program, so it normally needs no user namespace. If the runner starts the gateway,
         // create a user namespace anyway, so that the runner's user can inspect the gateway's process.
         try earlyLaunch.startSidecar(

@@ -10,6 +10,7 @@ import HostSupport
 import Images
 import Placement
 import Primitives
+import VolumeServer
 import Workloads
 
 /// The entry point of the `mesh` command.
@@ -38,6 +39,7 @@ package enum MeshEntryPoint {
         }
         ImageTreeDeduplicator.runIfRequested(Array(CommandLine.arguments.dropFirst()))
         HostUpgradeExecutor.runIfUpgradeSubcommand(arguments: Array(CommandLine.arguments.dropFirst()))
+        VolumeServer.runIfRequested(Array(CommandLine.arguments.dropFirst()))
         AgentSubcommandDispatcher.runIfRequested(Array(CommandLine.arguments.dropFirst()))
         exit(
             ExitCodes.exitCode {

@@ -164,7 +164,8 @@ struct ImageMounts {
                 try VolumeSeeding.populateVolume(directory, fromImageRoot: root, at: volume.target)
             }
             let volumeHeld = try cloneMount(
-                directory, at: volume.target, isReadOnly: volume.isReadOnly, followsLinks: !volume.isNested)
+                plan.volumeServer?.servedPath(of: volume) ?? directory, at: volume.target,
+                isReadOnly: volume.isReadOnly, followsLinks: !volume.isNested)
             // Set nodev, as for images, because a volume that root has restored or populated manually may contain device nodes.
             try checked(mesh_forbid_devices(volumeHeld.tree), "cannot set nodev on \(directory)")
             held[volume.target] = volumeHeld

@@ -5,10 +5,8 @@
 // runs as PID 1 creates its own copy for each run (`ProgramPIDNamespace`). The program shares the workload's network and
 // hostname.
 
-import CLinuxShims
 import Glibc
 import Primitives
-import SystemIO
 import Workloads
 
 /// The settings for launching a program that has its own container image: how to set up the image, the command and the environment.
@@ -52,32 +50,14 @@ extension ProgramImagePlan {
     func makeLockedMountNamespace(copying unlocked: Int32, inUserNamespace user: Int32) throws(LaunchFailure)
         -> Int32
     {
-        let (own, childs) = try UnixSocketPacket.makeSocketPair()
-        defer { close(own) }
-        let child: pid_t = try ProgramSpawner.fork("a process", parentDeathSignal: SIGKILL) {
-            do throws(LaunchFailure) {
+        do throws(LaunchFailure) {
+            return try ProgramSpawner.openDescriptorInChild("set up the file system") {
+                () throws(LaunchFailure) in
                 try MountSetup.enterMountNamespace(unlocked)
-                try checked(
-                    mesh_enter_namespace(user, Int32(MESH_NEW_USER)), "cannot enter the workload's namespaces"
-                )
+                try UserNamespace.enter(user)
                 try MountSetup.unshareMountNamespace()
-                UnixSocketPacket.send(
-                    [0], descriptors: [try ProgramPIDNamespace.openOwnNamespace(ofType: "mnt")], to: childs)
-                _exit(0)
-            } catch {
-                UnixSocketPacket.send(Array("\(name): \(error)".utf8), to: childs)
-                _exit(ExitCode.ownFailure)
+                return try ProgramPIDNamespace.openOwnNamespace(ofType: "mnt")
             }
-        }
-        close(childs)
-        let answer = UnixSocketPacket.receive(from: own)
-        ChildProcess.wait(for: child)
-        guard case .packet(let packet) = answer else {
-            throw LaunchFailure("cannot set up the file system of \(name)", fix: "see mesh check")
-        }
-        guard let copy = packet.descriptors.first else {
-            throw LaunchFailure(String(decoding: packet.bytes, as: UTF8.self), fix: "")
-        }
-        return copy
+        } catch { throw LaunchFailure("\(name): \(error.what)", fix: error.fix) }
     }
 }

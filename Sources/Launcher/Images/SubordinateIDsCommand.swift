@@ -35,25 +35,17 @@ enum SubordinateIDsCommand {
     private static func runInUserNamespace(
         _ identity: IDMappingPlan, _ words: [OSString], _ directory: DirectorySandbox
     ) throws(LaunchFailure) -> Never {
-        let (own, childs) = try UnixSocketPacket.makeSocketPair()
+        let namespace: Int32 = try UserNamespace.create(identity)
         let child: pid_t = try ProgramSpawner.fork("a process", parentDeathSignal: SIGKILL) {
-            close(own)
-            guard mesh_unshare(Int32(MESH_NEW_USER)) == 0, UnixSocketPacket.send([1], to: childs),
-                case .packet = UnixSocketPacket.receive(from: childs)
-            else { _exit(ExitCode.ownFailure) }
-            close(childs)
-            do throws(LaunchFailure) { try directory.enter() } catch {
+            do throws(LaunchFailure) {
+                try UserNamespace.enter(namespace)
+                try directory.enter()
+            } catch {
                 StandardStreams.printError(error.description)
                 _exit(ExitCode.ownFailure)
             }
             execute(words)
         }
-        close(childs)
-        guard case .packet = UnixSocketPacket.receive(from: own) else {
-            throw LaunchFailure("cannot create a user namespace", fix: "run `mesh check` for details")
-        }
-        try identity.writeOuterNamespaceIDMaps(for: child)
-        UnixSocketPacket.send([1], to: own)
         switch WaitStatus(raw: ChildProcess.wait(for: child)) {
         case .exited(let code): exit(code)
         case .killed(let signal): exit(128 + signal)

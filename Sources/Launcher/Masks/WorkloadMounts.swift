@@ -27,6 +27,7 @@ final class WorkloadMounts {
         setrlimit(resource, &raised)
         defer { setrlimit(resource, &limit) }
         try MountSetup.makeMountsSlaves()
+        try plan.volumeServer?.attachMount()
         for memory in plan.sharedMemory { try MountSetup.mountTmpfs(at: memory.path, bytes: memory.bytes) }
         if let image = plan.image { try ImageMounts.isolateHostNameAndIPC(of: image) }
         try MountSetup.mountProc { ProgramPIDChooser.setNextPID(preferringLauncherPID: plan.launcher) }

@@ -84,6 +84,16 @@ package struct IDMappingPlan: Equatable, Sendable {
         return extents
     }
 
+    /// The same plan for an outer namespace whose parent already maps the user's IDs in this way, and whose maps are written from
+    /// that parent.
+    package var nestedInImageFilesNamespace: IDMappingPlan {
+        var plan: IDMappingPlan = self
+        plan.users = users.map { Extent($0.inside, $0.inside, $0.count) }
+        plan.groups = groups.map { Extent($0.inside, $0.inside, $0.count) }
+        if writer == .subordinate { plan.writer = .launcher }
+        return plan
+    }
+
     /// The groups that may open ping sockets, for the workload's `ping_group_range` sysctl, which accepts only mapped IDs up to
     /// Int32.max.
     package var pingGroups: ClosedRange<UInt32> {

@@ -16,6 +16,8 @@ import SystemIO
 final class EarlySidecarAndDirectory {
     private(set) var directory: InstanceDirectory?
     private(set) var sidecar: EarlySpawnedSidecar?
+    /// The connection to the server of the workload's volumes, if it has one. Must be set before the sidecar starts.
+    var volumeServer: VolumeServerConnection?
 
     /// Starts the first sidecar. `identity` is the ID mapping of its user namespace, or nil to run it without one.
     func startSidecar(
@@ -23,7 +25,8 @@ final class EarlySidecarAndDirectory {
         logsToFile logs: Bool
     ) throws(LaunchFailure) {
         self.directory = directory
-        sidecar = try EarlySpawnedSidecar(executable, identity, log: logs ? directory.log : nil)
+        sidecar = try EarlySpawnedSidecar(
+            executable, identity, inside: volumeServer?.userNamespace, log: logs ? directory.log : nil)
     }
 
     /// Kills the sidecar and removes the directory after a failed launch.
@@ -41,13 +44,18 @@ struct EarlySpawnedSidecar {
     let userNamespace: Int32
 
     /// Spawns the sidecar. `log` receives its stdout and stderr; if nil, both go to the launcher's stderr.
-    init(_ executable: String, _ identity: IDMappingPlan?, log: Int32?) throws(LaunchFailure) {
+    ///
+    /// - Parameter parent: the parent of the sidecar's user namespace, if that isn't the launcher's user namespace.
+    init(_ executable: String, _ identity: IDMappingPlan?, inside parent: Int32?, log: Int32?)
+        throws(LaunchFailure)
+    {
         let (control, childControl) = try UnixSocketPacket.makeSocketPair()
         self.control = control
         let spawnPlan = SidecarSpawnPlan(
             executable: executable, control: childControl, log: log, launcher: getpid())
-        guard let identity else {
-            userNamespace = -1
+        guard let identity, parent == nil else {
+            userNamespace =
+                if let identity, let parent { try UserNamespace.create(identity, inside: parent) } else { -1 }
             processID = try spawnPlan.start(in: userNamespace)
             close(childControl)
             return

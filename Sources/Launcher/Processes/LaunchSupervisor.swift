@@ -96,7 +96,7 @@ final class LaunchSupervisor {
     }
 
     func run() -> LaunchOutcome {
-        var polled = [Poll.Source](repeating: .input(-1), count: 11)
+        var polled = [Poll.Source](repeating: .input(-1), count: 12)
         while true {
             if let outcome,
                 !isRunning || calls.canLauncherExit(sidecar: sidecar, at: MonotonicTime.current().nanoseconds)
@@ -115,8 +115,9 @@ final class LaunchSupervisor {
             polled[8].descriptor = runner?.process ?? -1
             polled[9].descriptor = isRunning ? ports.channel : -1
             polled[10].descriptor = docker?.descriptorToPoll ?? -1
+            polled[11].descriptor = outcome == nil ? plan.volumeServer?.socket ?? -1 : -1
             if let group {
-                polled.replaceSubrange(11..., with: group.descriptors.map(Poll.Source.input))
+                polled.replaceSubrange(12..., with: group.descriptors.map(Poll.Source.input))
             }
             IdleMemoryReleasingPoll.wait(for: &polled, milliseconds: pollTimeoutMilliseconds())
             // Messages are read before signals, because a child reports its error before it exits.
@@ -130,7 +131,9 @@ final class LaunchSupervisor {
             if polled[8].isReady { runner?.handleRunnerExit(at: MonotonicTime.current().nanoseconds) }
             if polled[9].isReady, !ports.passForwardCommandSockets(to: sidecar) { stopGateway() }
             if polled[10].isReady { docker?.spawnAPIServer() }
-            for entry in polled[11...] where entry.isReady { group?.handleReadable(entry.descriptor) }
+            // Without the server, the programs could still read stale cached data, so the launch ends at once.
+            if polled[11].isReady, let server = plan.volumeServer { return .failure(server.exitFailure) }
+            for entry in polled[12...] where entry.isReady { group?.handleReadable(entry.descriptor) }
             if polled[0].isReady { handleSignals() }
             handleTimers()
         }

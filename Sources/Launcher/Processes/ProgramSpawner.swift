@@ -41,24 +41,61 @@ enum ProgramSpawner {
     /// Starts a detached daemon that outlives the launcher, without waiting for it.
     ///
     /// - Parameters:
-    ///   - errorOutput: the daemon's standard error; /dev/null by default.
+    ///   - input: the daemon's standard input; /dev/null by default.
+    ///   - output: its standard output; /dev/null by default.
+    ///   - errorOutput: its standard error; /dev/null by default.
     ///   - standing: its resource limits and priority, which replace the inherited ones.
     ///   - variables: environment variables that override the launcher's.
+    ///   - userNamespace: the user namespace in which the daemon runs; the launcher's by default.
     static func startDetachedDaemon(
-        arguments words: [String], errorOutput: Int32? = nil, limits standing: mesh_standing,
-        environmentOverrides variables: [String] = []
+        arguments words: [String], input: Int32? = nil, output: Int32? = nil, errorOutput: Int32? = nil,
+        limits standing: mesh_standing, environmentOverrides variables: [String] = [],
+        userNamespace: Int32? = nil
     ) throws(LaunchFailure) {
         let hasStarted: Bool = ChildProcess.forkDetached(inNewSession: true) {
             let null = open("/dev/null", O_RDWR)
-            for stream: Int32 in 0...1 { dup2(null, stream) }
-            dup2(errorOutput ?? null, 2)
+            for (stream, source) in [input, output, errorOutput].enumerated() {
+                dup2(source ?? null, Int32(stream))
+            }
             chdir("/")
             var standing = standing
             mesh_take_standing(&standing)
+            if let userNamespace, (try? UserNamespace.enter(userNamespace)) == nil {
+                return ExitCode.ownFailure
+            }
             ChildProcess.execute(
                 words, environment: MeshProcessEnvironment.makeEnvironmentArray(overrides: variables))
         }
         try checked(hasStarted ? 0 : -1, "cannot start \(words[0])", fix: ProcessLimitAdvice.advice)
+    }
+
+    /// Returns the descriptor that `body` opens in a child process. The child may enter namespaces that no process can leave again.
+    ///
+    /// - Parameter task: completes the message "cannot …" if the child dies.
+    static func openDescriptorInChild(_ task: String, _ body: () throws(LaunchFailure) -> Int32)
+        throws(LaunchFailure)
+        -> Int32
+    {
+        let (own, childs) = try UnixSocketPacket.makeSocketPair()
+        defer { close(own) }
+        let child: pid_t = try fork("a process", parentDeathSignal: SIGKILL) {
+            do throws(LaunchFailure) {
+                UnixSocketPacket.send([0], descriptors: [try body()], to: childs)
+            } catch {
+                UnixSocketPacket.send(Array(error.description.utf8), to: childs)
+            }
+            return 0
+        }
+        close(childs)
+        let answer: UnixSocketPacket.ReceiveResult = UnixSocketPacket.receive(from: own)
+        ChildProcess.wait(for: child)
+        guard case .packet(let packet) = answer else {
+            throw LaunchFailure("cannot \(task)", fix: "see mesh check")
+        }
+        guard let descriptor = packet.descriptors.first else {
+            throw LaunchFailure(String(decoding: packet.bytes, as: UTF8.self), fix: "")
+        }
+        return descriptor
     }
 
     /// Calls `ChildProcess.fork`, and throws an error that names `subject` if it fails.

@@ -32,7 +32,8 @@ struct WorkloadInitProcess {
         mesh_set_parent_death_signal(SIGKILL)
         plan.limited?.addCurrentProcess()
         FileDescriptorCleanup.closeAll(
-            but: [channel, start] + [fileEvents].filter { $0 >= 0 } + plan.executable.descriptors
+            but: [channel, start] + [fileEvents, plan.volumeServer?.tree ?? -1].filter { $0 >= 0 }
+                + plan.executable.descriptors
                 + plan.handed + plan.output)
         let workload: pid_t
         let contexts: [String: ProgramExecutionContext]

@@ -7,6 +7,7 @@ import Glibc
 import Node
 import Sidecar
 import SystemIO
+import VolumeServer
 
 let role = CommandLine.arguments.dropFirst().first ?? ""
 
@@ -21,6 +22,7 @@ func enter() -> [SystemError] {
     case "rendezvous": Confinement.confineDHTProcess()
     case "parser": Confinement.confineParserProcess()
     case "volume-files": Confinement.confineVolumeFilesProcess()
+    case "volume-server": Confinement.confineVolumeServerProcess()
     default: []
     }
 }

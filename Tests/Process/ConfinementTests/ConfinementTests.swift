@@ -117,11 +117,13 @@ struct ConfinementTests {
     }
 
     @Test(
-        "the process for volumes' files can neither connect, execute nor mount",
-        .enabled(if: geteuid() == 0, "needs root"))
-    func volumeFiles() throws {
-        let results = try attempts(as: "volume-files")
-        #expect(names(results, "allowed") == Self.ordinary.union(["owner", "link", "watch-files"]))
+        "the processes for volumes' files can neither connect, execute nor mount",
+        .enabled(if: geteuid() == 0, "needs root"), arguments: ["volume-files", "volume-server"])
+    func volumeFiles(role: String) throws {
+        let results = try attempts(as: role)
+        // The filter lets the server call mknod(2) for any type, but the server lacks the capability to create devices.
+        let more: [String] = role == "volume-server" ? ["device", "attribute"] : []
+        #expect(names(results, "allowed") == Self.ordinary.union(["owner", "link", "watch-files"] + more))
         #expect(names(results, "killed").isSuperset(of: Self.deadly.union(["execve", "execveat"])))
         #expect(names(results, "open").isEmpty)
     }

@@ -4,6 +4,7 @@ import Node
 import Sidecar
 import SystemIO
 import Testing
+import VolumeServer
 
 /// docs/reference/system-calls.md lists what each process may call, from the tables that its filter is made of.
 ///
@@ -20,7 +21,7 @@ struct DocumentTests {
         ("issuer", Confinement.issuerCalls), ("scripts", Confinement.scriptsCalls),
         ("rendezvous", Confinement.rendezvousCalls), ("state", Confinement.stateCalls),
         ("http", Confinement.httpCalls), ("parser", Confinement.parserCalls),
-        ("volume-files", Confinement.volumeFilesCalls),
+        ("volume-files", Confinement.volumeFilesCalls), ("volume-server", Confinement.volumeServerCalls),
     ]
 
     @Test("the system call list matches the documentation")

@@ -20,7 +20,7 @@ struct ImportTests {
         "Sources/Projects/Applications/", "Sources/Scheduling/Placement/", "Sources/Discovery/Rendezvous/",
         "Sources/Base/Identity/",
         "Sources/Base/Workloads/", "Sources/Connections/SidecarLogic/", "Sources/Discovery/NodeLogic/",
-        "Sources/Services/AgentLogic/",
+        "Sources/Services/AgentLogic/", "Sources/Services/VolumeServerLogic/",
         "Sources/Projects/Planning/", "Sources/Scheduling/Orders/",
     ]
 
@@ -47,7 +47,7 @@ struct ImportTests {
             ])
         ),
         ("Sources/Discovery/Node/", nio.union(protocols).union(["NodeLogic", "Rendezvous", "Transport"])),
-        ("Sources/Launcher/", protocols.union(["CNetlink"])),
+        ("Sources/Launcher/", protocols.union(["CNetlink", "VolumeServerLogic"])),
         ("Sources/Scheduling/Orders/", ["Primitives", "Identity", "Workloads"]),
         ("Sources/Projects/Applications/", messages.union(["Orders"])),
         ("Sources/Scheduling/Placement/", ["Primitives", "Identity", "Workloads", "Orders"]),
@@ -64,6 +64,11 @@ struct ImportTests {
         ("Sources/Services/Sites/", client.subtracting(["Applications"])),
         ("Sources/Services/Inspection/", client),
         ("Sources/Services/Volumes/", client.union(["Images"])),
+        ("Sources/Services/VolumeServerLogic/", ["Primitives"]),
+        (
+            "Sources/Services/VolumeServer/",
+            system.union(["CVolumeServer", "HostSupport", "VolumeServerLogic"])
+        ),
         ("Sources/Services/DockerAPI/", services.union(["Inspection"])),
         ("Sources/Services/StatusPage/", services.union(["Inspection"])),
         ("Sources/Services/Agent/", services.union(["Inspection"])),
@@ -72,7 +77,7 @@ struct ImportTests {
             "Sources/MeshCommand/",
             services.union([
                 "Agent", "Deployments", "Inspection", "Planning", "ReplicatedState", "SidecarLogic",
-                "StateFiles", "DockerAPI", "StatusPage", "ArgumentParser",
+                "StateFiles", "DockerAPI", "StatusPage", "VolumeServer", "ArgumentParser",
             ])
         ),
         ("Sources/Executables/mesh-launch/", ["Launcher"]),

@@ -1,0 +1,205 @@
+// The threads that read the kernel's requests from /dev/fuse, and write the replies.
+//
+// Theory of operation
+//
+//   Any idle thread takes the next request, and applies it under a lock, so changes have a single order. The same thread then makes
+//   the request's blocking call without the lock, which is faster than waking another thread. One thread always remains free for
+//   new requests. If that would take too many threads, the call is queued for the next thread that finishes a blocking call. The
+//   queue is bounded by the requests that the kernel has in progress.
+
+import CVolumeServer
+import Glibc
+import Synchronization
+import SystemIO
+import VolumeServerLogic
+
+final class FUSESession: @unchecked Sendable {
+    private struct Job: Sendable {
+        let request: UInt64
+        let call: BlockingCall
+    }
+
+    private struct Threads {
+        var count: Int = 1
+        var blocked: Int = 0
+        var queue: [Job] = []
+    }
+
+    /// The state of one thread.
+    private struct Worker: ~Copyable {
+        var reply: FUSEReply = FUSEReply()
+        /// The thread's file system IDs, or nil while the thread still has the IDs that it inherited.
+        var identity: (user: UInt32, group: UInt32)?
+    }
+
+    private static let threadsMaximum: Int = 17
+
+    private let device: Int32
+    private let files: ServedFileSystem
+    private let filesLock: Mutex<Void> = Mutex(())
+    /// Held while deleted files are being closed, which frees their blocks.
+    private let deletionLock: Mutex<Void> = Mutex(())
+    private let threads: Mutex<Threads> = Mutex(Threads())
+
+    /// Negotiates the protocol on a device that has just been mounted.
+    init(device: Int32, root: Int32) throws(SystemError) {
+        self.device = device
+        files = try ServedFileSystem(root: root)
+        let buffer: UnsafeMutableRawBufferPointer = .allocate(
+            byteCount: FUSELimits.messageBytes, alignment: 8)
+        defer { buffer.deallocate() }
+        guard let request = try receive(into: buffer), case .initialize(let offer) = request.operation,
+            offer.major == 7, offer.features.isSuperset(of: .required)
+        else { throw SystemError("negotiate the FUSE protocol", code: EPROTONOSUPPORT) }
+        var reply = FUSEReply()
+        reply.appendAcceptance(of: offer, pageBytes: Int(getpagesize()))
+        send(reply.finish(answering: request.id))
+    }
+
+    func start() throws(SystemError) {
+        var thread = pthread_t()
+        let code: Int32 = pthread_create(
+            &thread, nil, { Unmanaged<FUSESession>.fromOpaque($0!).takeUnretainedValue().serve() },
+            Unmanaged.passRetained(self).toOpaque())
+        guard code == 0 else { throw SystemError("pthread_create", code: code) }
+    }
+
+    /// Makes the kernel forget what it has cached of a volume, apart from files that are still in use.
+    func dropCachedFiles(ofVolume name: String) {
+        var reply = FUSEReply()
+        send(reply.invalidation(of: FUSEName(name.utf8CString), in: FUSENodeTable.root))
+    }
+
+    // MARK: Requests
+
+    private func serve() -> UnsafeMutableRawPointer? {
+        let buffer: UnsafeMutableRawBufferPointer = .allocate(
+            byteCount: FUSELimits.messageBytes, alignment: 8)
+        var worker = Worker()
+        while true {
+            do {
+                if let request = try receive(into: buffer) { handle(request, &worker) }
+            } catch { VolumeServer.exit(because: "cannot read from /dev/fuse: \(error)") }
+        }
+    }
+
+    private func receive(into buffer: UnsafeMutableRawBufferPointer) throws(SystemError) -> FUSERequest? {
+        let count: Int = read(device, buffer.baseAddress, buffer.count)
+        // ENOENT means that the request was withdrawn.
+        if count < 0, errno == EINTR || errno == ENOENT { return nil }
+        try succeeding(count, "read")
+        return FUSERequest(decoding: UnsafeRawBufferPointer(rebasing: buffer[..<count]))
+    }
+
+    /// A failure is ignored. It means that the kernel no longer waits for the reply, or no longer caches the notification's subject.
+    private func send(_ message: UnsafeRawBufferPointer) {
+        _ = write(device, message.baseAddress, message.count)
+    }
+
+    private func handle(_ request: FUSERequest, _ worker: inout Worker) {
+        let (user, group) = (request.caller.user, request.caller.group)
+        if request.operation.allocatesSpace, worker.identity?.user != user || worker.identity?.group != group
+        {
+            mesh_set_file_system_ids(user, group)
+            worker.identity = (user, group)
+        }
+        var deleted: [Int32] = []
+        var result: Result<ServedFileSystem.Remainder, SystemError> = apply(request, &worker.reply, &deleted)
+        if case .failure(let error) = result, error.code == ENOSPC || error.code == EDQUOT {
+            // The program may just have deleted a file to make room, and the file's blocks may not be free yet.
+            deletionLock.withLock { _ in }
+            result = apply(request, &worker.reply, &deleted)
+        }
+        switch result {
+        case .failure(let error): send(worker.reply.finish(answering: request.id, error: error.code))
+        case .success(.nothing): break
+        case .success(.reply): send(worker.reply.finish(answering: request.id))
+        case .success(.replyAfterInvalidatingStatus):
+            var notification = FUSEReply()
+            send(notification.invalidation(ofStatus: request.node))
+            send(worker.reply.finish(answering: request.id))
+        case .success(.blocking(let call)): perform(Job(request: request.id, call: call), &worker.reply)
+        }
+        if !deleted.isEmpty { closeDeletedFiles(deleted, &worker.reply) }
+    }
+
+    private func apply(_ request: FUSERequest, _ reply: inout FUSEReply, _ deleted: inout [Int32])
+        -> Result<ServedFileSystem.Remainder, SystemError>
+    {
+        filesLock.withLock { _ in
+            defer { deleted += files.nodes.closeUnused() }
+            do throws(SystemError) { return .success(try files.apply(request, reply: &reply)) } catch {
+                return .failure(error)
+            }
+        }
+    }
+
+    // MARK: Blocking calls
+
+    private func perform(_ job: Job, _ reply: inout FUSEReply) {
+        let mayBlock: Bool = threads.withLock { threads in
+            guard reserveThread(in: &threads) else {
+                threads.queue.append(job)
+                return false
+            }
+            return true
+        }
+        if mayBlock { performQueuedJobs(after: job, &reply) }
+    }
+
+    private func closeDeletedFiles(_ descriptors: [Int32], _ reply: inout FUSEReply) {
+        let isReserved: Bool = deletionLock.withLock { _ in
+            defer { for descriptor in descriptors { close(descriptor) } }
+            return threads.withLock { reserveThread(in: &$0) }
+        }
+        if isReserved { performQueuedJobs(after: nil, &reply) }
+    }
+
+    /// Counts the calling thread as blocked, provided that another thread is free for new requests or can be started.
+    private func reserveThread(in threads: inout Threads) -> Bool {
+        if threads.blocked + 1 == threads.count {
+            if threads.count < FUSESession.threadsMaximum, (try? start()) != nil {
+                threads.count += 1
+            } else if threads.blocked > 0 {
+                return false
+            }
+        }
+        threads.blocked += 1
+        return true
+    }
+
+    /// Performs `first` and then the queued jobs, and counts the calling thread as free again.
+    private func performQueuedJobs(after first: Job?, _ reply: inout FUSEReply) {
+        var next: Job? = first ?? takeJobOrFreeThread()
+        while let job = next {
+            var code: Int32 = 0
+            do { try job.call.perform(&reply) } catch {
+                // All programs share the descriptor, so only one of them would learn of the loss. Exiting stops them all.
+                if job.call.mayHaveLostData(error) {
+                    VolumeServer.exit(because: "cannot sync a volume's file: \(error)")
+                }
+                code = error.code
+            }
+            next = takeJobOrFreeThread()
+            send(reply.finish(answering: job.request, error: code))
+        }
+    }
+
+    private func takeJobOrFreeThread() -> Job? {
+        threads.withLock { threads in
+            if !threads.queue.isEmpty { return threads.queue.removeFirst() }
+            threads.blocked -= 1
+            return nil
+        }
+    }
+}
+
+extension FUSEOperation {
+    /// Whether the operation may take inodes or blocks. Ownership, quotas and reserved blocks then depend on the caller's IDs.
+    fileprivate var allocatesSpace: Bool {
+        switch self {
+        case .create, .write, .allocate: true
+        default: false
+        }
+    }
+}

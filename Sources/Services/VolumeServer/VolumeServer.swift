@@ -1,0 +1,124 @@
+// `mesh volume-server`: serves the named volumes of one project to its workloads, through FUSE.
+//
+// Theory of operation
+//
+//   The first launch that needs the server starts it (`VolumeServerConnection`). Standard input is that launch's connection, and
+//   standard output is the project's directory, which the launch has locked so that only one server runs. Later launches connect
+//   to the server's socket. A launch keeps its connection open while it runs, and kills its programs if the server exits.
+//
+//   The main thread handles these connections, and `FUSESession` handles the files. While no launch uses a volume, mesh may change
+//   the volume below the mount. The kernel's caches are therefore dropped before the first use and after the last.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import Primitives
+import SystemIO
+import VolumeServerLogic
+
+package struct VolumeServer {
+    private static let idleMilliseconds: Int = 60_000
+
+    private let mount: VolumeMount
+    private let listener: Int32
+    private let signals: Int32
+    /// The volumes that each launch uses, by the launch's connection.
+    private var launches: [Int32: [String]] = [STDIN_FILENO: []]
+
+    /// Runs the server if the arguments name its hidden subcommand.
+    package static func runIfRequested(_ words: [String]) {
+        guard words.count == 3, words[0] == VolumeServerPaths.subcommand else { return }
+        do {
+            var server = try VolumeServer(VolumeServerPaths(volumesDirectory: words[1], project: words[2]))
+            server.serveLaunches()
+        } catch {
+            send(.failed(what: error.what, fix: error.fix), to: STDIN_FILENO)
+            exit(because: error.description)
+        }
+    }
+
+    /// Logs the reason and exits, which makes every launch kill its programs.
+    static func exit(because reason: String) -> Never {
+        _ = FileBytes.write(Array("mesh: \(reason)\n".utf8), to: STDERR_FILENO)
+        _exit(1)
+    }
+
+    private init(_ paths: VolumeServerPaths) throws(CommandError) {
+        var terminating = sigset_t()
+        sigemptyset(&terminating)
+        for signal in [SIGTERM, SIGINT, SIGHUP] { sigaddset(&terminating, signal) }
+        sigprocmask(SIG_BLOCK, &terminating, nil)
+        signals = mesh_signal_descriptor(&terminating)
+        // A write beyond the file size limit then fails with EFBIG, instead of ending the server.
+        signal(SIGXFSZ, SIG_IGN)
+        unlink(paths.socket)
+        guard let socket = Socket.makeListening(at: paths.socket, .packets, backlog: 1_024, isBlocking: false)
+        else {
+            throw CommandError(
+                "cannot listen at \(paths.socket): \(errorText(errno))", fix: "free disk space")
+        }
+        listener = socket
+        mount = try VolumeMount(paths, root: STDOUT_FILENO)
+        Confinement.logFailures(Confinement.confineVolumeServerProcess())
+        do { try mount.session.start() } catch {
+            throw CommandError("cannot start the volume server: \(error)", fix: "raise the process limit")
+        }
+    }
+
+    private mutating func serveLaunches() -> Never {
+        while true {
+            var sources: [Poll.Source] = ([listener, signals] + launches.keys).map(Poll.Source.input)
+            let timeout: Int = launches.isEmpty ? VolumeServer.idleMilliseconds : -1
+            if Poll.wait(for: &sources, milliseconds: timeout) == .timedOut { _exit(0) }
+            for source in sources.dropFirst(2) where source.isReady { readMessage(from: source.descriptor) }
+            if sources[0].isReady { acceptLaunch() }
+            // A shutdown signals all processes at once, and the programs need their files until they have stopped.
+            var received = mesh_signal()
+            if sources[1].isReady, mesh_read_signal(signals, &received) == 0,
+                launches.values.allSatisfy(\.isEmpty)
+            {
+                _exit(0)
+            }
+        }
+    }
+
+    private mutating func acceptLaunch() {
+        guard let connection = Socket.accept(from: listener)?.socket else {
+            // If the server is out of descriptors, the listener stays readable.
+            if errno != EAGAIN { usleep(100_000) }
+            return
+        }
+        if Socket.peerIsOwnUserOrRoot(connection) { launches[connection] = [] } else { close(connection) }
+    }
+
+    private mutating func readMessage(from connection: Int32) {
+        guard let bytes = Socket.receive(from: connection, atMost: VolumeServerMessage.bytesMaximum) else {
+            dropCachesUnlessInUse(launches.removeValue(forKey: connection) ?? [])
+            close(connection)
+            return
+        }
+        guard !bytes.isEmpty else { return }
+        guard case .attach(let volumes) = try? VolumeServerMessage(canonical: bytes) else {
+            let failure: VolumeServerMessage = .failed(
+                what: "the running volume server doesn't support this request",
+                fix: "stop the project's services, and start them after a minute")
+            return VolumeServer.send(failure, to: connection)
+        }
+        dropCachesUnlessInUse(volumes)
+        launches[connection]? += volumes
+        VolumeServer.send(.attached, descriptors: mount.namespaces, to: connection)
+    }
+
+    private func dropCachesUnlessInUse(_ volumes: [String]) {
+        for volume in Set(volumes).subtracting(launches.values.joined()) {
+            mount.session.dropCachedFiles(ofVolume: volume)
+        }
+    }
+
+    /// A failure is ignored, because the launch has then closed its connection.
+    private static func send(_ message: VolumeServerMessage, descriptors: [Int32] = [], to connection: Int32)
+    {
+        let bytes: [UInt8] = message.encoded()
+        _ = mesh_send(connection, bytes, bytes.count, descriptors, descriptors.count)
+    }
+}
