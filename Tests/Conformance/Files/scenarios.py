@@ -25,6 +25,8 @@ from trees import attempt, content, digest
 
 SCENARIOS = {}
 CREATE = os.O_CREAT | os.O_RDWR
+# This is cap_net_bind_service=ep.
+CAPABILITIES = struct.pack("<5I", 0x02000001, 1 << 10, 0, 0, 0)
 
 
 def scenario(function):
@@ -243,10 +245,23 @@ def set_id_bits():
         os.unlink("file")
     for name in ("write", "ftruncate", "chown"):
         with opened(name, CREATE) as file:
-            capabilities = struct.pack("<5I", 0x02000001, 1 << 10, 0, 0, 0)
-            yield "set capabilities", attempt(os.setxattr, file, "security.capability", capabilities)
+            yield "set capabilities", attempt(os.setxattr, file, "security.capability", CAPABILITIES)
             changes[name](file)
             yield f"capabilities after {name}", os.listxattr(file)
+
+
+@scenario
+def mapped_privileges():
+    """Unlike a write, the writeback of a mapping keeps a file's set-id bits and capabilities."""
+    with opened("file", CREATE) as file:
+        os.ftruncate(file, BLOCK)
+        with mmap.mmap(file, BLOCK) as memory:
+            memory[0] = 1
+            os.fchmod(file, 0o6755)
+            attempt(os.setxattr, file, "security.capability", CAPABILITIES)
+            memory.flush()
+    yield "mode", stat.filemode(os.stat("file").st_mode)
+    yield "attributes", os.listxattr("file")
 
 
 @scenario

@@ -90,8 +90,10 @@ def pjdfstest(group: str) -> None:
         found = {}
         for script in sorted(Path("/pjdfstest/tests", group).glob("*.t")):
             for verdict, number, rest in re.findall(r"^(ok|not ok) (\d+)(.*)", execute(["sh", str(script)])[1], re.M):
-                # The scripts draw the names of their files.
-                found[f"{script.name} {number}"] = verdict + re.sub(r"\w{32,}", "NAME", rest).rpartition(", got")[2]
+                # Tests of device nodes fail in both directories. Their results can contain inode numbers, so only
+                # their errors are compared.
+                error = re.search(r", got( E[A-Z]+)$", rest)
+                found[f"{script.name} {number}"] = verdict + (error[1] if error else "")
         return found
 
     judge_all(*in_both(f"pjdfstest-{group}", verdicts))
