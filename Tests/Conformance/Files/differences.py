@@ -42,6 +42,11 @@ EXPECTED = {
         "The kernel refuses FALLOC_FL_COLLAPSE_RANGE and FALLOC_FL_INSERT_RANGE for every FUSE mount.",
         lambda plain, served: served == "ENOTSUP",
     ),
+    "empty chown": Difference(
+        "chown(-1, -1) of another user's set-id file should fail, but the kernel sends the same request before a "
+        "write. While the file is open for writing, the call therefore succeeds, and leaves the mode unchanged.",
+        lambda plain, served: plain[0] == "EPERM" and served == (None, plain[1]),
+    ),
     "holes of an open file": Difference(
         "While a file is open with O_RDWR, a mapping may hold stores that the server hasn't seen. The server then "
         "reports the whole file as data.",

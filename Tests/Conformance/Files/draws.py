@@ -37,7 +37,11 @@ class Draw:
         base = self.plain.root if place is None else f"/proc/self/fd/{self.plain.files[place]}"
         self.paths = [(path, found.st_mode) for path, found in walk(base)]
         function = self.random.choices(list(CALLS), self.weights)[0]
-        return user, place, function, {name: getattr(self, name)() for name in PARAMETERS[function]}
+        arguments = {name: getattr(self, name)() for name in PARAMETERS[function]}
+        # For other users this call has an expected difference, which the scenario `set-id-bits` checks.
+        if arguments.get("owner") == arguments.get("group") == -1:
+            user = 0
+        return user, place, function, arguments
 
     def chance(self, share: float) -> bool:
         return self.random.random() < share

@@ -241,8 +241,15 @@ def set_id_bits():
             os.fchmod(file, mode)
             with system.acting_as(user):
                 result = attempt(change, file)
-            yield f"{name} of {mode:o} as {user}", (result, stat.filemode(os.stat("file").st_mode))
+            entry = "empty chown" if name == "chown" else None
+            yield f"{name} of {mode:o} as {user}", (result, stat.filemode(os.stat("file").st_mode)), entry
         os.unlink("file")
+    for user in users:
+        os.mknod(f"closed-{user}")
+        attempt(os.chown, f"closed-{user}", 1001, 2002)
+        os.chmod(f"closed-{user}", 0o6777)
+        with system.acting_as(user):
+            yield f"chown of a closed file as {user}", attempt(os.chown, f"closed-{user}", -1, -1)
     for name in ("write", "ftruncate", "chown"):
         with opened(name, CREATE) as file:
             yield "set capabilities", attempt(os.setxattr, file, "security.capability", CAPABILITIES)
