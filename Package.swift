@@ -226,7 +226,8 @@ let productTargets: [Target] = [
         "Volumes",
         [
             "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport",
-            "Identity", "Images", "Orders", "Placement", "Primitives", "SystemIO", "Workloads",
+            "Identity", "Images", "Orders", "Placement", "Primitives", "SystemIO", "VolumeServerLogic",
+            "Workloads",
         ]),
     command("Inspection", serviceImports + ["SidecarProtocol"]),
     command(
@@ -281,8 +282,8 @@ let testTargets: [Target] = [
         "Unit/VolumesTests",
         [
             "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport",
-            "Identity", "Orders", "Placement", "Primitives", "SeededInput", "SystemIO", "Volumes",
-            "Workloads",
+            "Identity", "Orders", "Placement", "Primitives", "SeededInput", "SystemIO", "VolumeServerLogic",
+            "Volumes", "Workloads",
         ]),
     tests("Unit/VolumeServerTests", ["SeededInput", "VolumeServerLogic"]),
     tests("Unit/PrimitivesTests", ["Primitives", "SeededInput"]),

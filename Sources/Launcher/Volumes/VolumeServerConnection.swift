@@ -35,7 +35,9 @@ struct VolumeServerConnection {
             return nil
         }
         let paths = VolumeServerPaths(volumesDirectory: meshPaths.volumesDirectory, project: project)
-        let volumes: [String] = images.flatMap(\.volumes).compactMap(paths.name)
+        let volumes: [String] = images.flatMap(\.volumes).compactMap(paths.relativePath).map {
+            String($0.prefix { $0 != "/" })
+        }
         guard !volumes.isEmpty else { return nil }
         try MeshDirectorySetup.createPrivateDirectory(
             paths.serversDirectory, owner: account.userID, overrideVariable: "MESH_STATE_DIR")
@@ -65,7 +67,7 @@ struct VolumeServerConnection {
 
     /// Returns the path of a volume in the attached mount, or nil if the volume isn't served.
     func servedPath(of volume: MountedVolume) -> String? {
-        paths.name(of: volume).map { "\(paths.serversDirectory)/\($0)" }
+        paths.relativePath(of: volume).map { "\(paths.serversDirectory)/\($0)" }
     }
 
     private static func attach(_ volumes: [String], _ starter: VolumeServerStarter) throws(LaunchFailure)
@@ -110,10 +112,9 @@ struct VolumeServerConnection {
 }
 
 extension VolumeServerPaths {
-    /// Returns the volume's name if it is a named volume of the project.
-    fileprivate func name(of volume: MountedVolume) -> String? {
-        guard case .kept(let directory) = volume.source, Directory.parent(of: directory) == servedDirectory
-        else { return nil }
-        return String(directory.dropFirst(servedDirectory.count + 1))
+    /// Returns the path of the mount's source below the project's directory, or nil if the source lies elsewhere.
+    fileprivate func relativePath(of volume: MountedVolume) -> String? {
+        guard case .kept(let path) = volume.source, path.hasPrefix(servedDirectory + "/") else { return nil }
+        return String(path.dropFirst(servedDirectory.count + 1))
     }
 }

@@ -27,6 +27,7 @@ final class FUSESession: @unchecked Sendable {
 
     /// The state of one thread.
     private struct Worker: ~Copyable {
+        let readsRequests: Bool
         var reply: FUSEReply = FUSEReply()
         /// The thread's file system IDs, or nil while the thread still has the IDs that it inherited.
         var identity: (user: UInt32, group: UInt32)?
@@ -56,12 +57,18 @@ final class FUSESession: @unchecked Sendable {
         send(reply.finish(answering: request.id))
     }
 
-    func start() throws(SystemError) {
-        var thread = pthread_t()
-        let code: Int32 = pthread_create(
-            &thread, nil, { Unmanaged<FUSESession>.fromOpaque($0!).takeUnretainedValue().serve() },
-            Unmanaged.passRetained(self).toOpaque())
-        guard code == 0 else { throw SystemError("pthread_create", code: code) }
+    func start() throws(SystemError) { try startThread(serve) }
+
+    func withObservers<Value: Sendable>(_ body: (inout VolumeObservers) -> Value) -> Value {
+        filesLock.withLock { _ in body(&files.observers) }
+    }
+
+    /// Applies requests that a freeze has parked, on a thread that doesn't read new requests.
+    func replay(_ requests: [[UInt8]]) {
+        var worker = Worker(readsRequests: false)
+        for bytes in requests {
+            bytes.withUnsafeBytes { if let request = FUSERequest(decoding: $0) { handle(request, &worker) } }
+        }
     }
 
     /// Makes the kernel forget what it has cached of a volume, apart from files that are still in use.
@@ -72,10 +79,10 @@ final class FUSESession: @unchecked Sendable {
 
     // MARK: Requests
 
-    private func serve() -> UnsafeMutableRawPointer? {
+    @Sendable private func serve() {
         let buffer: UnsafeMutableRawBufferPointer = .allocate(
             byteCount: FUSELimits.messageBytes, alignment: 8)
-        var worker = Worker()
+        var worker = Worker(readsRequests: true)
         while true {
             do {
                 if let request = try receive(into: buffer) { handle(request, &worker) }
@@ -114,20 +121,25 @@ final class FUSESession: @unchecked Sendable {
         case .failure(let error): send(worker.reply.finish(answering: request.id, error: error.code))
         case .success(.nothing): break
         case .success(.reply): send(worker.reply.finish(answering: request.id))
-        case .success(.replyAfterInvalidatingStatus):
-            var notification = FUSEReply()
-            send(notification.invalidation(ofStatus: request.node))
-            send(worker.reply.finish(answering: request.id))
-        case .success(.blocking(let call)): perform(Job(request: request.id, call: call), &worker.reply)
+        case .success(.blocking(let call)) where worker.readsRequests:
+            performOrQueue(Job(request: request.id, call: call), &worker.reply)
+        case .success(.blocking(let call)): send(perform(Job(request: request.id, call: call), &worker.reply))
         }
-        if !deleted.isEmpty { closeDeletedFiles(deleted, &worker.reply) }
+        if !deleted.isEmpty { closeDeletedFiles(deleted, &worker) }
     }
 
     private func apply(_ request: FUSERequest, _ reply: inout FUSEReply, _ deleted: inout [Int32])
         -> Result<ServedFileSystem.Remainder, SystemError>
     {
         filesLock.withLock { _ in
-            defer { deleted += files.nodes.closeUnused() }
+            defer {
+                deleted += files.nodes.closeUnused()
+                if files.hasUnreportedStatus {
+                    files.hasUnreportedStatus = false
+                    var notification = FUSEReply()
+                    send(notification.invalidation(ofStatus: request.node))
+                }
+            }
             do throws(SystemError) { return .success(try files.apply(request, reply: &reply)) } catch {
                 return .failure(error)
             }
@@ -136,7 +148,7 @@ final class FUSESession: @unchecked Sendable {
 
     // MARK: Blocking calls
 
-    private func perform(_ job: Job, _ reply: inout FUSEReply) {
+    private func performOrQueue(_ job: Job, _ reply: inout FUSEReply) {
         let mayBlock: Bool = threads.withLock { threads in
             guard reserveThread(in: &threads) else {
                 threads.queue.append(job)
@@ -147,12 +159,12 @@ final class FUSESession: @unchecked Sendable {
         if mayBlock { performQueuedJobs(after: job, &reply) }
     }
 
-    private func closeDeletedFiles(_ descriptors: [Int32], _ reply: inout FUSEReply) {
+    private func closeDeletedFiles(_ descriptors: [Int32], _ worker: inout Worker) {
         let isReserved: Bool = deletionLock.withLock { _ in
             defer { for descriptor in descriptors { close(descriptor) } }
-            return threads.withLock { reserveThread(in: &$0) }
+            return worker.readsRequests && threads.withLock { reserveThread(in: &$0) }
         }
-        if isReserved { performQueuedJobs(after: nil, &reply) }
+        if isReserved { performQueuedJobs(after: nil, &worker.reply) }
     }
 
     /// Counts the calling thread as blocked, provided that another thread is free for new requests or can be started.
@@ -172,17 +184,23 @@ final class FUSESession: @unchecked Sendable {
     private func performQueuedJobs(after first: Job?, _ reply: inout FUSEReply) {
         var next: Job? = first ?? takeJobOrFreeThread()
         while let job = next {
-            var code: Int32 = 0
-            do { try job.call.perform(&reply) } catch {
-                // All programs share the descriptor, so only one of them would learn of the loss. Exiting stops them all.
-                if job.call.mayHaveLostData(error) {
-                    VolumeServer.exit(because: "cannot sync a volume's file: \(error)")
-                }
-                code = error.code
-            }
+            let message: UnsafeRawBufferPointer = perform(job, &reply)
+            // The thread counts as free before it replies, or the program's next sync would start another thread.
             next = takeJobOrFreeThread()
-            send(reply.finish(answering: job.request, error: code))
+            send(message)
         }
+    }
+
+    /// Makes the job's call, and returns the reply's message.
+    private func perform(_ job: Job, _ reply: inout FUSEReply) -> UnsafeRawBufferPointer {
+        do { try job.call.perform(&reply) } catch {
+            // All programs share the descriptor, so only one of them would learn of the loss. Exiting stops them all.
+            if job.call.mayHaveLostData(error) {
+                VolumeServer.exit(because: "cannot sync a volume's file: \(error)")
+            }
+            return reply.finish(answering: job.request, error: error.code)
+        }
+        return reply.finish(answering: job.request)
     }
 
     private func takeJobOrFreeThread() -> Job? {

@@ -1,5 +1,6 @@
 // Small wrappers around the system calls that several parts of the volume server make.
 
+import CLinuxShims
 import CVolumeServer
 import Glibc
 import SystemIO
@@ -15,6 +16,36 @@ func succeeding<Result: SignedInteger>(_ result: Result, _ call: String) throws(
 /// Returns the path by which a call without a descriptor argument reaches an open file. The path is relative, because the server's
 /// working directory is /proc/self/fd. If the file is a symbolic link, the path leads to the link itself.
 func path(ofDescriptor descriptor: Int32) -> String { String(descriptor) }
+
+/// Runs `body` on a new thread, whose resources are freed when `body` returns.
+func startThread(_ body: @escaping @Sendable () -> Void) throws(SystemError) {
+    final class Start {
+        let body: () -> Void
+
+        init(_ body: @escaping () -> Void) { self.body = body }
+    }
+    let start: Unmanaged<Start> = .passRetained(Start(body))
+    var thread = pthread_t()
+    let code: Int32 = pthread_create(
+        &thread, nil,
+        { argument in
+            if let argument { Unmanaged<Start>.fromOpaque(argument).takeRetainedValue().body() }
+            return nil
+        }, start.toOpaque())
+    guard code == 0 else {
+        start.release()
+        throw SystemError("pthread_create", code: code)
+    }
+    pthread_detach(thread)
+}
+
+extension VolumeServerMessage {
+    /// Sends the message. A failure is ignored, because the client has then closed its connection.
+    func send(to connection: Int32, descriptors: [Int32] = []) {
+        let bytes: [UInt8] = encoded()
+        _ = mesh_send(connection, bytes, bytes.count, descriptors, descriptors.count)
+    }
+}
 
 extension FUSEFileStatus {
     /// Reads the status of an entry of a directory. Without a name, reads the status of the open file itself.

@@ -39,17 +39,26 @@ extension ServedFileSystem {
         case .unnamedFile(let access):
             let flags: Int32 = O_RDWR | mesh_open_unnamed | NodeDescriptors.openFlags
             let file: Int32 = try succeeding(openat(directory, ".", flags, creation.mode), "openat")
-            return try grantOpenFile(file, at: nil, for: access, &reply)
+            return try grantOpenFile(file, at: entry, for: access, &reply)
         case .directory: try succeeding(mkdirat(directory, entry.name, creation.mode), "mkdirat")
         case .special(let device):
             try succeeding(mknodat(directory, entry.name, creation.mode, dev_t(device)), "mknodat")
         case .symbolicLink(let target): try succeeding(symlinkat(target, directory, entry.name), "symlinkat")
         }
-        grant(try FUSEFileStatus(of: directory, entry: entry.name), at: entry, &reply)
+        let status: FUSEFileStatus = try FUSEFileStatus(of: directory, entry: entry.name)
+        recordCreation(of: status, in: entry.directory)
+        grant(status, at: entry, &reply)
+    }
+
+    /// A new file may have the inode number of a deleted file, whose bytes are still in a snapshot.
+    private func recordCreation(of file: FUSEFileStatus, in directory: FUSENodeID) {
+        guard !observers.isEmpty else { return }
+        observers.record(
+            ChangedRange(inode: file.inode, bytes: 0..<Int.max), inVolume: nodes.table.volume(of: directory))
     }
 
     private func grantOpenFile(
-        _ file: Int32, at entry: FUSENodeTable.Entry?, for access: FUSEAccess, _ reply: inout FUSEReply
+        _ file: Int32, at entry: FUSENodeTable.Entry, for access: FUSEAccess, _ reply: inout FUSEReply
     ) throws(SystemError) {
         let status: FUSEFileStatus
         do { status = try FUSEFileStatus(of: file) } catch {
@@ -57,6 +66,7 @@ extension ServedFileSystem {
             throw error
         }
         let node: FUSENodeID = nodes.table.reference(status, at: entry)
+        recordCreation(of: status, in: entry.directory)
         try nodes.open(node, for: access, created: file)
         reply.appendEntry(node, status, cachesName: true)
         reply.appendOpenedFile(isDirectory: false)

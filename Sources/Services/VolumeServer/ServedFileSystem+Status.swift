@@ -14,11 +14,10 @@ extension ServedFileSystem {
         throws(SystemError)
     {
         let file: Int32 = try nodes.descriptor(of: node)
+        if change.isEmpty, try !admitEmptyChange(of: node, by: caller) { return }
         // The owner is changed before the mode, because chown(2) clears set-ID bits.
         if change.user != nil || change.group != nil || change.isEmpty {
-            // An empty change of a file that is open for writing is taken for the start of a write, which any writer may make.
-            try clearSetIDBits(
-                of: file, for: caller, requiresOwner: change.isEmpty && !nodes.isOpenForWriting(node))
+            try clearSetIDBits(of: file, for: caller)
             try succeeding(
                 fchownat(file, "", change.user ?? .max, change.group ?? .max, Int32(MESH_EMPTY_PATH)),
                 "fchownat")
@@ -34,27 +33,6 @@ extension ServedFileSystem {
             let times: [timespec] = [change.accessed, change.modified].map(timespec.init)
             try succeeding(utimensat(AT_FDCWD, path(ofDescriptor: file), times, 0), "utimensat")
         }
-    }
-
-    /// Clears the set-ID bits that a change by `caller` clears, and returns whether there were any.
-    ///
-    /// - Parameter requiresOwner: whether to fail with EPERM if the caller may not change the file's mode.
-    @discardableResult
-    func clearSetIDBits(of file: Int32, for caller: FUSECaller, requiresOwner: Bool = false)
-        throws(SystemError) -> Bool
-    {
-        let status: FUSEFileStatus = try FUSEFileStatus(of: file)
-        guard status.mode & CallerPrivileges.setIDBits != 0 else { return false }
-        let privileges = CallerPrivileges(
-            user: caller.user, group: caller.group,
-            status: FileBytes.readText("/proc/\(caller.thread)/status") ?? "")
-        let cleared: UInt32 = privileges.clearedBits(of: status)
-        guard cleared != 0 else { return false }
-        guard !requiresOwner || privileges.mayChangeMode(of: status) else {
-            throw SystemError("chown", code: EPERM)
-        }
-        try succeeding(chmod(path(ofDescriptor: file), status.mode & ~cleared), "chmod")
-        return true
     }
 
     func appendFileSystemStatus(of node: FUSENodeID, _ reply: inout FUSEReply) throws(SystemError) {

@@ -12,13 +12,17 @@ final class ServedFileSystem {
     /// The work that remains after a request has been applied. It may block, so it is done while other requests are applied.
     enum Remainder {
         case reply
+        /// The request has no reply, or has been parked.
         case nothing
         case blocking(BlockingCall)
-        /// The file's mode has changed although the reply can't report it, so the kernel's cached status must be dropped.
-        case replyAfterInvalidatingStatus
     }
 
     var nodes: NodeDescriptors
+    var observers: VolumeObservers = VolumeObservers()
+    /// Whether the last request has changed its file's mode although the reply can't report that.
+    var hasUnreportedStatus: Bool = false
+    /// The files whose next write must clear their set-ID bits. A stale entry costs only a needless check.
+    var nodesWithBitsToClear: Set<FUSENodeID> = []
     /// The process's umask, which all threads share.
     var currentUmask: UInt32?
     /// The buffer for getdents64(2). The entries must still fit into a reply after their conversion.
@@ -30,6 +34,14 @@ final class ServedFileSystem {
 
     func apply(_ request: FUSERequest, reply: inout FUSEReply) throws(SystemError) -> Remainder {
         let node: FUSENodeID = request.node
+        if !observers.isEmpty, request.operation.changesFiles {
+            let volume: FUSEName? = nodes.table.volume(of: node)
+            if observers.parkIfFrozen(request.encoded, inVolume: volume) { return .nothing }
+            if let bytes = request.operation.changedBytes {
+                observers.record(
+                    ChangedRange(inode: try status(of: node).inode, bytes: bytes), inVolume: volume)
+            }
+        }
         switch request.operation {
         case .initialize, .unsupported: throw SystemError("request", code: ENOSYS)
         case .malformed: throw SystemError("request", code: EINVAL)
@@ -66,6 +78,7 @@ final class ServedFileSystem {
         case .readDirectory(let offset, let size): try readDirectory(node, at: offset, size: size, &reply)
         case .write(let write): return try self.write(write, to: node, for: request.caller, &reply)
         case .allocate(let offset, let length, let mode):
+            try clearSetIDBitsBeforeWrite(to: node, by: request.caller)
             try succeeding(
                 mesh_allocate(try nodes.openDescriptor(of: node), mode, offset, length), "fallocate")
         case .seek(let offset, let findsHole):
@@ -93,20 +106,19 @@ final class ServedFileSystem {
         -> Remainder
     {
         let file: Int32 = try nodes.openDescriptor(of: node)
-        // Before a write through the page cache, the kernel asks for set-ID bits to be cleared, and afterwards it asks for any sync
-        // that the open flags require. A direct write may come without either request.
         let isDirect: Bool = write.openFlags & mesh_open_direct != 0
-        let hasClearedBits: Bool =
-            isDirect && write.clearsSetIDBits ? try clearSetIDBits(of: file, for: caller) : false
-        let written: Int = try succeeding(
-            pwrite(file, write.bytes.baseAddress, write.bytes.count, write.offset), "pwrite")
-        if isDirect, write.openFlags & O_DSYNC != 0, !hasClearedBits {
+        func writeBytes() throws(SystemError) -> Int {
+            try succeeding(pwrite(file, write.bytes.baseAddress, write.bytes.count, write.offset), "pwrite")
+        }
+        if !write.isFromMapping { try clearSetIDBitsBeforeWrite(to: node, by: caller, isDirect: isDirect) }
+        let written: Int =
+            write.isFromMapping ? try preservingPrivileges(of: file, writeBytes) : try writeBytes()
+        // The kernel asks for the sync that the open flags require, except after an asynchronous direct write.
+        if isDirect, write.openFlags & O_DSYNC != 0 {
             return .blocking(.sync(file, isDataOnly: write.openFlags & O_SYNC != O_SYNC, written: written))
         }
         reply.appendSize(written)
-        guard hasClearedBits else { return .reply }
-        try succeeding(fsync(file), "fsync")
-        return .replyAfterInvalidatingStatus
+        return .reply
     }
 
     private func seek(in node: FUSENodeID, from offset: Int, findsHole: Bool) throws(SystemError) -> Int {

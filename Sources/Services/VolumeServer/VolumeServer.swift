@@ -6,7 +6,7 @@
 //   standard output is the project's directory, which the launch has locked so that only one server runs. Later launches connect
 //   to the server's socket. A launch keeps its connection open while it runs, and kills its programs if the server exits.
 //
-//   The main thread handles these connections, and `FUSESession` handles the files. While no launch uses a volume, mesh may change
+//   The main thread handles these connections, `FUSESession` handles the files, and `SnapshotConnection` the snapshots. While no launch uses a volume, mesh may change
 //   the volume below the mount. The kernel's caches are therefore dropped before the first use and after the last.
 
 import CLinuxShims
@@ -32,7 +32,7 @@ package struct VolumeServer {
             var server = try VolumeServer(VolumeServerPaths(volumesDirectory: words[1], project: words[2]))
             server.serveLaunches()
         } catch {
-            send(.failed(what: error.what, fix: error.fix), to: STDIN_FILENO)
+            VolumeServerMessage.failed(what: error.what, fix: error.fix).send(to: STDIN_FILENO)
             exit(because: error.description)
         }
     }
@@ -98,27 +98,29 @@ package struct VolumeServer {
             return
         }
         guard !bytes.isEmpty else { return }
-        guard case .attach(let volumes) = try? VolumeServerMessage(canonical: bytes) else {
-            let failure: VolumeServerMessage = .failed(
+        switch try? VolumeServerMessage(canonical: bytes) {
+        case .attach(let volumes):
+            dropCachesUnlessInUse(volumes)
+            launches[connection]? += volumes
+            VolumeServerMessage.attached.send(to: connection, descriptors: mount.namespaces)
+        case .observe(let volumes) where launches[connection] == []:
+            launches[connection] = nil
+            let users: [pid_t] = launches.filter { $0.value.contains(where: volumes.contains) }.keys
+                .compactMap {
+                    Socket.peerCredentials(of: $0)?.process
+                }
+            SnapshotConnection.start(on: connection, volumes: volumes, launches: users, mount.session)
+        default:
+            VolumeServerMessage.failed(
                 what: "the running volume server doesn't support this request",
-                fix: "stop the project's services, and start them after a minute")
-            return VolumeServer.send(failure, to: connection)
+                fix: "stop the project's services, and start them after a minute"
+            ).send(to: connection)
         }
-        dropCachesUnlessInUse(volumes)
-        launches[connection]? += volumes
-        VolumeServer.send(.attached, descriptors: mount.namespaces, to: connection)
     }
 
     private func dropCachesUnlessInUse(_ volumes: [String]) {
         for volume in Set(volumes).subtracting(launches.values.joined()) {
             mount.session.dropCachedFiles(ofVolume: volume)
         }
-    }
-
-    /// A failure is ignored, because the launch has then closed its connection.
-    private static func send(_ message: VolumeServerMessage, descriptors: [Int32] = [], to connection: Int32)
-    {
-        let bytes: [UInt8] = message.encoded()
-        _ = mesh_send(connection, bytes, bytes.count, descriptors, descriptors.count)
     }
 }

@@ -28,6 +28,8 @@ package struct FUSENodeTable {
         var name: FUSEName = []
         var directory: UInt32 = 0
         var fingerprint: UInt32 = 0
+        /// The node of the volume's top directory. Unlike a name, this is also known for a deleted file.
+        var volume: UInt32 = 0
     }
 
     /// The nodes, indexed by their IDs. No node has the ID 0.
@@ -40,7 +42,7 @@ package struct FUSENodeTable {
     /// The nodes that were removed since the last call of `takeRemovedNodes`.
     private var removedNodes: [FUSENodeID] = []
 
-    package init(root status: FUSEFileStatus) { _ = reference(status, at: nil) }
+    package init(root status: FUSEFileStatus) { nodes[Int(addNode(status))].references = 1 }
 
     package var count: Int { nodes.count - 1 - unusedIDs.count }
 
@@ -60,15 +62,26 @@ package struct FUSENodeTable {
         return Entry(node.name, in: FUSENodeID(node.directory))
     }
 
+    /// Returns the name of the volume that contains the node, if that is known.
+    package func volume(of id: FUSENodeID) -> FUSEName? {
+        guard contains(id), let top = entry(of: FUSENodeID(nodes[Int(id)].volume)),
+            top.directory == FUSENodeTable.root
+        else { return nil }
+        return top.name
+    }
+
     // MARK: References
 
     /// Records a reference that a reply is about to grant to the kernel, and returns the file's node.
     ///
-    /// - Parameter entry: the name by which the file was found. Its directory must be in the table.
-    package mutating func reference(_ status: FUSEFileStatus, at entry: Entry?) -> FUSENodeID {
+    /// - Parameter entry: the name by which the file was found. Its directory must be in the table. The name is empty
+    ///   for a file that was created without a name.
+    package mutating func reference(_ status: FUSEFileStatus, at entry: Entry) -> FUSENodeID {
         let id: FUSENodeID = node(of: status) ?? addNode(status)
         nodes[Int(id)].references += 1
-        guard let entry else { return id }
+        nodes[Int(id)].volume =
+            entry.directory == FUSENodeTable.root ? UInt32(id) : nodes[Int(entry.directory)].volume
+        guard entry.name != [0] else { return id }
         // The name that was just found is the most reliable. A directory has no other name, even if it was renamed below the mount.
         let former: Entry? = self.entry(of: id)
         guard former != entry else { return id }

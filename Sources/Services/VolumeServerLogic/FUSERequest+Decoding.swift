@@ -10,6 +10,7 @@ package enum FUSELimits {
 extension FUSERequest {
     /// Returns nil if the header is invalid, in which case no reply can be addressed.
     package init?(decoding bytes: UnsafeRawBufferPointer) {
+        encoded = bytes
         var reader = FUSEReader(rest: bytes[...])
         do throws(FUSEReader.Malformed) {
             guard try reader.uint32() == bytes.count else { return nil }
@@ -106,7 +107,7 @@ private struct FUSEReader {
             return .write(
                 FUSEWrite(
                     offset: offset, bytes: try bytes(size), openFlags: openFlags,
-                    clearsSetIDBits: flags & 4 != 0))
+                    isFromMapping: flags & 1 != 0))
         case .fallocate: return .allocate(offset: try offset(), length: try offset(), mode: try int32())
         case .lseek: return .seek(offset: try integer(), findsHole: try uint32() == 4)
         case .fsync, .fsyncdir: return .sync(isDataOnly: try uint32() & 1 != 0)

@@ -13,6 +13,8 @@ package struct FUSERequest {
     package let node: FUSENodeID
     package let caller: FUSECaller
     package let operation: FUSEOperation
+    /// The whole request, which remains in the caller's buffer.
+    package let encoded: UnsafeRawBufferPointer
 }
 
 /// The thread that has caused a request, with its file system IDs.
@@ -125,7 +127,8 @@ package struct FUSEWrite {
     package let bytes: UnsafeRawBufferPointer
     /// The flags of open(2) that apply to this write.
     package let openFlags: Int32
-    package let clearsSetIDBits: Bool
+    /// Whether the kernel is writing back the pages of a shared mapping.
+    package let isFromMapping: Bool
 }
 
 package struct FUSETime: Equatable, Sendable {

@@ -63,7 +63,7 @@ struct ImportTests {
         ("Sources/Services/Images/", client),
         ("Sources/Services/Sites/", client.subtracting(["Applications"])),
         ("Sources/Services/Inspection/", client),
-        ("Sources/Services/Volumes/", client.union(["Images"])),
+        ("Sources/Services/Volumes/", client.union(["Images", "VolumeServerLogic"])),
         ("Sources/Services/VolumeServerLogic/", ["Primitives"]),
         (
             "Sources/Services/VolumeServer/",

@@ -12,7 +12,7 @@ struct FUSEMessageTests {
     }
 
     static func write(size: UInt32, offset: [UInt8] = bytes(4096, 0), _ data: [UInt8]) -> [UInt8] {
-        request(16, bytes(0, 0) + offset + bytes(size, 4, 0, 0, 0o10000, 0) + data)
+        request(16, bytes(0, 0) + offset + bytes(size, 1, 0, 0, 0o10000, 0) + data)
     }
 
     private func isMalformed(_ message: [UInt8]) -> Bool {
@@ -33,7 +33,7 @@ struct FUSEMessageTests {
                 return
             }
             #expect(write.offset == 4096 && Array(write.bytes) == [1, 2, 3])
-            #expect(write.openFlags == 0o10000 && write.clearsSetIDBits)
+            #expect(write.openFlags == 0o10000 && write.isFromMapping)
         }
     }
 
@@ -142,6 +142,9 @@ struct FUSEMessageTests {
             from: requests + [FUSEMessageTests.write(size: 3, [1, 2, 3])])
         let messages: [VolumeServerMessage] = [
             .attach(volumes: ["db", "files"]), .attached, .failed(what: "a", fix: "b"),
+            .observe(volumes: ["db"]), .observing(launches: [7, 70_000]), .takeChanges, .changes(nil),
+            .changes([ChangedRange(inode: 9, bytes: 5..<Int.max)]), .freeze(milliseconds: 900), .frozen,
+            .thaw, .thawed(wasFrozen: true),
         ]
         try Mutations.check("volume-server-message", of: Self.properties, from: messages.map { $0.encoded() })
     }

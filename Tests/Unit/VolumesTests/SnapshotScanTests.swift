@@ -10,7 +10,7 @@ import Testing
 @testable import Volumes
 
 /// A scan that watches even a small volume, and trusts each change time at once, so that only its events find a change.
-private final class WatchedVolume {
+final class WatchedVolume {
     let scene: CopyScene
     private(set) var scan: SnapshotScan
     private let settings: SnapshotScan.Settings

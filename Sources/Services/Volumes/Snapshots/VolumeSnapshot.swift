@@ -4,6 +4,7 @@
 //
 //   The volumes are copied while their programs run. Then the programs are paused, and the changes made meanwhile are copied
 //   to the same disk. An attempt that takes too long is abandoned. If a pass finds no change at all, nothing is paused.
+//   If the programs write through a volume server, the server freezes the volumes instead (`VolumeServerObserver`).
 
 import Glibc
 import HostSupport
@@ -104,13 +105,18 @@ struct VolumeSnapshot {
     )
         throws -> Bool
     {
+        var observer: VolumeServerObserver?
+        func renewObserverIfNeeded() {
+            if observer?.isReliable != true { observer = VolumeServerObserver(of: volumes, paths) }
+        }
         // Scan the volumes up to three times before pausing their programs, because each scan leaves fewer changes for the next.
         for _ in 0..<3 {
             let generation = VolumeWriterProcesses.instanceListChangeStamp(paths)
+            renewObserverIfNeeded()
             let writers = VolumeWriterProcesses(of: volumes, in: paths)
             let begin = MonotonicTime.millisecondsExcludingSuspend()
             time = WallTime.current()
-            if try worker.runScanPass(writers) == .same { return true }
+            if try worker.runScanPass(writers, changes: observer?.takeChanges()) == .same { return true }
             isUnchanged = false
             // If no program is writing, a single pass is consistent and no pause is needed.
             if writers.launches.isEmpty, VolumeWriterProcesses.instanceListChangeStamp(paths) == generation {
@@ -120,16 +126,25 @@ struct VolumeSnapshot {
         }
         guard worker.overrun == nil else { return false }
         let writers = VolumeWriterProcesses(of: volumes, in: paths)
-        return try writers.withPauseLock { try scanWhilePaused(volumes, writers, worker, paths) }
+        return try writers.withPauseLock {
+            renewObserverIfNeeded()
+            let begin = MonotonicTime.millisecondsExcludingSuspend()
+            defer {
+                pauseMilliseconds = max(
+                    pauseMilliseconds, MonotonicTime.millisecondsExcludingSuspend() - begin)
+            }
+            guard let observer else { return try scanWhilePaused(volumes, writers, worker, paths) }
+            return try observer.whileFrozen(seconds: worker.pauseSeconds, writers) { deadline in
+                time = WallTime.current()
+                return try worker.runScanPass(writers, changes: observer.takeChanges(), until: deadline)
+                    != .late
+            } ?? false
+        }
     }
 
     private mutating func scanWhilePaused(
         _ volumes: [String], _ writers: VolumeWriterProcesses, _ worker: VolumeScanSession, _ paths: MeshPaths
     ) throws -> Bool {
-        let begin = MonotonicTime.millisecondsExcludingSuspend()
-        defer {
-            pauseMilliseconds = max(pauseMilliseconds, MonotonicTime.millisecondsExcludingSuspend() - begin)
-        }
         guard let pause = try VolumeWriterPause(writers, seconds: worker.pauseSeconds, paths) else {
             return false
         }

@@ -23,8 +23,7 @@ struct VolumeWriterPause {
 
     /// The time at which the pause must end, on the clock of `MonotonicTime.millisecondsExcludingSuspend`.
     let deadline: Int
-    /// The files that the tracing child locks during the pause, which tells the runner to suspend health checks. Empty if the
-    /// pause is limited to one second.
+    /// The files that the tracing child locks during the pause; see `VolumeWriterProcesses.pauseMarkerFiles`.
     private let marks: [String]
     private let holder: pid_t?
     private let stream: FramedStream
@@ -43,9 +42,9 @@ struct VolumeWriterPause {
             MonotonicTime.millisecondsExcludingSuspend()
                 + VolumeWriterPause.usablePauseMilliseconds(limitSeconds: seconds)
         )
-        marks = seconds > 1 ? writers.launches.map(paths.pauseMarkerFile) : []
+        marks = writers.pauseMarkerFiles(seconds: seconds, paths)
         holder = VolumeWorkerSpawner.start(nil) { [deadline, marks] in
-            for mark in marks { flock(open(mark, O_RDONLY | O_CREAT, 0o600), LOCK_EX) }
+            _ = VolumeWriterProcesses.lock(pauseMarkerFiles: marks)
             close(own.descriptor)
             return VolumeWriterPause.keepThreadsStopped(writers, until: deadline, other)
         }

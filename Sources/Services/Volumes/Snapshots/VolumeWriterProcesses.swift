@@ -77,6 +77,18 @@ package struct VolumeWriterProcesses: Equatable {
         return try body()
     }
 
+    /// Returns the files whose locks tell the runner to suspend health checks. A pause of at most one second needs none.
+    func pauseMarkerFiles(seconds: Int, _ paths: MeshPaths) -> [String] {
+        seconds > 1 ? launches.map(paths.pauseMarkerFile) : []
+    }
+
+    /// Creates and locks the files, and returns their descriptors.
+    static func lock(pauseMarkerFiles files: [String]) -> [Int32] {
+        let locks: [Int32] = files.map { open($0, O_RDONLY | O_CREAT | O_CLOEXEC, 0o600) }.filter { $0 >= 0 }
+        for lock in locks { flock(lock, LOCK_EX) }
+        return locks
+    }
+
     /// Returns the longest time, in seconds, for which all of the writing workloads allow their programs to be paused.
     func maximumPauseSeconds(_ paths: MeshPaths) -> Int {
         Int(

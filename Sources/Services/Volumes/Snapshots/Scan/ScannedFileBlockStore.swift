@@ -50,22 +50,38 @@ final class ScannedFileBlockStore {
 
     /// Copies the blocks of `file` that differ from its copy in the store.
     ///
-    /// - Parameter step: called before each read.
+    /// - Parameters:
+    ///   - ranges: the only parts that can differ, or nil to compare the whole file.
+    ///   - step: called before each read.
     func copyChangedBlocksToStore(
-        from file: Int32, size: Int, nodeID id: UInt64, beforeEachRead step: () throws -> Void
+        from file: Int32, size: Int, nodeID id: UInt64, within ranges: [Range<Int>]? = nil,
+        beforeEachRead step: () throws -> Void
     ) throws {
         let path = SnapshotStore.contentFilePath(ofNode: id, in: index.directory)
         let copy = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
         defer { if copy >= 0 { close(copy) } }
         guard copy >= 0, ftruncate(copy, size) == 0 else { throw DiskSpace.writeError(path) }
-        let block = SnapshotIndex.blockBytes
-        var offset = 0
-        while offset < size {
+        var copiedUpTo: Int = 0
+        for range in (ranges ?? [0..<size]).sorted(by: { $0.lowerBound < $1.lowerBound }) {
+            let (start, end) = (max(range.lowerBound, copiedUpTo), min(range.upperBound, size))
+            guard start < end else { continue }
+            try copyChangedBlocks(in: start..<end, from: file, to: copy, nodeID: id, beforeEachRead: step)
+            copiedUpTo = end
+        }
+    }
+
+    private func copyChangedBlocks(
+        in range: Range<Int>, from file: Int32, to copy: Int32, nodeID id: UInt64,
+        beforeEachRead step: () throws -> Void
+    ) throws {
+        let (block, end) = (SnapshotIndex.blockBytes, range.upperBound)
+        var offset = range.lowerBound
+        while offset < end {
             try step()
-            offset = min(mesh_next_data(file, offset, size), mesh_next_data(copy, offset, size), size)
-            guard offset < size else { return }
+            offset = min(mesh_next_data(file, offset, end), mesh_next_data(copy, offset, end), end)
+            guard offset < end else { return }
             offset -= offset % block
-            let wanted = min(ScannedFileBlockStore.chunkBytes, size - offset)
+            let wanted = min(ScannedFileBlockStore.chunkBytes, end - offset)
             let count = pread(file, live, wanted, offset)
             guard count >= 0, pread(copy, kept, count, offset) == count else {
                 throw ScannedFileBlockStore.readError
@@ -80,7 +96,7 @@ final class ScannedFileBlockStore {
                 uncheckedBytes -= max(length, 4_096)
                 unhashed[id, default: []].insert((offset + start) / block)
                 guard pwrite(copy, live + start, length, offset + start) == length else {
-                    throw DiskSpace.writeError(path)
+                    throw DiskSpace.writeError(SnapshotStore.contentFilePath(ofNode: id, in: index.directory))
                 }
             }
             offset += wanted

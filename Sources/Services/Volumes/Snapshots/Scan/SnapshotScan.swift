@@ -3,7 +3,8 @@
 // Theory of operation
 //
 //   A file is skipped if its change time is the same as in the last pass. That time is unreliable for a file that changed
-//   just before it was read, or that a program has mapped for writing, so such files are reread in each pass.
+//   just before it was read, or that a program has mapped for writing, so such files are reread in each pass. If a volume
+//   server reports the writes, only the changed parts are reread (`ScannedFileChangeLedger`).
 //
 //   A full pass visits every name. For volumes with many files, it also watches each directory before listing it, so that
 //   later passes visit only the changes (`SnapshotScan+Changes`). If the watches are in doubt, a full pass runs again.
@@ -32,6 +33,8 @@ final class SnapshotScan {
         var isThorough = false
         /// The maximum time for which the programs that write to the volumes may be paused after this scan.
         var pauseSeconds = 1
+        /// The writes that the volumes' server has reported, or nil if programs write to the volumes directly.
+        var changes: ReportedChanges?
     }
 
     struct Settings {
@@ -73,6 +76,7 @@ final class SnapshotScan {
     /// Estimates how long the programs must be paused for the next snapshot, from the last scan that ran while they weren't paused.
     private var forecast: SnapshotPauseEstimator
     private var clonable: Set<UInt64> = []
+    private var ledger = ScannedFileChangeLedger()
 
     // The state of the current pass.
     private var pass = PassOptions()
@@ -107,6 +111,7 @@ final class SnapshotScan {
     /// Runs one pass, and returns whether anything may have changed since the last pass.
     func runScanPass(_ pass: PassOptions) throws -> Bool {
         self.pass = pass
+        tree.suspects.formUnion(ledger.beginPass(pass.changes, nodeIDs: nodeIDs(withInode:)))
         (hasChanged, fresh, visits) = (false, [], 0)
         begun = UInt64(clamping: WallTime.current().milliseconds) * 1_000_000
         try tree.invalidateChangeTimesFile()
@@ -156,7 +161,7 @@ final class SnapshotScan {
         // Recheck the files that are open or mapped for writing, and also those that were open during the last scan. Such a file
         // may since have been written and closed under a name that it no longer has.
         for inode in pass.mapped.union(pass.open ?? []).union(formerlyOpen) {
-            for device in devices.indices { tree.suspects.insert(SnapshotScan.nodeID(inode, on: device)) }
+            tree.suspects.formUnion(nodeIDs(withInode: inode))
         }
         formerlyOpen = pass.open ?? []
         visitsAll = false
@@ -258,6 +263,8 @@ final class SnapshotScan {
                 target = Array(target[..<count])
             }
             try updateNode(id, status, file, target: target, as: name, in: parent)
+        } else if type == S_IFREG {
+            ledger.markCopied(id)
         }
         try recordEntry(name, in: parent, nodeID: id)
         if type == S_IFDIR { try visitEntries(id, file, pathBytes: pathBytes) }
@@ -314,6 +321,10 @@ final class SnapshotScan {
         return SnapshotScan.nodeID(UInt64(status.st_ino), on: device)
     }
 
+    private func nodeIDs(withInode inode: UInt64) -> [UInt64] {
+        devices.indices.map { SnapshotScan.nodeID(inode, on: $0) }
+    }
+
     private static func nodeID(_ inode: UInt64, on device: Int) -> UInt64 { inode ^ UInt64(device) << 56 }
 
     // MARK: Updating a node
@@ -356,7 +367,9 @@ final class SnapshotScan {
         if node.isFile {
             node.size = Int(status.st_size)
             if settings.keepsContent {
-                content.resizeBlockHashList(ofNode: id, &node, startingFrom: try tree.node(id)?.node)
+                let former: SnapshotIndex.SnapshotInode? = try tree.node(id)?.node
+                if former?.isFile != true { ledger.forget(id) }
+                content.resizeBlockHashList(ofNode: id, &node, startingFrom: former)
             } else {
                 node.content = try content.blockHashes(of: file, as: node)
             }
@@ -365,14 +378,17 @@ final class SnapshotScan {
         // Record the node's name before copying, because the pass may run out of time during the copy.
         try recordEntry(name, in: parent, nodeID: id)
         let begin = MonotonicTime.millisecondsExcludingSuspend()
+        let ranges: [Range<Int>]? = ledger.rangesToCopy(ofNode: id)
         if node.isFile, settings.keepsContent,
-            pass.deadline == nil || !clonable.contains(id)
+            ranges != nil || pass.deadline == nil || !clonable.contains(id)
                 || !content.reflinkToCopyAfterPause(file, size: node.size, nodeID: id)
         {
             try content.copyChangedBlocksToStore(
-                from: file, size: node.size, nodeID: id, beforeEachRead: checkDeadline)
+                from: file, size: node.size, nodeID: id, within: ranges, beforeEachRead: checkDeadline)
+            ledger.markCopied(id)
         }
-        if isOldEnoughToTrust(status.st_ctim), !isMapped {
+        // A copy of only the reported ranges may lack a write that hasn't been reported yet, so it never counts as verified.
+        if isOldEnoughToTrust(status.st_ctim), !isMapped, ranges == nil {
             tree.setVerifiedChangeTime(ofNode: id, to: SnapshotScan.nanoseconds(status.st_ctim))
         } else {
             fresh.insert(id)

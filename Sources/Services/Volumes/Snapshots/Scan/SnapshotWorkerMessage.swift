@@ -2,6 +2,7 @@
 
 import HostSupport
 import Primitives
+import VolumeServerLogic
 
 enum SnapshotWorkerMessage: Equatable {
     enum ScanPassOutcome: UInt64 {
@@ -34,6 +35,8 @@ enum SnapshotWorkerMessage: Equatable {
                     pass.deadline.map { .unsigned(UInt64($0)) } ?? .null, .bool(pass.isThorough),
                     .unsigned(UInt64(pass.pauseSeconds)),
                 ]
+                    + (pass.changes.map { [.bool($0.continuesPreviousPass), .array($0.ranges.map(\.item))] }
+                        ?? [])
             case .save: [.unsigned(2)]
             case .read(let node, let blocks): [.unsigned(3), .unsigned(node), encodeNumbers(blocks)]
             case .state(let outcome, let isWatching, let obstacle, let overrun):
@@ -66,7 +69,11 @@ enum SnapshotWorkerMessage: Equatable {
                 SnapshotScan.PassOptions(
                     mapped: Set(try decodeNumbers(0)), open: (try? decodeNumbers(1)).map { Set($0) },
                     deadline: fields[2]?.asUnsigned.map { Int(clamping: $0) }, isThorough: fields.isTrue(3),
-                    pauseSeconds: Int(try fields.unsigned(4, below: 1 << 20))))
+                    pauseSeconds: Int(try fields.unsigned(4, below: 1 << 20)),
+                    changes: fields.has(5)
+                        ? SnapshotScan.ReportedChanges(
+                            continuesPreviousPass: try fields.bool(5),
+                            ranges: try fields.array(6).map(ChangedRange.init)) : nil))
         case 2: self = .save
         case 3: self = try .read(node: fields.unsigned(0), blocks: decodeNumbers(1))
         case 4:

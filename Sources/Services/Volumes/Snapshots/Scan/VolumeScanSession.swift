@@ -86,9 +86,14 @@ final class VolumeScanSession {
 
     /// Runs a scan pass in the worker.
     ///
-    /// - Parameter deadline: when the paused programs must resume, on the clock of `MonotonicTime.millisecondsExcludingSuspend`.
-    ///   Nil if the programs aren't paused.
-    func runScanPass(_ writers: VolumeWriterProcesses, until deadline: Int? = nil) throws
+    /// - Parameters:
+    ///   - changes: the writes that the volumes' server has reported, if there is a server.
+    ///   - deadline: when the paused programs must resume, on the clock of `MonotonicTime.millisecondsExcludingSuspend`. Nil if
+    ///     the programs aren't paused.
+    func runScanPass(
+        _ writers: VolumeWriterProcesses, changes: SnapshotScan.ReportedChanges? = nil,
+        until deadline: Int? = nil
+    ) throws
         -> SnapshotWorkerMessage.ScanPassOutcome
     {
         isSaved = false
@@ -97,7 +102,8 @@ final class VolumeScanSession {
         let pass = SnapshotScan.PassOptions(
             mapped: writers.writableMappedInodes(),
             open: isWatching ? OpenFiles.inodesOpenForWriting(by: writers.programProcessIDs()) : nil,
-            deadline: deadline, isThorough: writers.launches.isEmpty, pauseSeconds: pauseSeconds)
+            deadline: deadline, isThorough: writers.launches.isEmpty, pauseSeconds: pauseSeconds,
+            changes: changes)
         guard case .state(let outcome, _, _, _) = try sendRequest(.pass(pass)) else {
             throw VolumeScanSession.ended
         }
