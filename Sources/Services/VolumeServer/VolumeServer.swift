@@ -24,6 +24,9 @@ package struct VolumeServer {
     private let signals: Int32
     /// The volumes that each launch uses, by the launch's connection.
     private var launches: [Int32: [String]] = [STDIN_FILENO: []]
+    /// Whether a signal has asked the server to exit, and no launch has started since. A shutdown signals all processes at once, so
+    /// the server exits only when the programs have stopped.
+    private var isTerminating: Bool = false
 
     /// Runs the server if the arguments name its hidden subcommand.
     package static func runIfRequested(_ words: [String]) {
@@ -72,13 +75,9 @@ package struct VolumeServer {
             if Poll.wait(for: &sources, milliseconds: timeout) == .timedOut { _exit(0) }
             for source in sources.dropFirst(2) where source.isReady { readMessage(from: source.descriptor) }
             if sources[0].isReady { acceptLaunch() }
-            // A shutdown signals all processes at once, and the programs need their files until they have stopped.
             var received = mesh_signal()
-            if sources[1].isReady, mesh_read_signal(signals, &received) == 0,
-                launches.values.allSatisfy(\.isEmpty)
-            {
-                _exit(0)
-            }
+            if sources[1].isReady, mesh_read_signal(signals, &received) == 0 { isTerminating = true }
+            if isTerminating, launches.values.allSatisfy(\.isEmpty) { _exit(0) }
         }
     }
 
@@ -102,6 +101,7 @@ package struct VolumeServer {
         case .attach(let volumes):
             dropCachesUnlessInUse(volumes)
             launches[connection]? += volumes
+            isTerminating = false
             VolumeServerMessage.attached.send(to: connection, descriptors: mount.namespaces)
         case .observe(let volumes) where launches[connection] == []:
             launches[connection] = nil

@@ -138,6 +138,17 @@ def terminated_server(host: Host) -> None:
 
 
 @check
+def terminated_server_follows_last_launch(host: Host) -> None:
+    launch = host.launch()
+    server = host.server()
+    server.send(signal.SIGTERM)
+    launch.write("/served/file", "after the signal")
+    launch.finish()
+    expect("the server has ended before its idle time", server.ends_within(30), True)
+    host.launch()
+
+
+@check
 def idle_server(host: Host) -> None:
     launch = host.launch()
     server = host.server()
