@@ -16,29 +16,43 @@ struct PoolLinkStatus {
     /// Whether the other pool has confirmed this pool's current policy.
     let hasConfirmedPolicy: Bool
 
-    init(_ link: PoolLink, _ paths: MeshPaths) throws(CommandError) {
-        try self.init(link, policies: StoredPolicyReader.allPolicies(paths), paths)
+    /// The local pool's side of all links, which is read once for any number of links.
+    private struct LocalPool {
+        let policies: [SignedPolicy]
+        let links: PoolLinks
+        let bundle: TrustBundle
+
+        init(policies: [SignedPolicy], _ paths: MeshPaths) throws(CommandError) {
+            guard let bundle = try StoredTrustState(paths)?.bundle else {
+                throw CommandError(
+                    "there is no trust domain in \(paths.trustDirectory)", fix: "see mesh check")
+            }
+            (self.policies, links, self.bundle) = (policies, PoolLinks(of: policies), bundle)
+        }
     }
 
-    private init(_ link: PoolLink, policies: [SignedPolicy], _ paths: MeshPaths) throws(CommandError) {
-        guard let bundle = try StoredTrustState(paths)?.bundle else {
-            throw CommandError("there is no trust domain in \(paths.trustDirectory)", fix: "see mesh check")
-        }
+    init(_ link: PoolLink, _ paths: MeshPaths) throws(CommandError) {
+        self.init(link, try LocalPool(policies: try StoredPolicyReader.allPolicies(paths), paths), paths)
+    }
+
+    private init(_ link: PoolLink, _ local: LocalPool, _ paths: MeshPaths) {
         self.link = link
         record = StoredPoolRecords.record(of: link, paths)
         problems =
-            PoolLinks(of: policies).contested.contains(link)
+            local.links.contested.contains(link)
             ? [.contested]
-            : PoolLinkProblem.all(of: record, ownPolicies: policies, ownBundle: bundle, at: .current())
-        hasConfirmedPolicy = (record?.contact.receipt.epoch ?? 0) >= PoolPolicyReceipt(of: policies).epoch
+            : PoolLinkProblem.all(
+                of: record, ownPolicies: local.policies, ownBundle: local.bundle, at: .current())
+        hasConfirmedPolicy =
+            (record?.contact.receipt.epoch ?? 0) >= PoolPolicyReceipt(of: local.policies).epoch
     }
 
     /// Returns the state of all links, ordered by the pools' names.
     static func all(_ paths: MeshPaths) throws(CommandError) -> [PoolLinkStatus] {
         let policies: [SignedPolicy] = try StoredPolicyReader.allPolicies(paths)
-        return try PoolLinks(of: policies).all.sorted { $0.pool < $1.pool }.map { link throws(CommandError) in
-            try PoolLinkStatus(link, policies: policies, paths)
-        }
+        guard !policies.isEmpty else { return [] }
+        let local = try LocalPool(policies: policies, paths)
+        return local.links.all.sorted { $0.pool < $1.pool }.map { PoolLinkStatus($0, local, paths) }
     }
 
     var hostCount: Int { record?.hosts.count ?? 0 }
