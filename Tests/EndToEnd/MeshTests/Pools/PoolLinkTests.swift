@@ -243,6 +243,9 @@ struct PoolLinkTests {
             #expect(
                 try await h.launchers()["default/late.1"] != first, "an older sidecar couldn't reload this")
             try await h.does(["lock", "eu/*/*", "--ttl", "1h"])
+            let whole = try await h.mesh("lock", "hq/*/*", "--ttl", "1h")
+            #expect(!whole.isSuccess, "a lock on */* would also block the linked pool")
+            #expect(try await h.locks() == ["eu/*/*"])
             try await h.does(["apply", try h.sleeper("local", "hosts: [old]")])
             #expect(try await h.places("local") == ["old"])
             try await old.awaitAnswer("api@old", from: "api")
