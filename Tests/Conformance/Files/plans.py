@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+import snapshots
 from lifecycle import CHECKS
 from scenarios import SCENARIOS
 from tools import FIO_ENGINES, PYTHON_TESTS, STRESSORS
@@ -14,7 +15,9 @@ PJDFSTEST = (
 )  # fmt: skip
 GROUPS = {
     "scenarios": list(SCENARIOS),
-    "lifecycle": [name for name in CHECKS if name != "idle-server"],
+    "lifecycle": [name for name in CHECKS if name not in ("idle-server", *snapshots.BRIEF, *snapshots.LONG)],
+    "snapshots": snapshots.BRIEF,
+    "long-snapshots": snapshots.LONG,
     "fio": [f"fio:{engine}" for engine in FIO_ENGINES],
     "stress-ng": [f"stress-ng:{name}" for name in STRESSORS],
     "pjdfstest": [f"pjdfstest:{group}" for group in PJDFSTEST],
@@ -56,8 +59,8 @@ def brief() -> list[Job]:
     slow = ("dir", "fpunch", "link", "symlink")
     stressors = [f"stress-ng:{name}" for name in STRESSORS if name not in slow]
     return [
-        Job("root", GROUPS["lifecycle"]),
-        Job("user", GROUPS["lifecycle"]),
+        Job("root", GROUPS["lifecycle"] + GROUPS["snapshots"]),
+        Job("user", GROUPS["lifecycle"] + GROUPS["snapshots"]),
         Job("root", seeds(1, 6) + GROUPS["scenarios"]),
         Job("user", seeds(7, 12) + GROUPS["scenarios"]),
         Job("root", GROUPS["fio"] + stressors[::2]),
