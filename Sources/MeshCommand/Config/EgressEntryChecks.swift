@@ -54,38 +54,20 @@ enum EgressEntryChecks {
 private struct BackgroundDNSLookup {
     private let reader: Int32
 
-    private final class LookupRequest: Sendable {
-        let host: String
-        let writer: Int32
-        init(host: String, writer: Int32) {
-            self.host = host
-            self.writer = writer
-        }
-    }
-
     static func begin(_ host: String) -> BackgroundDNSLookup? {
         guard let (reader, writer) = Socket.pair(isBlocking: true) else { return nil }
-        let work = Unmanaged.passRetained(LookupRequest(host: host, writer: writer))
-        var thread = pthread_t()
-        let code = pthread_create(
-            &thread, nil,
-            { argument in
-                guard let argument else { return nil }
-                let work = Unmanaged<LookupRequest>.fromOpaque(argument).takeRetainedValue()
-                let numbers = BackgroundDNSLookup.addresses(of: work.host)
+        do {
+            try startThread(named: "resolver", stackBytes: 1 << 20) {
                 // Suppress SIGPIPE, because the reading end of the socket is closed after a timeout.
-                _ = numbers.withUnsafeBytes {
-                    send(work.writer, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL))
+                _ = addresses(of: host).withUnsafeBytes {
+                    send(writer, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL))
                 }
-                close(work.writer)
-                return nil
-            }, work.toOpaque())
-        guard code == 0 else {
-            work.release()
+                close(writer)
+            }
+        } catch {
             for end in [reader, writer] { close(end) }
             return nil
         }
-        pthread_detach(thread)
         return BackgroundDNSLookup(reader: reader)
     }
 

@@ -57,7 +57,7 @@ final class FUSESession: @unchecked Sendable {
         send(reply.finish(answering: request.id))
     }
 
-    func start() throws(SystemError) { try startThread(serve) }
+    func start() throws(SystemError) { try startThread(named: "requests", serve) }
 
     func withObservers<Value: Sendable>(_ body: (inout VolumeObservers) -> Value) -> Value {
         filesLock.withLock { _ in body(&files.observers) }

@@ -17,28 +17,6 @@ func succeeding<Result: SignedInteger>(_ result: Result, _ call: String) throws(
 /// working directory is /proc/self/fd. If the file is a symbolic link, the path leads to the link itself.
 func path(ofDescriptor descriptor: Int32) -> String { String(descriptor) }
 
-/// Runs `body` on a new thread, whose resources are freed when `body` returns.
-func startThread(_ body: @escaping @Sendable () -> Void) throws(SystemError) {
-    final class Start {
-        let body: () -> Void
-
-        init(_ body: @escaping () -> Void) { self.body = body }
-    }
-    let start: Unmanaged<Start> = .passRetained(Start(body))
-    var thread = pthread_t()
-    let code: Int32 = pthread_create(
-        &thread, nil,
-        { argument in
-            if let argument { Unmanaged<Start>.fromOpaque(argument).takeRetainedValue().body() }
-            return nil
-        }, start.toOpaque())
-    guard code == 0 else {
-        start.release()
-        throw SystemError("pthread_create", code: code)
-    }
-    pthread_detach(thread)
-}
-
 extension VolumeServerMessage {
     /// Sends the message. A failure is ignored, because the client has then closed its connection.
     func send(to connection: Int32, descriptors: [Int32] = []) {

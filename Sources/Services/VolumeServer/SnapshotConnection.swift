@@ -20,7 +20,7 @@ struct SnapshotConnection {
     /// - Parameter launches: the process IDs of the launches that use the volumes through the server.
     static func start(on socket: Int32, volumes: [String], launches: [pid_t], _ session: FUSESession) {
         do {
-            try startThread {
+            try startThread(named: "snapshot") {
                 session.withObservers { $0.add(socket, volumes: volumes) }
                 VolumeServerMessage.observing(launches: launches).send(to: socket)
                 var connection = SnapshotConnection(socket: socket, session: session)

@@ -97,30 +97,11 @@ final class HostResolver {
 
     // MARK: Lookup threads
 
-    private final class ThreadClosureBox: Sendable {
-        let run: @Sendable () -> Void
-        init(_ run: @escaping @Sendable () -> Void) { self.run = run }
-    }
-
     /// Runs `body` on a new detached thread. Returns false if the thread can't be created.
     private static func startThread(_ body: @escaping @Sendable () -> Void) -> Bool {
-        let work = Unmanaged.passRetained(ThreadClosureBox(body))
-        var attributes = pthread_attr_t()
-        pthread_attr_init(&attributes)
-        defer { pthread_attr_destroy(&attributes) }
-        pthread_attr_setdetachstate(&attributes, Int32(PTHREAD_CREATE_DETACHED))
         // Use a large stack to save memory. glibc caches up to 40 MiB of exited threads' stacks, and each cached stack keeps some
         // pages resident. The larger the stacks, the fewer fit into that cache.
-        pthread_attr_setstacksize(&attributes, 1 << 20)
-        var thread = pthread_t()
-        let code = pthread_create(
-            &thread, &attributes,
-            { argument in
-                if let argument { Unmanaged<ThreadClosureBox>.fromOpaque(argument).takeRetainedValue().run() }
-                return nil
-            }, work.toOpaque())
-        if code != 0 { work.release() }
-        return code == 0
+        (try? SystemIO.startThread(named: "resolver", stackBytes: 1 << 20, body)) != nil
     }
 
     private static var hostsFile: HostsFile {

@@ -1,9 +1,8 @@
-// Minimal threads and their lock. The sidecar and the node each run a few such threads beside their event loop.
+// The lock of the few threads that the sidecar and the node run beside their event loops.
 
 import CLinuxShims
 import Glibc
 import Primitives
-import SystemIO
 
 /// A mutex with an associated condition variable.
 ///
@@ -52,32 +51,5 @@ package final class ThreadLock: @unchecked Sendable {
         end.tv_sec += Int(nanoseconds / 1_000_000_000)
         end.tv_nsec = Int(nanoseconds % 1_000_000_000)
         return pthread_cond_timedwait(condition, mutex, &end) == 0
-    }
-}
-
-/// Runs `body` on a new detached thread, with a small stack.
-package func startThread(
-    named name: String, stackBytes: Int = 256 << 10, _ body: @escaping @Sendable () -> Void
-) throws(SystemError) {
-    final class Box: Sendable {
-        let body: @Sendable () -> Void
-        init(_ body: @escaping @Sendable () -> Void) { self.body = body }
-    }
-    var attributes = pthread_attr_t()
-    pthread_attr_init(&attributes)
-    defer { pthread_attr_destroy(&attributes) }
-    pthread_attr_setdetachstate(&attributes, Int32(PTHREAD_CREATE_DETACHED))
-    pthread_attr_setstacksize(&attributes, stackBytes)
-    let box = Unmanaged.passRetained(Box(body))
-    var thread = pthread_t()
-    let code = pthread_create(
-        &thread, &attributes,
-        { argument in
-            Unmanaged<Box>.fromOpaque(argument!).takeRetainedValue().body()
-            return nil
-        }, box.toOpaque())
-    guard code == 0 else {
-        box.release()
-        throw SystemError("pthread_create(\(name))", code: code)
     }
 }
