@@ -10,14 +10,13 @@ struct VolumeServerStarter {
     let account: UnixAccount
     let programs: ExecutableLocator
 
-    /// Returns a connection to a new server, or nil if another server has locked the project's directory.
+    /// Returns a connection to a new server, or nil if another server holds the project's lock.
     func startUnlessRunning() throws(LaunchFailure) -> Int32? {
-        let directory: Int32 = try checked(
-            open(paths.servedDirectory, O_RDONLY | O_DIRECTORY | O_CLOEXEC),
-            "cannot open \(paths.servedDirectory)")
-        defer { close(directory) }
-        guard flock(directory, LOCK_EX | LOCK_NB) == 0 else {
-            if errno != EWOULDBLOCK { try checked(-1, "cannot lock \(paths.servedDirectory)") }
+        let lock: Int32 = try checked(
+            open(paths.lock, O_RDONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600), "cannot open \(paths.lock)")
+        defer { close(lock) }
+        guard flock(lock, LOCK_EX | LOCK_NB) == 0 else {
+            if errno != EWOULDBLOCK { try checked(-1, "cannot lock \(paths.lock)") }
             return nil
         }
         let userNamespace: Int32? =
@@ -35,7 +34,7 @@ struct VolumeServerStarter {
             arguments: [
                 try programs.meshExecutablePath("mesh"), VolumeServerPaths.subcommand, paths.volumesDirectory,
                 paths.project,
-            ], input: servers, output: directory, errorOutput: log < 0 ? nil : log, limits: limits,
+            ], input: servers, output: lock, errorOutput: log < 0 ? nil : log, limits: limits,
             userNamespace: userNamespace)
         return own
     }

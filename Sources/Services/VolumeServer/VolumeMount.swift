@@ -12,8 +12,13 @@ struct VolumeMount {
     /// The server's mount namespace and user namespace, in which a launch clones the mount.
     let namespaces: [Int32]
 
-    /// - Parameter root: the project's directory, which the mount is about to cover.
-    init(_ paths: VolumeServerPaths, root: Int32) throws(CommandError) {
+    private let directory: String
+    private let mountID: UInt64
+
+    /// Whether the project's path still leads to the mount. It doesn't if the directory has been removed or renamed on the host.
+    var isInPlace: Bool { mesh_mount_of_entry(AT_FDCWD, directory) == mountID }
+
+    init(_ paths: VolumeServerPaths) throws(CommandError) {
         let device: Int32 = open("/dev/fuse", O_RDWR | O_CLOEXEC)
         guard device >= 0 else {
             let code: Int32 = errno
@@ -24,7 +29,11 @@ struct VolumeMount {
                     : code == EACCES ? "run as root: chmod 666 /dev/fuse" : "run as root: modprobe fuse")
         }
         do throws(SystemError) {
-            try VolumeMount.mount(device, at: paths.servedDirectory)
+            directory = paths.servedDirectory
+            let root: Int32 = try succeeding(
+                open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC), "open(\(directory))")
+            try VolumeMount.mount(device, at: directory)
+            mountID = mesh_mount_of_entry(AT_FDCWD, directory)
             namespaces = try ["mnt", "user"].map { name throws(SystemError) in
                 try succeeding(
                     open("/proc/self/ns/\(name)", O_RDONLY | O_CLOEXEC), "open(/proc/self/ns/\(name))")

@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   The first launch that needs the server starts it (`VolumeServerConnection`). Standard input is that launch's connection, and
-//   standard output is the project's directory, which the launch has locked so that only one server runs. Later launches connect
+//   standard output is a file that the launch has locked so that only one server runs. Later launches connect
 //   to the server's socket. A launch keeps its connection open while it runs, and kills its programs if the server exits.
 //
 //   The main thread handles these connections, `FUSESession` handles the files, and `SnapshotConnection` the snapshots. While no launch uses a volume, mesh may change
@@ -27,6 +27,8 @@ package struct VolumeServer {
     /// Whether a signal has asked the server to exit, and no launch has started since. A shutdown signals all processes at once, so
     /// the server exits only when the programs have stopped.
     private var isTerminating: Bool = false
+
+    private var isUnused: Bool { launches.values.allSatisfy(\.isEmpty) }
 
     /// Runs the server if the arguments name its hidden subcommand.
     package static func runIfRequested(_ words: [String]) {
@@ -61,7 +63,7 @@ package struct VolumeServer {
                 "cannot listen at \(paths.socket): \(errorText(errno))", fix: "free disk space")
         }
         listener = socket
-        mount = try VolumeMount(paths, root: STDOUT_FILENO)
+        mount = try VolumeMount(paths)
         Confinement.logFailures(Confinement.confineVolumeServerProcess())
         do { try mount.session.start() } catch {
             throw CommandError("cannot start the volume server: \(error)", fix: "raise the process limit")
@@ -77,7 +79,7 @@ package struct VolumeServer {
             if sources[0].isReady { acceptLaunch() }
             var received = mesh_signal()
             if sources[1].isReady, mesh_read_signal(signals, &received) == 0 { isTerminating = true }
-            if isTerminating, launches.values.allSatisfy(\.isEmpty) { _exit(0) }
+            if isTerminating, isUnused { _exit(0) }
         }
     }
 
@@ -98,6 +100,13 @@ package struct VolumeServer {
         }
         guard !bytes.isEmpty else { return }
         switch try? VolumeServerMessage(canonical: bytes) {
+        case .attach where !mount.isInPlace:
+            // The launch starts a new server once this server has exited.
+            if isUnused { _exit(0) }
+            VolumeServerMessage.failed(
+                what: "the project's volume directory was replaced while its volumes were in use",
+                fix: "stop the project's services, and start them again"
+            ).send(to: connection)
         case .attach(let volumes):
             dropCachesUnlessInUse(volumes)
             launches[connection]? += volumes

@@ -12,7 +12,7 @@ package struct ChangedRange: Equatable, Sendable {
 }
 
 package struct ChangedRanges {
-    /// One bit for each of 64 consecutive blocks is stored under this key.
+    /// The key of 64 consecutive blocks, each of which has one bit.
     private struct Segment: Hashable {
         let inode: UInt64
         let number: Int

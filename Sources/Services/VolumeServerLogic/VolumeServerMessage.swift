@@ -95,10 +95,12 @@ package struct VolumeServerPaths: Sendable {
         self.project = project
     }
 
-    /// The directory that contains the project's volumes. The server locks it, and mounts over it in a private mount namespace.
+    /// The directory that contains the project's volumes. The server mounts over it in a private mount namespace.
     package var servedDirectory: String { "\(volumesDirectory)/\(project)" }
     /// The directory of all servers' sockets and logs. It isn't in the runtime directory, which may be deleted while a server runs.
     package var serversDirectory: String { volumesDirectory + "/.servers" }
     package var socket: String { "\(serversDirectory)/\(project)" }
+    /// The file that the running server has locked.
+    package var lock: String { socket + ".lock" }
     package var log: String { socket + ".log" }
 }

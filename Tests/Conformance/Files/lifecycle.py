@@ -159,6 +159,16 @@ def idle_server(host: Host) -> None:
 
 
 @check
+def replaced_project_directory(host: Host) -> None:
+    launch = host.launch()
+    launch.write("/served/file", "former")
+    launch.finish()
+    host.below().parent.rename(host.volumes.parent / "former-project")
+    host.launch().write("/served/file", "new")
+    expect("the file below the mount", (host.below() / "file").read_text(), "new")
+
+
+@check
 def changes_below(host: Host) -> None:
     host.launch("other")
     server = host.server()
