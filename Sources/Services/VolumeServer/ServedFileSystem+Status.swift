@@ -66,9 +66,12 @@ extension ServedFileSystem {
     {
         let file: Int32 = try nodes.descriptor(of: node)
         try succeeding(setxattr(path(ofDescriptor: file), name, value, value.count, flags), "setxattr")
-        guard clearsSetGroupID, name.elementsEqual("system.posix_acl_access".utf8CString) else { return }
+        guard name.elementsEqual("system.posix_acl_access".utf8CString) else { return }
         let mode: UInt32 = try FUSEFileStatus(of: file).mode
-        if mode & S_ISGID != 0 { try succeeding(chmod(path(ofDescriptor: file), mode & ~S_ISGID), "chmod") }
+        guard mode & S_ISGID != 0 else { return }
+        // The ACL may have changed the group's execute bit, but the kernel judges the next write by the mode that it has cached.
+        nodesWithBitsToClear.insert(node)
+        if clearsSetGroupID { try succeeding(chmod(path(ofDescriptor: file), mode & ~S_ISGID), "chmod") }
     }
 }
 
