@@ -47,6 +47,11 @@ EXPECTED = {
         "write. While the file is open for writing, the call therefore succeeds, and leaves the mode unchanged.",
         lambda plain, served: plain[0] == "EPERM" and served == (None, plain[1]),
     ),
+    "link after a write": Difference(
+        "If another user's write has cleared a file's set-id bits, the kernel's check of protected hard links still "
+        "sees those bits. The link is refused until any process has read the file's status.",
+        lambda plain, served: plain is None and served == ("EPERM", None),
+    ),
     "holes of an open file": Difference(
         "While a file is open with O_RDWR, a mapping may hold stores that the server hasn't seen. The server then "
         "reports the whole file as data.",

@@ -52,6 +52,15 @@ def perform(side: Side, user: int, place: int | None, function, arguments: dict)
         return trees.attempt(function, side, **arguments)
 
 
+def judge_step(title: str, sides: list[Side], step: tuple) -> None:
+    plain, served = (perform(side, *step) for side in sides)
+    if step[2].__name__ in ("link", "link_descriptor") and (plain, served) == (None, "EPERM"):
+        survey(sides[1])
+        judge(title, plain, (served, perform(sides[1], *step)), "link after a write")
+    else:
+        judge(title, plain, served)
+
+
 def spell(user: int, place: int | None, function, arguments: dict) -> str:
     words = (f"{name}={value:#o}" if name in OCTAL else f"{name}={value!a:.60}" for name, value in arguments.items())
     return f"{function.__name__}({', '.join(words)}) as {user}" + ("" if place is None else f" in slot {place}")
@@ -75,7 +84,7 @@ def compare(seed: int, count: int) -> list[str]:
             if chance < time_share:
                 before = [survey(side) for side in sides]
                 system.await_tick()
-            judge(title, *(perform(side, *step) for side in sides))
+            judge_step(title, sides, step)
             if chance < survey_share:
                 after = [survey(side) for side in sides]
                 untimed = stored_paths(sides, after)
