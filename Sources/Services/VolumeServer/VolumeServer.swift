@@ -3,11 +3,12 @@
 // Theory of operation
 //
 //   The first launch that needs the server starts it (`VolumeServerConnection`). Standard input is that launch's connection, and
-//   standard output is a file that the launch has locked so that only one server runs. Later launches connect
-//   to the server's socket. A launch keeps its connection open while it runs, and kills its programs if the server exits.
+//   standard output is a file that the launch has locked so that only one server runs. Later launches connect to the server's
+//   socket. A launch keeps its connection open while it runs, and kills its programs if the server exits.
 //
-//   The main thread handles these connections, `FUSESession` handles the files, and `SnapshotConnection` the snapshots. While no launch uses a volume, mesh may change
-//   the volume below the mount. The kernel's caches are therefore dropped before the first use and after the last.
+//   The main thread handles these connections, `FUSESession` handles the files, and `SnapshotConnection` the snapshots. While no
+//   launch uses a volume, mesh may change the volume below the mount. The kernel's caches are therefore dropped before the first
+//   use and after the last.
 
 import CLinuxShims
 import Glibc
