@@ -68,7 +68,7 @@ def isolate() -> None:
             ["setpriv", "--pdeathsig=KILL", *words, sys.executable, *sys.orig_argv[1:]], env=environment
         )
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            signal.signal(number, lambda *_: [os.kill(pid, signal.SIGTERM) for pid in children(child.pid)])
+            signal.signal(number, lambda *_: os.kill(children(child.pid)[0], signal.SIGTERM))
         sys.exit(child.wait())
     os.umask(0o022)
     if script := os.fork():
@@ -406,9 +406,9 @@ class Domain:
     def close(self) -> None:
         for host in self.running():
             host.kill(is_silent=False)
-        for host in self.hosts:
-            if host.volumes.is_mount():
-                execute("umount", "--lazy", host.volumes)
+        for path in reversed(execute("findmnt", "--list", "--noheadings", "--output=TARGET").splitlines()):
+            if path.startswith(f"{self.directory}/"):
+                execute("umount", "--lazy", path)
         with contextlib.suppress(Failure):
             execute("ip", "link", "delete", self.bridge)
         execute("rm", "-rf", "--one-file-system", self.directory)
