@@ -1,6 +1,9 @@
-"""The loads of `volume-server`. Each runs inside a workload, in the volume /data, and prints its rates as JSON.
+"""The loads of `volume-server` and `sync-copies`. Each runs in a workload's volume /data, and prints its rates as JSON.
 
-    volume_loads.py served|plain LOAD SECONDS [ARGUMENT…]
+    volume_loads.py WAY LOAD SECONDS [ARGUMENT…]
+
+The ways `served` and `sync` require a FUSE mount, and `plain` and `standby` refuse one. With `standby`, PostgreSQL
+waits for its synchronous standby, which is the load `follow` in another workload.
 """
 
 import contextlib
@@ -21,6 +24,7 @@ USER = 70
 MIB = 1 << 20
 LARGE_FILE_MIB = 256
 POSTGRES_PROGRAMS = "/usr/lib/postgresql/*/bin"
+READY = "the load is ready"
 
 
 def run(*words):
@@ -48,15 +52,54 @@ def scratch_directory():
 
 
 @contextlib.contextmanager
-def postgres():
+def postgres_server(options="-h ''"):
     """The server runs only for one sample, so that its vacuums and checkpoints don't slow the other volume's sample."""
-    run("pg_ctl", "start", "--wait", "--log", "/tmp/postgres.log", "--options", "-h '' -k /tmp")
+    run("pg_ctl", "start", "--wait", "--log", "/tmp/postgres.log", "--options", f"-k /tmp {options}")
     yield
     run("pg_ctl", "stop", "--wait", "--timeout", "600")
 
 
+def await_success(*words):
+    deadline = time.monotonic() + 300
+    while subprocess.run(words, capture_output=True, check=False).returncode != 0:
+        if time.monotonic() > deadline:
+            run(*words)
+        time.sleep(0.2)
+
+
+@contextlib.contextmanager
+def primary():
+    with postgres_server("-h '*' -c synchronous_standby_names=walreceiver"):
+        # The query fails while there is no such row. From then on each commit waits for the standby's disk.
+        await_success("psql", "--command", "select 1 / count(*) from pg_stat_replication where sync_state = 'sync'")
+        yield
+
+
+def follow(_):
+    """Is the standby of the service `primary` until the standard input ends."""
+    if not os.path.exists(os.environ["PGDATA"]):
+        await_success("pg_isready", "--host", "primary")
+        run("pg_basebackup", "--host", "primary", "--pgdata", os.environ["PGDATA"], "--checkpoint", "fast",
+            "--write-recovery-conf")
+    with postgres_server("-h '' -c wal_retrieve_retry_interval=200ms"):
+        sys.stdin.read()
+    return {}
+
+
+def postgres():
+    return primary() if os.environ["WAY"] == "standby" else postgres_server()
+
+
+def hold_postgres(_):
+    with postgres():
+        print(READY, flush=True)
+        signal.pause()
+
+
 def pgbench_tables(_, scale):
     run("initdb", "--no-sync")
+    with open(f"{os.environ['PGDATA']}/pg_hba.conf", "a", encoding="ascii") as rules:
+        rules.write("host replication all all trust\n")
     with postgres():
         run("pgbench", "--initialize", "--quiet", "--scale", scale)
     return {}
@@ -154,13 +197,13 @@ def hold_files(_, count):
         create(number, b"")
     for number in range(int(count)):
         os.stat(small_file(number))
-    print("files are ready", flush=True)
+    print(READY, flush=True)
     signal.pause()
 
 
 def main(way, load, seconds, *arguments):
     kind = int(run("stat", "--file-system", "--format", "%t", "/data"), 16)
-    if (kind == FUSE_TYPE) != (way == "served"):
+    if (kind == FUSE_TYPE) != (way in ("served", "sync")):
         sys.exit(f"the {way} volume has the file system type {kind:#x}, and FUSE has {FUSE_TYPE:#x}")
     # PostgreSQL refuses to run as root, and a user without privileges is the usual writer of a volume.
     os.chown("/data", USER, USER)
@@ -168,8 +211,9 @@ def main(way, load, seconds, *arguments):
     os.setuid(USER)
     os.chdir("/data")
     os.environ |= {"PATH": ":".join([*sorted(glob.glob(POSTGRES_PROGRAMS))[-1:], "/usr/bin"]),
-                   "PGDATA": "/data/postgres", "PGHOST": "/tmp", "PGDATABASE": "postgres"}
-    loads = {function.__name__: function for function in (pgbench_tables, pgbench, sqlite, files, hold_files)}
+                   "PGDATA": "/data/postgres", "PGHOST": "/tmp", "PGDATABASE": "postgres", "WAY": way}
+    loads = {function.__name__: function
+             for function in (pgbench_tables, pgbench, follow, hold_postgres, sqlite, files, hold_files)}
     print(json.dumps(loads[load](float(seconds), *arguments)))
 
 
