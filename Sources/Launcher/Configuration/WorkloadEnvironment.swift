@@ -20,6 +20,7 @@ package struct WorkloadEnvironment: Equatable, Sendable {
         unset(MeshPaths.instanceNumberName)
         unset(InstanceAddressAndDNSInfo.variableName)
         unset(LeaseDeadlineFile.variableName)
+        unset(VolumeSyncPolicy.serverExitVariableName)
         unset(ProgramExitNotice.variableName)
         unset([Mount].variableName)
         excludeMeshFromProxies()

@@ -132,7 +132,7 @@ final class LaunchSupervisor {
             if polled[9].isReady, !ports.passForwardCommandSockets(to: sidecar) { stopGateway() }
             if polled[10].isReady { docker?.spawnAPIServer() }
             // Without the server, the programs could still read stale cached data, so the launch ends at once.
-            if polled[11].isReady, let server = plan.volumeServer { return .failure(server.exitFailure) }
+            if polled[11].isReady, let server = plan.volumeServer { return .failure(server.reportExit()) }
             for entry in polled[12...] where entry.isReady { group?.handleReadable(entry.descriptor) }
             if polled[0].isReady { handleSignals() }
             handleTimers()

@@ -14,7 +14,7 @@ import VolumeServerLogic
 import Workloads
 
 struct VolumeServerConnection {
-    /// The environment variable that makes a launch use the server. It is meant for tests, and isn't part of the interface.
+    /// The environment variable that makes a launch use the server without `sync`. It is meant for tests, and isn't part of the interface.
     private static let variableName: String = "MESH_VOLUME_SERVER"
     private static let timeoutMilliseconds: Int = 30_000
 
@@ -31,14 +31,14 @@ struct VolumeServerConnection {
         for images: [ImageLaunchPlan], project: String, _ meshPaths: MeshPaths, _ account: UnixAccount,
         _ programs: ExecutableLocator
     ) throws(LaunchFailure) {
-        guard MeshDirectorySetup.environmentVariable(VolumeServerConnection.variableName) == "1" else {
-            return nil
-        }
+
         let paths = VolumeServerPaths(volumesDirectory: meshPaths.volumesDirectory, project: project)
         let volumes: [String] = images.flatMap(\.volumes).compactMap(paths.relativePath).map {
             String($0.prefix { $0 != "/" })
         }
-        guard !volumes.isEmpty else { return nil }
+        guard !volumes.isEmpty, try VolumeServerConnection.isServerNeeded(for: volumes, paths) else {
+            return nil
+        }
         try MeshDirectorySetup.createPrivateDirectory(
             paths.serversDirectory, owner: account.userID, overrideVariable: "MESH_STATE_DIR")
         let starter = VolumeServerStarter(paths: paths, account: account, programs: programs)
@@ -51,9 +51,12 @@ struct VolumeServerConnection {
         tree = try VolumeServerConnection.cloneMount(paths, in: mounts, userNamespace: userNamespace)
     }
 
-    /// The failure with which a launch ends if the server exits.
-    var exitFailure: LaunchFailure {
-        LaunchFailure(
+    /// Tells the runner that the server has exited, and returns the failure with which the launch ends.
+    func reportExit() -> LaunchFailure {
+        if let marker = MeshDirectorySetup.environmentVariable(VolumeSyncPolicy.serverExitVariableName) {
+            try? FileBytes.overwrite(marker, with: [1])
+        }
+        return LaunchFailure(
             "the volume server of \(paths.project) exited, so the program was killed",
             fix: "see \(paths.log), and start the program again")
     }
@@ -68,6 +71,31 @@ struct VolumeServerConnection {
     /// Returns the path of a volume in the attached mount, or nil if the volume isn't served.
     func servedPath(of volume: MountedVolume) -> String? {
         paths.relativePath(of: volume).map { "\(paths.serversDirectory)/\($0)" }
+    }
+
+    /// The volumes decide, not the config: a volume must be served if it has `sync`, or if another launch uses it through the server.
+    private static func isServerNeeded(for volumes: [String], _ paths: VolumeServerPaths)
+        throws(LaunchFailure) -> Bool
+    {
+        if MeshDirectorySetup.environmentVariable(variableName) == "1" { return true }
+        if let bytes = FileBytes.read(paths.policy) {
+            guard let policy = try? VolumeSyncPolicy(canonical: bytes) else {
+                throw LaunchFailure(
+                    "\(paths.policy) is damaged",
+                    fix: "restart this host's mesh-runner, which rewrites the file")
+            }
+            if volumes.contains(where: policy.isEnabled) { return true }
+        }
+        guard access(paths.socket, F_OK) == 0,
+            let socket = Socket.makeConnected(to: paths.socket, .packets, isBlocking: false)
+        else { return false }
+        defer { close(socket) }
+        UnixSocketPacket.send(VolumeServerMessage.listLaunches(volumes: volumes).encoded(), to: socket)
+        guard Poll.wait(for: .input(socket), milliseconds: timeoutMilliseconds) == .ready else { return true }
+        guard case .packet(let packet) = UnixSocketPacket.receive(from: socket),
+            case .launches(let launches) = try? VolumeServerMessage(canonical: packet.bytes)
+        else { return false }
+        return !launches.isEmpty
     }
 
     private static func attach(_ volumes: [String], _ starter: VolumeServerStarter) throws(LaunchFailure)

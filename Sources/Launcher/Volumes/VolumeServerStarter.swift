@@ -3,7 +3,7 @@
 import CLinuxShims
 import Glibc
 import SystemIO
-import VolumeServerLogic
+import Workloads
 
 struct VolumeServerStarter {
     let paths: VolumeServerPaths

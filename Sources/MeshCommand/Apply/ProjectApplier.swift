@@ -278,6 +278,7 @@ final class ProjectApplier: ProjectFileProvider {
             HostResourceLimitSupport.unenforcedLimitNotes(for: workloads.map(\.configuration))
             + (isPreview ? [] : closedPortWarnings())
         lines += TakeoverReport.takeoverNotesForPlan(for: workloads.map(\.spec), paths)
+        lines += isPreview ? [] : SyncReport.notesAfterApply(of: workloads.map(\.spec), paths)
         lines +=
             MovedBindMountReport.unusedDirectoryMessages(of: names, paths).map { "note: \($0)" }
             + applied.warnings

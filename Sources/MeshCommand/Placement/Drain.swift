@@ -85,6 +85,7 @@ struct Drain: Command {
                 + "service, add to its volumes: - NAME:\(files.directory)"
             UserNotices.send(Table.sanitized(line) + "\n")
         }
+        let synchronous = try SyncedCopyDrain(of: host, hosts)
         var answer = try HostStatusLookup.setSchedulingStatus(host, .drained, options)
         let ejected: Set<String> = try ejectedProjects(hosts)
         var failures =
@@ -97,8 +98,10 @@ struct Drain: Command {
         failures +=
             try waitForWorkloadsToLeave(hosts) + messagesForLocallyManagedWorkloads(hosts)
             + messagesForVolumesStillOnHost(hosts)
+        failures += try synchronous.waitForReplacements()
         let warnings =
-            try before.map { try warningsForDataLeftBehind(statusBeforeDrain: $0, hosts: hosts) } ?? []
+            synchronous.warnings
+            + (try before.map { try warningsForDataLeftBehind(statusBeforeDrain: $0, hosts: hosts) } ?? [])
         answer.warning = (warnings + failures).map { Table.sanitized($0) + "\n" }.joined()
         guard !failures.isEmpty else { return answer }
         let facts = JSON.object(["host": .text(host), "duty": .text("drained"), "done": .bool(false)])

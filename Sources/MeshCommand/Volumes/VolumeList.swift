@@ -43,13 +43,7 @@ struct VolumeList: Command {
         let hosts = try domain?.allHosts() ?? []
         let groups = try domain?.volumeGroups() ?? []
         let own = ImageServerWorkload.localHostName(paths) ?? ""
-        // Read this host's volume information from disk, because that is newer than the status that this host has reported to the
-        // others.
-        let held: [(host: String, record: VolumeRecord)] =
-            VolumeRecordStore(paths: paths).all.map { (own, $0) }
-            + hosts.filter { $0.hostStatus.host != own }.flatMap { host in
-                host.hostStatus.details.volumeRecords.map { (host.hostStatus.host, $0) }
-            }
+        let held: [(host: String, record: VolumeRecord)] = volumeRecords(hosts, own: own)
         let aside = hosts.map(\.hostStatus).filter { $0.host != own }.flatMap { status in
             status.volumes.filter { $0.contains("@") }.sorted().map {
                 Row(volume: $0, host: status.host, users: [])
@@ -64,6 +58,7 @@ struct VolumeList: Command {
         var here = [JSON]()
         var elsewhere = [JSON]()
         var notes = ""
+        let syncReports = SyncReport.all(paths)
         for row in rows {
             let records = held.filter { $0.record.volumes.contains(row.volume) }.sorted { $0.host < $1.host }
             let copies = records.filter(\.record.isCopy)
@@ -72,6 +67,9 @@ struct VolumeList: Command {
             let trouble = isCopied ? record?.trouble ?? "" : ""
             let group = groups.first { $0.volumes.contains(row.volume) && $0.home == row.host }
             let takeover = try group.flatMap { try TakeoverReport($0, domain) }
+            let sync: SyncReport? = syncReports.first {
+                $0.group.volumes.contains(row.volume) && [row.host, ""].contains($0.group.home)
+            }?.report
             let ages = copies.map { "\($0.host) (\($0.record.ageText) old)" }.joined(separator: ", ")
             table.addRow(
                 [
@@ -81,7 +79,8 @@ struct VolumeList: Command {
                     + (isWide ? [row.host, !ages.isEmpty ? ages : isCopied ? "none yet" : "-"] : [])
                     + (hasBinds ? [binds[row.volume].map(BindMountPathMap.displayPath) ?? "-"] : []))
             for note in [
-                row.location.map { "is the directory \($0)" } ?? "", trouble,
+                row.location.map { "is the directory \($0)" } ?? "", sync?.line ?? "",
+                sync?.line.hasSuffix(trouble) == true ? "" : trouble,
                 record?.takeover?.takeoverDescription(on: row.host) ?? "", takeover?.line ?? "",
                 ManagedVolume.newerDatabaseWritesAdvice(forVersion: row.volume) ?? "",
             ]
@@ -92,7 +91,7 @@ struct VolumeList: Command {
                 row, copies: copies, problem: trouble, takeoverReport: takeover,
                 lastTakeover: record?.takeover
             )
-            .addingMembers(["path": binds[row.volume].map(JSON.text) ?? .null])
+            .addingMembers(["path": binds[row.volume].map(JSON.text) ?? .null, "sync": sync?.json ?? .null])
             if row.directory == nil { elsewhere.append(facts) } else { here.append(facts) }
         }
         guard !options.json else {
@@ -103,6 +102,16 @@ struct VolumeList: Command {
         let unused: [String] = MovedBindMountReport.unusedDirectoryMessages(of: nil, paths)
         notes += unused.map { Table.sanitized($0) + "\n" }.joined()
         return CommandOutput(text: table.text + notes, warning: warning)
+    }
+
+    /// Reads this host's records from disk, because those are newer than the status that this host has reported to the others.
+    private func volumeRecords(_ hosts: [DomainHosts.Host], own: String) -> [(
+        host: String, record: VolumeRecord
+    )] {
+        VolumeRecordStore(paths: options.directories.paths).all.map { (own, $0) }
+            + hosts.filter { $0.hostStatus.host != own }.flatMap { host in
+                host.hostStatus.details.volumeRecords.map { (host.hostStatus.host, $0) }
+            }
     }
 
     private func volumeRows(

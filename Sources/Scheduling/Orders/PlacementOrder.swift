@@ -139,6 +139,7 @@ package struct PlacementOrder: Hashable, Sendable {
         placement.data.leaseOrigin = old.placement.data.leaseOrigin
         placement.data.homeMachine = old.placement.data.homeMachine
         placement.data.group = old.placement.data.group
+        placement.data.takeoverSession = old.placement.data.takeoverSession
         return new.versionHash(restartCount: 0) != old.versionHash(restartCount: 0)
             || placement != old.placement
             || new.needs != old.needs

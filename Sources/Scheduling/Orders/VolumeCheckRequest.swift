@@ -45,7 +45,7 @@ package struct VolumeCheckRequest: Hashable, Sendable {
         mounts = spec.mounts.filter(\.isBackedByImplicitVolume)
         epoch = data.epoch
         homeMachine = data.homeMachine
-        isCopied = data.copies > 1 || data.takesOver
+        isCopied = data.isCopied
         isProtected = data.isProtected
         home = spec.placement.home
     }

@@ -39,6 +39,10 @@ extension HostStatus {
         /// For each workload that fails over automatically (`takeover`), the host's state of the expiring permission to run the
         /// workload, such as whether the host holds it.
         package var leases: [WorkloadName: LeaseStatus] = [:]
+        /// The state of each volume with `sync` whose home is this host, by `NAMESPACE/NAME`.
+        package var syncStatuses: [String: VolumeSyncStatus] = [:]
+        /// Whether the host's user can't open /dev/fuse, so that the host can't run a service with `sync`.
+        package var lacksFUSE: Bool = false
         package var pressure: HostResourcePressure?
         /// The ports that the host's gateway publishes. Nil on hosts of earlier releases, which have no gateway and don't update
         /// images.
@@ -64,7 +68,9 @@ extension HostStatus {
         package static let originsGeneration: UInt64 = 4
         /// The lowest feature level at which a host runs workloads whose configs name pools.
         package static let poolsGeneration: UInt64 = 5
-        package static let currentGeneration: UInt64 = poolsGeneration
+        /// The lowest feature level at which a host knows the key `sync`.
+        package static let syncGeneration: UInt64 = 6
+        package static let currentGeneration: UInt64 = syncGeneration
 
         package init() {}
 
@@ -103,6 +109,8 @@ extension HostStatus {
             static let leases: UInt64 = 160
             static let pressure: UInt64 = 140
             static let ports: UInt64 = 142
+            static let syncStatuses: UInt64 = 162
+            static let lacksFUSE: UInt64 = 164
         }
 
         /// The CBOR map keys under which these details are encoded. The keys are even and above 63, so a host ignores those that
@@ -112,7 +120,7 @@ extension HostStatus {
             FieldKey.ports, FieldKey.leases,
             FieldKey.instances, FieldKey.lineages, FieldKey.machine, FieldKey.imagesOf,
             FieldKey.needsRegistry, FieldKey.filesOf, FieldKey.runs,
-            FieldKey.generation, FieldKey.returning,
+            FieldKey.generation, FieldKey.returning, FieldKey.syncStatuses, FieldKey.lacksFUSE,
         ]
 
         func write(into fields: inout CBORFields) {
@@ -131,6 +139,10 @@ extension HostStatus {
                 fields[FieldKey.leases] = .array(
                     leases.sorted { $0.key < $1.key }.map { .array([Slot($0.key).item, $0.value.item]) })
             }
+            if !syncStatuses.isEmpty {
+                fields[FieldKey.syncStatuses] = .textKeyedMap(syncStatuses, as: \.item)
+            }
+            if lacksFUSE { fields[FieldKey.lacksFUSE] = .bool(true) }
             fields[FieldKey.pressure] = pressure.map(\.item)
             fields[FieldKey.ports] = ports.map { .array($0.map(\.item)) }
             if !operates.isEmpty { fields[FieldKey.operates] = .texts(operates) }
@@ -157,6 +169,10 @@ extension HostStatus {
             if fields.has(FieldKey.lineages) {
                 lineages = try fields.textKeyedMap(FieldKey.lineages, name) { try? VolumeIdentityRecord($0) }
             }
+            syncStatuses = fields.mapEntriesSkippingInvalid(FieldKey.syncStatuses) {
+                try? VolumeSyncStatus($0)
+            }
+            lacksFUSE = fields.isTrue(FieldKey.lacksFUSE)
             machine = fields[FieldKey.machine]?.asUnsigned ?? 0
             generation = fields[FieldKey.generation]?.asUnsigned ?? 0
             volumeRecords = try fields.optionalArray(FieldKey.volumeRecords, name).map(VolumeRecord.init)

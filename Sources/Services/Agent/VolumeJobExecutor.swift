@@ -62,6 +62,13 @@ package struct VolumeJobExecutor {
             jobs.append(
                 AgentSubprocessJob("unfinished copies") { StoredVolumeCopy.remove(abandoned: unfinished) })
         }
+        let journals: [String] = StoredJournal.abandonedDirectories(excluding: copies, paths)
+        if !journals.isEmpty {
+            jobs.append(
+                AgentSubprocessJob("old journals") { [paths] in
+                    StoredJournal.remove(abandoned: journals, paths)
+                })
+        }
         let used: [String] = groups.map {
             SnapshotStore.directoryPath(for: .own, volumes: $0.volumes, in: paths)
         }
@@ -103,7 +110,9 @@ package struct VolumeJobExecutor {
             if let backup = ScheduledBackup(group, paths), backup.isDue {
                 local.dueBackups[group.volumes] = backup.name
             }
-            if group.copies > 1 {
+            if group.sync.isEnabled {
+                local.volumeServers[group.volumes] = VolumeServerClient(of: group.volumes, paths)?.process
+            } else if group.copies > 1 {
                 local.servers[group.volumes] = PostgresWALSender.serverProcess(of: group, paths)
             }
             if hasStaleSnapshot(group) { local.staleSnapshots.insert(group.volumes) }
@@ -126,6 +135,7 @@ package struct VolumeJobExecutor {
         case .examine: "the volumes of \(group.title)"
         case .renewCopies: "copies of \(group.title) in epoch \(group.epoch)"
         case .sendLog(let host, _): "the log of \(group.title) for \(host)"
+        case .streamJournal: "the synchronous copies of \(group.title)"
         case .dropCopies: "old copies of \(group.title)"
         case .retire: "the old data of \(group.title)"
         case .abandonRestore: "the unused restore of \(group.title)"
@@ -153,6 +163,9 @@ package struct VolumeJobExecutor {
             }
         case .sendLog(let host, let server):
             try PostgresWALSender(group, to: host, server: server, paths).run()
+        case .streamJournal:
+            var streaming = SyncCopyJob(group, paths)
+            try streaming.run()
         case .dropCopies:
             if hasStaleSnapshot(group) {
                 try SnapshotStore(.own, of: group.volumes, in: paths).deleteStoreDirectory()

@@ -14,6 +14,7 @@ package struct SharedHomeHostGroup {
     /// mount's data started.
     private(set) var fixedHosts: Set<String> = []
     private var hasRedirectedMounts: Bool = false
+    private var needsFUSE: Bool = false
     /// The hosts that currently store these volumes for the group's services.
     var currentHomes: Set<String> = []
     /// Maps each service outside the group that uses the same volumes to the host that stores its volumes. That host stays the
@@ -23,6 +24,7 @@ package struct SharedHomeHostGroup {
     package init(_ specs: [WorkloadSpec]) {
         members = specs.map(\.workload).sorted()
         volumes = Set(specs.flatMap(\.volumes)).sorted()
+        needsFUSE = specs.contains(where: \.placement.data.sync.isEnabled)
         conditions = specs.flatMap(\.placement.conditions)
         let mounts: [Mount] = specs.flatMap(\.mounts)
         fixedHosts = Set(mounts.filter(\.pinsWorkloadToHost).compactMap(\.origin?.host)).subtracting([""])
@@ -39,5 +41,6 @@ package struct SharedHomeHostGroup {
         host.isAlive && host.hostStatus.duty == .open && meetsAllPlacementConstraints(host.hostStatus)
             && members.allSatisfy(host.mayRun)
             && (host.hostStatus.details.lineages != nil || !hasRedirectedMounts)
+            && !(needsFUSE && host.hostStatus.details.lacksFUSE)
     }
 }

@@ -67,7 +67,9 @@ package struct SharedSnapshotGroupPlanner {
                 let number: Int? = SharedSnapshotGroupPlanner.backupDestination(of: part).flatMap(
                     destinations.firstIndex)
                 let destination: String = destinations.count < 2 ? "" : number.map { "\($0)" } ?? ""
-                return VolumeRecord.shortHash(of: [part.project, "\(part.takesOver)", destination])
+                return VolumeRecord.shortHash(
+                    of: [part.project, "\(part.takesOver)", destination]
+                        + (part.sync.isEnabled ? ["sync"] : []))
             }
             let alike = Dictionary(grouping: project) { [$0.home, snapshotGroupKey(of: $0)] }
             for (_, same) in alike.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
@@ -123,6 +125,12 @@ extension VolumeGroup {
     var sharesProjectSnapshots: Bool {
         members.contains { $0.spec.placement.data.isProtected } && !dataVolumes.isEmpty
             && !members.contains { $0.spec.placement.data.isIndependent || $0.spec.isStatefulSetMember }
+    }
+
+    /// Returns whether these services get `sync` from other services, because the two are to be snapshotted together.
+    package func inheritsSync(from other: VolumeGroup) -> Bool {
+        sync != .off && project == other.project && takesOver == other.takesOver && sharesProjectSnapshots
+            && other.sharesProjectSnapshots
     }
 
     /// Returns the project's other services that should be snapshotted together with this group, but aren't. Their data may be

@@ -31,6 +31,8 @@ package struct VolumeJob: Hashable, Sendable {
         /// accept the snapshot.
         case renewCopies(count: Int, among: [String])
         case sendLog(to: String, server: Int32)
+        /// Keep synchronous copies for as long as this volume server runs.
+        case streamJournal(server: Int32, workloads: [String])
         /// The services no longer request copies of their volumes, so remove the copies and the last snapshot.
         case dropCopies
         /// The services now run on another host, so delete these local volumes or keep them under another name.
@@ -65,13 +67,17 @@ package struct VolumeJob: Hashable, Sendable {
     /// The shortest interval between two runs of this job. A job that updates a volume's copies on other hosts has a shorter
     /// interval, so that it can run often if it costs little.
     package var interval: MonotonicTime.Duration {
-        if case .renewCopies = kind { .seconds(9) } else { VolumeController.renewalInterval }
+        switch kind {
+        case .renewCopies: .seconds(9)
+        case .streamJournal: .seconds(2)
+        default: VolumeController.renewalInterval
+        }
     }
 
     /// The delay before retrying after a failure.
     package var retry: MonotonicTime.Duration {
         switch kind {
-        case .takeOver, .repair, .examine: .seconds(2)
+        case .takeOver, .repair, .examine, .streamJournal: .seconds(2)
         case .regroup, .renewCopies, .sendLog, .dropCopies, .retire, .abandonRestore: .seconds(15)
         case .backUp: .seconds(600)
         }
@@ -96,6 +102,8 @@ package struct VolumeController {
         /// The process ID of the PostgreSQL server that writes to a group's volumes, keyed by those volumes. Covers only the
         /// groups that this host stores and that request copies.
         package var servers: [[String]: Int32] = [:]
+        /// The process ID of the volume server of each group with `sync`, keyed in the same way.
+        package var volumeServers: [[String]: Int32] = [:]
         /// The backups that are due, keyed by the list of volumes to back up. Each value is a string that changes when the backup
         /// settings change.
         package var dueBackups: [[String]: String] = [:]
@@ -171,6 +179,7 @@ package struct VolumeController {
                     jobs.append(job)
                 }
             }
+            if view.isTakeoverUnconfirmed(of: group) { continue }
             if isHome, !isHeld, VolumeController.hasDataAwaitingFirstStart(group, local) {
                 let job = VolumeJob(.examine, group)
                 let since: MonotonicTime = before[job] ?? now
@@ -306,7 +315,11 @@ package struct VolumeController {
                 || !view.hostsWithOldCopies(of: group, excludingHosts: []).isEmpty
             return jobs + (isLeft ? [.dropCopies] : [])
         }
-        if let server = local.servers[group.volumes] {
+        // A service with `sync: strict` can't finish its start without a copy, so that copy doesn't wait for the start.
+        if group.sync.isEnabled, let server = local.volumeServers[group.volumes] {
+            return jobs + [.streamJournal(server: server, workloads: group.workloads)]
+        }
+        if let server = local.servers[group.volumes], !group.sync.isEnabled {
             jobs += group.postgresLogRecipientHosts(in: view.hosts).map { .sendLog(to: $0, server: server) }
         }
         // Don't send the volumes' first copy to another host until the service has started. A database couldn't start from a copy

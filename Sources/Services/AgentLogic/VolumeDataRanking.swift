@@ -40,6 +40,8 @@ package struct VolumeDataRanking {
         /// When the source copy was made, in seconds since 1970. Set if a failover created this location's volumes from a copy,
         /// and they haven't been used since.
         var copiedAt: Int?
+        /// The session of the synchronous copy that this data is, or that a failover has turned into these volumes; otherwise 0.
+        package var session: UInt64 = 0
     }
 
     package let all: [DataLocation]
@@ -69,6 +71,9 @@ package struct VolumeDataRanking {
             var copy = DataLocation(
                 host: hostStatus.host, standing: standing, usedAt: times.max(), epoch: epoch)
             copy.isAdopted = records.contains { $0.chosenOver != nil }
+            if copy.isAdopted {
+                copy.session = here.map { hostStatus.details.volumeRecord(of: $0)?.session ?? 0 }.min() ?? 0
+            }
             copy.ids = Set(records.filter { $0.hold == nil }.compactMap(\.lineage?.id))
             // Turning a copy into volumes removes the copy. If the host still has a copy of the same data, then either that copy
             // is newer, or the conversion was interrupted between two volumes. In both cases, ignore the volumes that came from a
@@ -107,6 +112,7 @@ package struct VolumeDataRanking {
                     epoch: VolumeDataRanking.highestEpochIncludingLineages(of: record, allCopies: records),
                     held: record)
                 found.lacking = needed.filter { !record.volumes.contains($0) }
+                found.session = record.session
                 return found
             }
         }

@@ -35,11 +35,21 @@ package struct VolumeGroup {
     package var workloads: [String] { members.map(\.spec.workload.description) }
     package var title: String { workloads.joined(separator: ", ") }
     package var copies: Int {
-        max(takesOver ? 2 : 1, Int(clamping: members.map(\.spec.placement.data.copies).max() ?? 1))
+        max(
+            takesOver || sync.isEnabled ? 2 : 1,
+            Int(clamping: members.map(\.spec.placement.data.copies).max() ?? 1))
     }
     package var takesOver: Bool {
         !volumes.isEmpty && members.contains(where: \.spec.placement.data.takesOver)
     }
+    /// The strictest setting among the members.
+    package var sync: VolumeSyncMode {
+        [.strict, .on, .off].first { mode in
+            !volumes.isEmpty && members.contains { $0.spec.placement.data.sync == mode }
+        } ?? .unset
+    }
+
+    package var takeoverSession: UInt64 { members.map(\.spec.placement.data.takeoverSession).max() ?? 0 }
     package var epoch: UInt64 { members.map(\.spec.placement.data.epoch).max() ?? 0 }
 
     /// The group's services, divided into subgroups that are connected by shared volumes.
@@ -94,11 +104,13 @@ package struct VolumeGroup {
         members.allSatisfy { $0.spec.placement.conditions.allSatisfy(host.meetsPlacementConstraint) }
     }
 
-    /// Returns whether the mesh release that `host` runs can store the group's data.
+    /// Returns whether `host` has the mesh release and the devices that the group's data needs.
     package func isSupportedByRelease(of host: HostStatus) -> Bool {
         host.details.copiesVolumes
             && (host.details.lineages != nil || !mounts.contains(where: \.isBackedByImplicitVolume))
             && (host.details.generation >= HostStatus.Details.projectsGeneration || !hasSeveralParts)
+            && (!sync.isEnabled
+                || host.details.generation >= HostStatus.Details.syncGeneration && !host.details.lacksFUSE)
     }
 
     /// Returns the reason why `host` can't start one of the group's services, as reported in that host's status. Returns nil if

@@ -104,15 +104,20 @@ package struct VolumePlacementView {
     /// Returns the copy from which the services in `group` can restart automatically if the host that stores their volumes is
     /// lost. Returns nil if a user has to decide.
     package func copyForAutomaticFailover(of group: VolumeGroup) -> VolumeDataRanking.DataLocation? {
-        guard group.fixedMount == nil,
-            let copy = rankedCopies(of: group.volumes, homeHost: group.home).copyForUnconfirmedFailover(
-                lostHome: group.home, hasConfiguredCopies: true),
-            let status = status(of: copy.host), status.duty == .open,
-            group.placementConditionsAreMet(by: status),
-            group.reasonMembersCannotStart(on: status) == nil,
-            !lacksWritesAwaitedByHomeHost(copy, of: group.volumes, homeHost: group.home)
-        else { return nil }
-        return copy
+        guard group.fixedMount == nil else { return nil }
+        let candidates: [VolumeDataRanking.DataLocation?] =
+            group.sync.isEnabled
+            ? dataInSyncForTakeover(of: group)
+            : [
+                rankedCopies(of: group.volumes, homeHost: group.home).copyForUnconfirmedFailover(
+                    lostHome: group.home, hasConfiguredCopies: true)
+            ]
+        return candidates.compactMap { $0 }.first { copy in
+            guard let status = status(of: copy.host) else { return false }
+            return status.duty == .open && group.placementConditionsAreMet(by: status)
+                && group.reasonMembersCannotStart(on: status) == nil
+                && !lacksWritesAwaitedByHomeHost(copy, of: group.volumes, homeHost: group.home)
+        }
     }
 
     /// Returns the copy that `mesh volume restore` uses. The host that stores the volumes (`home`) may be waiting for writes that
@@ -214,7 +219,8 @@ extension DeployedWorkloadList {
             living[host.hostStatus.host] = host.hostStatus.details.leases[name]
         }
         return LeaseAssessment(
-            origin, term: LeaseTerm(epoch: work.placement.data.epoch, holder: work.homeHost), living: living,
+            origin, term: LeaseTerm(epoch: work.placement.data.epoch, holder: work.homeHost),
+            takeoverSession: work.placement.data.takeoverSession, living: living,
             off: Set(formerStatuses.map(\.host)))
     }
 }
@@ -265,6 +271,12 @@ extension PlacementOrder.DeploymentAction {
         }
         if data.leaseOrigin != nil, let last, last.placement.home != spec.placement.home {
             data.epoch = max(data.epoch, last.placement.data.epoch + 1)
+        }
+        if let last = last?.placement {
+            if last.home == spec.placement.home, last.data.epoch == data.epoch {
+                data.takeoverSession = last.data.takeoverSession
+            }
+            data.inheritDeliberateEndOfSync(from: last.data)
         }
         spec.placement.data = data
         return .run(spec, isStopped: isStopped, turn: turn)

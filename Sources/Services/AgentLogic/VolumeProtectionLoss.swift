@@ -6,7 +6,7 @@ import Workloads
 package struct VolumeProtectionLoss: Equatable, Sendable {
     /// A setting that protects a group of volumes: copies on other hosts, automatic failover (`takeover`), or backups.
     package enum Protection: String, CaseIterable, Sendable {
-        case copies, takeover, backup
+        case copies, takeover, backup, sync
     }
 
     /// The volume's name, as `NAMESPACE/NAME`.
@@ -56,6 +56,7 @@ package struct VolumeProtectionLoss: Equatable, Sendable {
                 switch protection {
                 case .copies: group.copies > 1
                 case .takeover: group.takesOver
+                case .sync: group.sync.isEnabled
                 case .backup: !group.backups.isEmpty
                 }
             }

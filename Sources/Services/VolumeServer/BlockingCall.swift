@@ -8,11 +8,13 @@ enum BlockingCall: Sendable {
     case read(Int32, offset: Int, size: Int)
     /// If the sync completes a write, `written` is that write's result.
     case sync(Int32, isDataOnly: Bool, written: Int?)
+    /// Syncs and closes the directories.
+    case syncDirectories([Int32])
 
     /// Whether this failure means that data which a program has written may have been dropped.
     func mayHaveLostData(_ failure: SystemError) -> Bool {
         // Some file systems report EINVAL because they can't sync a directory.
-        if case .sync = self { failure.code != EINVAL } else { false }
+        if case .read = self { false } else { failure.code != EINVAL }
     }
 
     func perform(_ reply: inout FUSEReply) throws(SystemError) {
@@ -32,6 +34,11 @@ enum BlockingCall: Sendable {
         case .sync(let file, let isDataOnly, let written):
             try succeeding(isDataOnly ? fdatasync(file) : fsync(file), "fsync")
             if let written { reply.appendSize(written) }
+        case .syncDirectories(let directories):
+            defer { for directory in directories { close(directory) } }
+            for directory in directories where fsync(directory) < 0 && errno != EINVAL {
+                throw SystemError("fsync")
+            }
         }
     }
 }

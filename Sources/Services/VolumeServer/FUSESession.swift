@@ -6,6 +6,8 @@
 //   the request's blocking call without the lock, which is faster than waking another thread. One thread always remains free for
 //   new requests. If that would take too many threads, the call is queued for the next thread that finishes a blocking call. The
 //   queue is bounded by the requests that the kernel has in progress.
+//
+//   A reply that has to wait for a synchronous copy takes no thread. `VolumeJournals` stores the reply until its barrier is passed.
 
 import CVolumeServer
 import Glibc
@@ -13,10 +15,14 @@ import Synchronization
 import SystemIO
 import VolumeServerLogic
 
-final class FUSESession: @unchecked Sendable {
+final class FUSESession: JournaledRequestHandler, @unchecked Sendable {
     private struct Job: Sendable {
         let request: UInt64
+        let thread: UInt32
         let call: BlockingCall
+        let barrier: SyncBarrier?
+        /// The reply, if it doesn't depend on the call.
+        var message: [UInt8]?
     }
 
     private struct Threads {
@@ -41,6 +47,8 @@ final class FUSESession: @unchecked Sendable {
     /// Held while deleted files are being closed, which frees their blocks.
     private let deletionLock: Mutex<Void> = Mutex(())
     private let threads: Mutex<Threads> = Mutex(Threads())
+    /// Set before the first request is read.
+    var supervisor: SyncSupervisor?
 
     /// Negotiates the protocol on a device that has just been mounted.
     init(device: Int32, root: Int32) throws(SystemError) {
@@ -61,6 +69,17 @@ final class FUSESession: @unchecked Sendable {
 
     func withObservers<Value: Sendable>(_ body: (inout VolumeObservers) -> Value) -> Value {
         filesLock.withLock { _ in body(&files.observers) }
+    }
+
+    func withJournals<Value: Sendable>(_ body: (VolumeJournals) -> Value) -> Value {
+        filesLock.withLock { _ in body(files.journals) }
+    }
+
+    func send(_ replies: [WaitingReply]) { for reply in replies { reply.message.withUnsafeBytes(send) } }
+
+    func fail(_ replies: [WaitingReply]) {
+        var failure = FUSEReply()
+        for reply in replies { send(failure.finish(answering: reply.request, error: EINTR)) }
     }
 
     /// Applies requests that a freeze has parked, on a thread that doesn't read new requests.
@@ -111,25 +130,35 @@ final class FUSESession: @unchecked Sendable {
             worker.identity = (user, group)
         }
         var deleted: [Int32] = []
-        var result: Result<ServedFileSystem.Remainder, SystemError> = apply(request, &worker.reply, &deleted)
+        var (result, barrier) = apply(request, &worker.reply, &deleted)
         if case .failure(let error) = result, error.code == ENOSPC || error.code == EDQUOT {
             // The program may just have deleted a file to make room, and the file's blocks may not be free yet.
             deletionLock.withLock { _ in }
-            result = apply(request, &worker.reply, &deleted)
+            (result, barrier) = apply(request, &worker.reply, &deleted)
         }
         switch result {
         case .failure(let error): send(worker.reply.finish(answering: request.id, error: error.code))
         case .success(.nothing): break
-        case .success(.reply): send(worker.reply.finish(answering: request.id))
-        case .success(.blocking(let call)) where worker.readsRequests:
-            performOrQueue(Job(request: request.id, call: call), &worker.reply)
-        case .success(.blocking(let call)): send(perform(Job(request: request.id, call: call), &worker.reply))
+        case .success(.reply):
+            send(
+                worker.reply.finish(answering: request.id), behind: barrier, request: request.id,
+                thread: request.caller.thread)
+        case .success(.blocking(let call)):
+            var job = Job(request: request.id, thread: request.caller.thread, call: call, barrier: barrier)
+            if case .syncDirectories = call {
+                job.message = Array(worker.reply.finish(answering: request.id))
+            }
+            if worker.readsRequests {
+                performOrQueue(job, &worker.reply)
+            } else {
+                answer(job, with: perform(job, &worker.reply))
+            }
         }
         if !deleted.isEmpty { closeDeletedFiles(deleted, &worker) }
     }
 
     private func apply(_ request: FUSERequest, _ reply: inout FUSEReply, _ deleted: inout [Int32])
-        -> Result<ServedFileSystem.Remainder, SystemError>
+        -> (Result<ServedFileSystem.Remainder, SystemError>, SyncBarrier?)
     {
         filesLock.withLock { _ in
             defer {
@@ -140,10 +169,30 @@ final class FUSESession: @unchecked Sendable {
                     send(notification.invalidation(ofStatus: request.node))
                 }
             }
-            do throws(SystemError) { return .success(try files.apply(request, reply: &reply)) } catch {
-                return .failure(error)
+            do throws(SystemError) {
+                return (.success(try files.apply(request, reply: &reply)), files.barrier.take())
+            } catch {
+                return (.failure(error), nil)
             }
         }
+    }
+
+    private func send(
+        _ message: UnsafeRawBufferPointer, behind barrier: SyncBarrier?, request: UInt64, thread: UInt32
+    ) {
+        if let barrier,
+            withJournals({ $0.holdBack(message, behind: barrier, request: request, thread: thread) })
+        {
+            return
+        }
+        send(message)
+    }
+
+    private func answer(_ job: Job, with message: UnsafeRawBufferPointer) {
+        guard let prepared = job.message else {
+            return send(message, behind: job.barrier, request: job.request, thread: job.thread)
+        }
+        prepared.withUnsafeBytes { send($0, behind: job.barrier, request: job.request, thread: job.thread) }
     }
 
     // MARK: Blocking calls
@@ -187,7 +236,7 @@ final class FUSESession: @unchecked Sendable {
             let message: UnsafeRawBufferPointer = perform(job, &reply)
             // The thread counts as free before it replies, or the program's next sync would start another thread.
             next = takeJobOrFreeThread()
-            send(message)
+            answer(job, with: message)
         }
     }
 
@@ -196,7 +245,11 @@ final class FUSESession: @unchecked Sendable {
         do { try job.call.perform(&reply) } catch {
             // All programs share the descriptor, so only one of them would learn of the loss. Exiting stops them all.
             if job.call.mayHaveLostData(error) {
-                VolumeServer.exit(because: "cannot sync a volume's file: \(error)")
+                let reason: String = "cannot sync a volume's file: \(error)"
+                if let barrier = job.barrier {
+                    supervisor?.exitAfterFailedSync(of: barrier.volume, because: reason)
+                }
+                VolumeServer.exit(because: reason)
             }
             return reply.finish(answering: job.request, error: error.code)
         }

@@ -19,6 +19,11 @@ final class ServedFileSystem {
 
     var nodes: NodeDescriptors
     var observers: VolumeObservers = VolumeObservers()
+    let journals: VolumeJournals
+    /// The barrier that the reply to the last request has to wait for, if that request concerned a volume with `sync`.
+    var barrier: SyncBarrier?
+    /// The number of bytes that the last successful write has stored.
+    private(set) var writtenBytes: Int = 0
     /// Whether the last request has changed its file's mode although the reply can't report that.
     var hasUnreportedStatus: Bool = false
     /// The files whose next write must clear their set-ID bits. A stale entry costs only a needless check.
@@ -28,7 +33,10 @@ final class ServedFileSystem {
     /// The buffer for getdents64(2). The entries must still fit into a reply after their conversion.
     private let entries: UnsafeMutableRawBufferPointer = .allocate(byteCount: 96 << 10, alignment: 8)
 
-    init(root: Int32) throws(SystemError) { nodes = try NodeDescriptors(root: root) }
+    init(root: Int32) throws(SystemError) {
+        nodes = try NodeDescriptors(root: root)
+        journals = VolumeJournals(directory: root)
+    }
 
     deinit { entries.deallocate() }
 
@@ -42,6 +50,21 @@ final class ServedFileSystem {
                     ChangedRange(inode: try status(of: node).inode, bytes: bytes), inVolume: volume)
             }
         }
+        if !journals.roots.isEmpty {
+            if case .lookUp(let name) = request.operation, node == FUSENodeTable.root {
+                journals.checkForChangeFromBelow(name)
+            }
+            if request.operation.changesFiles || request.operation.isSync,
+                let volume = nodes.table.volume(of: node).flatMap({ journals.roots[$0] })
+            {
+                return try applyAndRecord(request, in: volume, reply: &reply)
+            }
+        }
+        return try perform(request, reply: &reply)
+    }
+
+    func perform(_ request: FUSERequest, reply: inout FUSEReply) throws(SystemError) -> Remainder {
+        let node: FUSENodeID = request.node
         switch request.operation {
         case .initialize, .unsupported: throw SystemError("request", code: ENOSYS)
         case .malformed: throw SystemError("request", code: EINVAL)
@@ -113,6 +136,7 @@ final class ServedFileSystem {
         if !write.isFromMapping { try clearSetIDBitsBeforeWrite(to: node, by: caller, isDirect: isDirect) }
         let written: Int =
             write.isFromMapping ? try preservingPrivileges(of: file, writeBytes) : try writeBytes()
+        writtenBytes = written
         // The kernel asks for the sync that the open flags require, except after an asynchronous direct write.
         if isDirect, write.openFlags & O_DSYNC != 0 {
             return .blocking(.sync(file, isDataOnly: write.openFlags & O_SYNC != O_SYNC, written: written))
@@ -143,6 +167,10 @@ final class ServedFileSystem {
             "getdents64")
         reply.appendDirectoryEntries(UnsafeRawBufferPointer(rebasing: entries[..<count]))
     }
+}
+
+extension FUSEOperation {
+    fileprivate var isSync: Bool { if case .sync = self { true } else { false } }
 }
 
 extension UnsafeMutableRawBufferPointer {

@@ -11,6 +11,7 @@ import VolumeServerLogic
 
 struct SnapshotConnection {
     private let socket: Int32
+    private let volumes: [String]
     private let session: FUSESession
     /// When the current freeze ends, in `MonotonicTime.millisecondsExcludingSuspend`; nil if the volumes aren't frozen.
     private var deadline: Int?
@@ -22,8 +23,8 @@ struct SnapshotConnection {
         do {
             try startThread(named: "snapshot") {
                 session.withObservers { $0.add(socket, volumes: volumes) }
-                VolumeServerMessage.observing(launches: launches).send(to: socket)
-                var connection = SnapshotConnection(socket: socket, session: session)
+                VolumeServerMessage.launches(launches).send(to: socket)
+                var connection = SnapshotConnection(socket: socket, volumes: volumes, session: session)
                 while connection.serveNextMessage() {}
                 connection.thaw()
                 session.withObservers { $0.remove(socket) }
@@ -53,7 +54,11 @@ struct SnapshotConnection {
         case .freeze(let milliseconds):
             deadline = MonotonicTime.millisecondsExcludingSuspend() + milliseconds
             session.withObservers { $0.freeze(socket) }
-            reply = .frozen
+            reply = .frozen(
+                session.withJournals { [volumes] in
+                    $0.flush()
+                    return $0.coordinator.progress(ofSessionsWith: volumes)
+                })
         case .thaw:
             reply = .thawed(wasFrozen: deadline != nil)
             thaw()

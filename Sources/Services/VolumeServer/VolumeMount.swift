@@ -5,7 +5,7 @@ import CVolumeServer
 import Glibc
 import HostSupport
 import SystemIO
-import VolumeServerLogic
+import Workloads
 
 struct VolumeMount {
     let session: FUSESession

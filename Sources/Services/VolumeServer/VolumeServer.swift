@@ -6,9 +6,9 @@
 //   standard output is a file that the launch has locked so that only one server runs. Later launches connect to the server's
 //   socket. A launch keeps its connection open while it runs, and kills its programs if the server exits.
 //
-//   The main thread handles these connections, `FUSESession` handles the files, and `SnapshotConnection` the snapshots. While no
-//   launch uses a volume, mesh may change the volume below the mount. The kernel's caches are therefore dropped before the first
-//   use and after the last.
+//   The main thread handles these connections, `FUSESession` handles the files, `SnapshotConnection` the snapshots, and
+//   `JournalConnection` the synchronous copies. While no launch uses a volume, mesh may change the volume below the mount. The
+//   kernel's caches are therefore dropped before the first use and after the last.
 
 import CLinuxShims
 import Glibc
@@ -16,11 +16,13 @@ import HostSupport
 import Primitives
 import SystemIO
 import VolumeServerLogic
+import Workloads
 
 package struct VolumeServer {
     private static let idleMilliseconds: Int = 60_000
 
     private let mount: VolumeMount
+    private let supervisor: SyncSupervisor
     private let listener: Int32
     private let signals: Int32
     /// The volumes that each launch uses, by the launch's connection.
@@ -65,17 +67,27 @@ package struct VolumeServer {
         }
         listener = socket
         mount = try VolumeMount(paths)
+        supervisor = SyncSupervisor(paths, mount.session)
+        mount.session.supervisor = supervisor
         Confinement.logFailures(Confinement.confineVolumeServerProcess())
-        do { try mount.session.start() } catch {
+        do {
+            try mount.session.start()
+            try supervisor.start()
+        } catch {
             throw CommandError("cannot start the volume server: \(error)", fix: "raise the process limit")
         }
     }
 
     private mutating func serveLaunches() -> Never {
+        var usedAt: Int = MonotonicTime.millisecondsExcludingSuspend()
         while true {
             var sources: [Poll.Source] = ([listener, signals] + launches.keys).map(Poll.Source.input)
-            let timeout: Int = launches.isEmpty ? VolumeServer.idleMilliseconds : -1
-            if Poll.wait(for: &sources, milliseconds: timeout) == .timedOut { _exit(0) }
+            let wasUnused: Bool = isUnused
+            let left: Int =
+                usedAt + VolumeServer.idleMilliseconds - MonotonicTime.millisecondsExcludingSuspend()
+            if wasUnused, left <= 0 { _exit(0) }
+            Poll.wait(for: &sources, milliseconds: wasUnused ? left : -1)
+            if !wasUnused { usedAt = MonotonicTime.millisecondsExcludingSuspend() }
             for source in sources.dropFirst(2) where source.isReady { readMessage(from: source.descriptor) }
             if sources[0].isReady { acceptLaunch() }
             var received = mesh_signal()
@@ -109,22 +121,42 @@ package struct VolumeServer {
                 fix: "stop the project's services, and start them again"
             ).send(to: connection)
         case .attach(let volumes):
+            let usable: [String: Bool] = supervisor.refresh()
+            if let failed = volumes.first(where: { usable[$0] == false }) {
+                return VolumeServerMessage.failed(
+                    what: "a sync of the volume \(failed) has failed on this host's disk",
+                    fix: "see mesh check"
+                ).send(to: connection)
+            }
             dropCachesUnlessInUse(volumes)
             launches[connection]? += volumes
             isTerminating = false
             VolumeServerMessage.attached.send(to: connection, descriptors: mount.namespaces)
         case .observe(let volumes) where launches[connection] == []:
             launches[connection] = nil
-            let users: [pid_t] = launches.filter { $0.value.contains(where: volumes.contains) }.keys
-                .compactMap {
-                    Socket.peerCredentials(of: $0)?.process
-                }
-            SnapshotConnection.start(on: connection, volumes: volumes, launches: users, mount.session)
+            SnapshotConnection.start(
+                on: connection, volumes: volumes, launches: processes(using: volumes), mount.session)
+        case .openJournal(let host, let volumes) where launches[connection] == []:
+            launches[connection] = nil
+            supervisor.refresh()
+            JournalConnection.start(on: connection, host: host, volumes: volumes, mount.session)
+        case .listLaunches(let volumes):
+            VolumeServerMessage.launches(processes(using: volumes)).send(to: connection)
+        case .listJournals(let volumes):
+            VolumeServerMessage.journals(
+                mount.session.withJournals { $0.coordinator.progress(ofSessionsWith: volumes) }
+            ).send(to: connection)
         default:
             VolumeServerMessage.failed(
                 what: "the running volume server doesn't support this request",
                 fix: "stop the project's services, and start them after a minute"
             ).send(to: connection)
+        }
+    }
+
+    private func processes(using volumes: [String]) -> [pid_t] {
+        launches.filter { $0.value.contains(where: volumes.contains) }.keys.compactMap {
+            Socket.peerCredentials(of: $0)?.process
         }
     }
 

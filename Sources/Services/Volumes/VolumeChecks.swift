@@ -29,22 +29,24 @@ package enum VolumeChecks {
         let hosts: [HostStatusAndLiveness] =
             (try? DomainHosts.connectIfDomainStateReceived(paths)?.allHosts()) ?? []
         let own = ImageServerWorkload.localHostName(paths)
-        return ((try? VolumeGroup.localAndDomainVolumeGroups(in: paths)) ?? []).flatMap {
-            group -> [CheckFinding] in
-            func recordAtHome(of volume: String) -> VolumeRecord? {
-                group.home.isEmpty || group.home == own
-                    ? VolumeRecordStore(paths: paths).record(of: volume)
-                    : hosts.first { $0.hostStatus.host == group.home }?.hostStatus.details.volumeRecord(
-                        of: volume)
+        return SyncReport.all(paths).map(\.report.finding)
+            + ((try? VolumeGroup.localAndDomainVolumeGroups(in: paths)) ?? []).flatMap {
+                group -> [CheckFinding] in
+                func recordAtHome(of volume: String) -> VolumeRecord? {
+                    group.home.isEmpty || group.home == own
+                        ? VolumeRecordStore(paths: paths).record(of: volume)
+                        : hosts.first { $0.hostStatus.host == group.home }?.hostStatus.details.volumeRecord(
+                            of: volume)
+                }
+                let record: VolumeRecord? = recordAtHome(of: group.volumes[0])
+                return
+                    (group.copies > 1
+                    ? [volumeCopyStatusFinding(for: group, hosts: hosts, problem: record?.trouble ?? "")]
+                    : [])
+                    + failoverReadinessFindings(for: group, paths: paths)
+                    + (group.backups.isEmpty
+                        ? [] : [backupStatusFinding(for: group, recordOfVolume: recordAtHome, paths: paths)])
             }
-            let record: VolumeRecord? = recordAtHome(of: group.volumes[0])
-            return
-                (group.copies > 1
-                ? [volumeCopyStatusFinding(for: group, hosts: hosts, problem: record?.trouble ?? "")] : [])
-                + failoverReadinessFindings(for: group, paths: paths)
-                + (group.backups.isEmpty
-                    ? [] : [backupStatusFinding(for: group, recordOfVolume: recordAtHome, paths: paths)])
-        }
     }
 
     /// Reports volumes that are assigned to several hosts. Also reports volumes that are assigned to no host although they need

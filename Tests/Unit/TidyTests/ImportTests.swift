@@ -64,10 +64,10 @@ struct ImportTests {
         ("Sources/Services/Sites/", client.subtracting(["Applications"])),
         ("Sources/Services/Inspection/", client),
         ("Sources/Services/Volumes/", client.union(["Images", "VolumeServerLogic"])),
-        ("Sources/Services/VolumeServerLogic/", ["Primitives"]),
+        ("Sources/Services/VolumeServerLogic/", ["Primitives", "Workloads"]),
         (
             "Sources/Services/VolumeServer/",
-            system.union(["CVolumeServer", "HostSupport", "VolumeServerLogic"])
+            system.union(["CVolumeServer", "HostSupport", "VolumeServerLogic", "Workloads"])
         ),
         ("Sources/Services/DockerAPI/", services.union(["Inspection"])),
         ("Sources/Services/StatusPage/", services.union(["Inspection"])),

@@ -142,8 +142,8 @@ struct FUSEMessageTests {
             from: requests + [FUSEMessageTests.write(size: 3, [1, 2, 3])])
         let messages: [VolumeServerMessage] = [
             .attach(volumes: ["db", "files"]), .attached, .failed(what: "a", fix: "b"),
-            .observe(volumes: ["db"]), .observing(launches: [7, 70_000]), .takeChanges, .changes(nil),
-            .changes([ChangedRange(inode: 9, bytes: 5..<Int.max)]), .freeze(milliseconds: 900), .frozen,
+            .observe(volumes: ["db"]), .launches([7, 70_000]), .takeChanges, .changes(nil),
+            .changes([ChangedRange(inode: 9, bytes: 5..<Int.max)]), .freeze(milliseconds: 900), .frozen([]),
             .thaw, .thawed(wasFrozen: true),
         ]
         try Mutations.check("volume-server-message", of: Self.properties, from: messages.map { $0.encoded() })

@@ -238,6 +238,15 @@ extension ConfigurationKey {
             read: { (text, _) throws(ConfigurationError) in
                 try ConfigurationGrammar.parseBooleanValue(text, of: "takeover")
             }),
+        .singleValueKey(
+            "sync", \.placement.data.sync, .ofKeeping, example: "true",
+            """
+            Whether a sync of the workload's volumes, such as `fsync`, waits until the data is on another \
+            host's disk. Implies two `copies`. With `true`, the workload continues alone if that host is \
+            away; with `strict`, its syncs wait. Turning it on or off restarts the workload.
+            """,
+            value: { .text($0 == .unset ? "false" : $0.rawValue) },
+            read: { (text, _) throws(ConfigurationError) in try VolumeSyncMode.parse(text) }),
         ConfigurationKey(
             name: "backup", form: .pairs, change: .ofKeeping, flag: nil,
             example: "{to: /mnt/backups, keep: 14}",

@@ -28,7 +28,7 @@ package struct VolumeDataSettings: Hashable, Sendable {
         }
     }
 
-    /// The number of hosts that store the data, including the workload's own host. `takesOver` implies at least two, even if this is 1.
+    /// The number of hosts that store the data, including the workload's own host. `isCopied` implies at least two, even if this is 1.
     package var copies: UInt64 = 1
     /// A counter that increases each time that the volumes move to another host. Set by `mesh`, never by a config file.
     package var epoch: UInt64 = 0
@@ -50,8 +50,16 @@ package struct VolumeDataSettings: Hashable, Sendable {
     /// and their volumes are on the same host. Set by `mesh`, never by a config file.
     package var group: String = ""
 
-    /// Whether the config requests copies, backups or automatic takeover.
-    package var isProtected: Bool { copies > 1 || backup != nil || takesOver }
+    package var sync: VolumeSyncMode = .unset
+    /// If an automatic takeover has chosen the home host for its synchronous copy, the session of that copy; otherwise 0. Set by
+    /// `mesh`, never by a config file.
+    package var takeoverSession: UInt64 = 0
+
+    /// Whether the config requests a copy on another host, directly or through `takeover` or `sync`.
+    package var isCopied: Bool { copies > 1 || takesOver || sync.isEnabled }
+
+    /// Whether the config requests copies or backups.
+    package var isProtected: Bool { isCopied || backup != nil }
 
     /// The ID of the lease (an expiring permission to run) that automatic failover uses; nil if the service runs without one.
     package var lease: TakeoverLeaseID? { takesOver ? leaseOrigin : nil }
@@ -78,7 +86,10 @@ package struct VolumeDataSettings: Hashable, Sendable {
     }
 
     var item: CBOR {
-        let grouping: [CBOR] = group.isEmpty && !isIndependent ? [] : [.text(group), .bool(isIndependent)]
+        let syncing: [CBOR] =
+            sync == .unset && takeoverSession == 0 ? [] : [.text(sync.rawValue), .unsigned(takeoverSession)]
+        let grouping: [CBOR] =
+            group.isEmpty && !isIndependent && syncing.isEmpty ? [] : [.text(group), .bool(isIndependent)]
         let pause: [CBOR] = pauseSeconds == 1 && grouping.isEmpty ? [] : [.unsigned(pauseSeconds)]
         let more: [CBOR] =
             homeMachine == 0 && exceptions == NonDataMountLists() && pause.isEmpty
@@ -91,7 +102,7 @@ package struct VolumeDataSettings: Hashable, Sendable {
             takesOver || leaseOrigin != nil || !more.isEmpty
             ? [.bool(takesOver), leaseOrigin?.item ?? .null] : []
         let first: [CBOR] = [.unsigned(copies), .unsigned(epoch), backup?.item ?? .null]
-        return .array(first + takeover + more + pause + grouping)
+        return .array(first + takeover + more + pause + grouping + syncing)
     }
 
     init(_ item: CBOR) throws(CBORError) {
@@ -110,6 +121,8 @@ package struct VolumeDataSettings: Hashable, Sendable {
         if fields.has(9) { pauseSeconds = try fields.unsigned(9, in: 1...Limits.pauseSecondsMaximum) }
         group = fields[10]?.asText ?? ""
         isIndependent = fields.isTrue(11)
+        sync = VolumeSyncMode(rawValue: fields[12]?.asText ?? "") ?? .strict
+        takeoverSession = fields[13]?.asUnsigned ?? 0
     }
 }
 

@@ -60,6 +60,13 @@ package enum HostMessage: Equatable {
     /// `PostgresLogPosition` in a `bytes` message, and gets a `PostgresWALPageBatch` in return. With `hasLineages`, each batch is
     /// followed by a frame with the volumes' version histories.
     case log(volume: String, hasLineages: Bool = false)
+    /// The host that stores a volume starts streaming the journal of a synchronous copy; see `VolumeJournalReceiver`.
+    case journal(volume: String, session: UInt64)
+    /// Gives a synchronous copy the time and the version histories in the record. The receiver also folds its journal into the
+    /// copy, up to `foldLimit`. The response is `done`, or `differs`.
+    case journalPoint(VolumeRecord, foldLimit: UInt64)
+    /// Reports that a synchronous copy doesn't match the volumes. In response to an `offer`, `morePages` follows.
+    case differs
     /// Requests the key of a service's backups. The response is `bytes`.
     case key(volume: String)
     /// Opens a backup repository on the peer (`HostedRepository`). Once the peer has responded with `done`, each repository
@@ -122,6 +129,9 @@ package enum HostMessage: Equatable {
             case .returnToOrigin(let volume): [.unsigned(8), .text(volume)]
             case .log(let volume, let hasLineages):
                 [.unsigned(60), .text(volume)] + (hasLineages ? [.bool(true)] : [])
+            case .journal(let volume, let session): [.unsigned(170), .text(volume), .unsigned(session)]
+            case .journalPoint(let record, let limit): [.unsigned(171), record.item, .unsigned(limit)]
+            case .differs: [.unsigned(172)]
             case .useAside(let title): [.unsigned(150), .text(title)]
             case .edits(let volume, let workload, let bytes):
                 [.unsigned(151), .text(volume), .text(workload), .bytes(bytes)]
@@ -172,6 +182,11 @@ package enum HostMessage: Equatable {
         case 7: self = try .accept(volume: fields.text(0), fields.enumCase(1))
         case 8: self = try .returnToOrigin(volume: fields.text(0))
         case 60: self = try .log(volume: fields.text(0), hasLineages: fields.isTrue(1))
+        case 170: self = try .journal(volume: fields.text(0), session: fields.unsigned(1))
+        case 171:
+            self = try .journalPoint(
+                VolumeRecord(fields.item(0)), foldLimit: fields.unsigned(1, below: 1 << 62))
+        case 172: self = .differs
         case 150: self = try .useAside(fields.text(0))
         case 151: self = try .edits(volume: fields.text(0), workload: fields.text(1), fields.bytes(2))
         case 61: self = try .bytes(fields.bytes(0))

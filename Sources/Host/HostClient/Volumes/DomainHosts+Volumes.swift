@@ -30,7 +30,9 @@ extension VolumeGroup {
     ///
     /// Preserves changes that other commands have made to a workload since this group was read, but throws if they concern its
     /// home or volumes. A paused workload resumes if it was running when the group was read.
-    package func setHomeHost(_ host: String, _ hosts: DomainHosts) throws {
+    ///
+    /// - Parameter takeoverSession: see `VolumeDataSettings.takeoverSession`.
+    package func setHomeHost(_ host: String, takeoverSession: UInt64 = 0, _ hosts: DomainHosts) throws {
         let view: VolumePlacementView = try hosts.fetchDomainVolumeView()
         let epoch: UInt64 = view.highestKnownEpoch(of: self) + 1
         try hosts.changeDeploymentOrders(members.map(\.spec.workload)) { last in
@@ -41,6 +43,7 @@ extension VolumeGroup {
             else { throw CommandError.concurrentChange(of: title) }
             spec.setHome(to: host, knownHosts: view.hosts)
             if !volumes.isEmpty { spec.placement.data.epoch = epoch }
+            spec.placement.data.takeoverSession = takeoverSession
             return .run(spec, isStopped: last.isPause ? seen.isStopped : isStopped, turn: turn)
         }
     }

@@ -116,8 +116,11 @@ extension HostLossReport.ServiceImpactRow {
 
     fileprivate mutating func fillInOutcomeAndFix(_ view: VolumePlacementView) {
         let command = "mesh hosts drain \(lost) --off"
+        let isInSync: Bool =
+            line.group.map { $0.sync.isEnabled && view.syncStatus(of: $0)?.phase == .inSync } ?? false
         func describeLostWrites(_ age: Int?) -> String {
-            age.map { "the last \(HumanReadable.duration(seconds: $0)) of writes are missing" }
+            if isInSync, successor != nil { return "no synced write is missing" }
+            return age.map { "the last \(HumanReadable.duration(seconds: $0)) of writes are missing" }
                 ?? "no data is missing"
         }
         state = .note
@@ -203,7 +206,7 @@ extension HostLossReport.ServiceImpactRow {
                     ? "move them to one host with mesh volume move, and give them"
                     : "they get one snapshot once all hosts run a current release, if they have")
                 + " the same hosts:, takeover: and backup:; or write independent: true"
-        } else if line.group?.hasSeveralParts == true {
+        } else if line.group?.hasSeveralParts == true, line.group?.sync.isEnabled != true {
             text +=
                 "; all of the project's data reverts to that time (independent: true exempts a service)"
         }

@@ -61,7 +61,9 @@ package struct TakeoverReport {
         {
             isReady = true
             text =
-                "\(copy.host) takes over if \(group.home) is lost, from a copy that is \(held.ageText) old now"
+                "\(copy.host) takes over if \(group.home) is lost, "
+                + (group.sync.isEnabled
+                    ? "with every synced write" : "from a copy that is \(held.ageText) old now")
         } else if let host = others.map(\.hostStatus).first(where: {
             !$0.details.volumeCopies(containingAnyOf: group.volumes).isEmpty
         }),
@@ -70,7 +72,9 @@ package struct TakeoverReport {
             text = "no takeover now: \(host.host) has the copy, but can't start the service: \(obstacle)"
             fix = "fix the problem on that host"
         } else {
-            text = "no takeover now: no reachable, schedulable host has the newest copy"
+            text =
+                "no takeover now: no reachable, schedulable host has "
+                + (group.sync.isEnabled ? "a copy in sync" : "the newest copy")
             fix = "see mesh volume list"
         }
     }
@@ -102,9 +106,12 @@ package struct TakeoverReport {
             in: (try? DomainHosts.connectIfDomainStateReceived(paths)?.allHosts()) ?? [])
         return wanted.map { spec in
             guard let shortage else {
+                let restart: String =
+                    spec.placement.data.sync.isEnabled
+                    ? "a copy in sync if its host is lost"
+                    : "its newest copy if its host is lost, without later writes"
                 return
-                    "note: \(spec.workload) restarts from its newest copy if its host is lost, "
-                    + "without later writes; it is stopped while its host cannot reach a majority"
+                    "note: \(spec.workload) restarts from \(restart); it is stopped while its host cannot reach a majority"
             }
             return "note: \(spec.workload): \(shortage.what); \(shortage.fix)"
         }

@@ -63,6 +63,7 @@ package struct VolumeRecordStore {
     /// volume. The files that describe copies are unaffected.
     package func removeRecords(_ volume: String) {
         unlink(paths.frozenGeneratedVolumeMarkerFile(of: volume))
+        unlink(VolumeServerPaths(of: volume, paths).status(of: volume))
         VolumeLineageStore(paths: paths).removeRecord(volume)
         remove(VolumeRecord(volumes: [volume], epoch: 0))
     }

@@ -164,7 +164,7 @@ struct ComposeKeyInspector {
         -> ComposeKey.Handling
     {
         let near = SpellingSuggestion.closestMatch(to: entry.key, in: keys.map(\.name))
-        let isOwn = ["copies", "backup", "takeover", "egress"].contains(entry.key)
+        let isOwn = ["copies", "backup", "takeover", "sync", "egress"].contains(entry.key)
         return .refused(
             "unknown compose key \(entry.key)",
             fix: isOwn

@@ -4,7 +4,7 @@
 import Workloads
 
 extension ComposeServiceParser {
-    static let protectionKeys: [String] = ["copies", "takeover", "backup", "pause", "independent"]
+    static let protectionKeys: [String] = ["copies", "takeover", "sync", "backup", "pause", "independent"]
     static let exceptionKeys: [String] = ["scratch", "shared", "local"]
 
     /// Applies the data protection defaults to this service.

@@ -7,7 +7,7 @@ struct MisplacedMeshSettingsFinder {
     private static let name = "x-mesh"
     /// The `x-mesh` keys that other tools' extensions are unlikely to use, and that therefore suggest a misspelled `x-mesh`.
     private static let ownKeys = [
-        "copies", "backup", "takeover", "egress", "accepts", "calls", "exclusive", "site",
+        "copies", "backup", "takeover", "sync", "egress", "accepts", "calls", "exclusive", "site",
     ]
 
     private(set) var findings: [ComposeFinding] = []

@@ -60,6 +60,7 @@ package enum DataProtectionChecks {
         let data = workload.spec.placement.data
         let keys = [
             ("copies", data.copies > 1), ("backup", data.backup != nil), ("takeover", data.takesOver),
+            ("sync", data.sync.isEnabled),
         ]
         .filter(\.1).map(\.0)
         guard !keys.isEmpty else { return [] }

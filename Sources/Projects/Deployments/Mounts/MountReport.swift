@@ -56,7 +56,8 @@ extension MountRoleAssignment {
         switch mount.role {
         case .data:
             let protections: [String] =
-                (data.copies > 1 || data.takesOver ? ["\(max(2, data.copies)) copies"] : [])
+                (data.isCopied
+                    ? ["\(max(2, data.copies)) \(data.sync.isEnabled ? "synchronous " : "")copies"] : [])
                 + (data.backup == nil ? [] : ["backups"])
             let name: String = mount.isNamed ? "" : ", as the volume \(mount.volume)"
             let isFile: Bool =

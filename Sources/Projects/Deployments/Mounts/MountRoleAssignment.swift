@@ -102,6 +102,7 @@ package struct MountRoleAssignment {
                 switch key {
                 case "copies": placement.data.copies = 1
                 case "takeover": placement.data.takesOver = false
+                case "sync": placement.data.sync = .unset
                 case "independent": placement.data.isIndependent = false
                 case "pause": break
                 default: placement.data.backup = nil

@@ -112,6 +112,9 @@ struct Rollout {
         }
         carryOverDeploymentSettings(to: &workload, previousSpec: old, wasStopped: isStopped, in: scope)
 
+        try SyncPlanner(draft).validate(
+            scope == .domain ? workload.spec : workload.specWithDataVolumes, replacing: old, in: scope)
+
         var change = SpecChange(from: old, before, to: workload)
         if draft.defect == .restartsUnchanged, change == .none { change = .restart(["its config"]) }
         var spec: WorkloadSpec = workload.specWithEmbeddedConfig(runningSpec: change.needsStart ? nil : old)
@@ -240,6 +243,7 @@ struct Rollout {
         }
         workload.spec.updateIngressClaimTimes(after: old, wasStopped: wasStopped, at: claimTime)
         if let old {
+            workload.spec.placement.data.inheritDeliberateEndOfSync(from: old.placement.data)
             workload.spec.filesGeneration =
                 old.filesGeneration + (options.recreated.contains(old.workload) ? 1 : 0)
         }

@@ -52,6 +52,7 @@ package struct WorkloadSpecDiff: Hashable, Sendable {
         }
         if spec.hasDifferentInstanceAddresses(from: old) { fixed.append("its instances' addresses") }
         if old.schedule.isSet != spec.schedule.isSet { fixed.append("schedule") }
+        if old.placement.data.sync.isEnabled != spec.placement.data.sync.isEnabled { fixed.append("sync") }
         names = keys.map(\.name)
         if old.published != spec.published, !names.contains("publish") { names.append("publish") }
         if old.networks.filter(\.isNamed) != spec.networks.filter(\.isNamed) { names.append("networks") }

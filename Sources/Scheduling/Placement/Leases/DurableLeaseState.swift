@@ -30,8 +30,17 @@ package struct LeaseVoters: Hashable, Sendable {
     /// The last period of lease ownership that the voting hosts have confirmed. The host that owns the lease in that period has
     /// the newest data.
     package var term = LeaseTerm.none
-    /// A number that increases each time the set of voting hosts changes.
+    /// A number that increases each time the set of voting hosts or `syncedCopies` changes.
     package var version: UInt64 = 0
+    /// The copies that have every sync acknowledged in `term`. Empty for a service without `sync`.
+    package var syncedCopies: Set<SyncedCopy> = []
+
+    /// Returns whether `host` has every acknowledged sync, and may therefore take over automatically.
+    ///
+    /// - Parameter session: the session of the host's copy, or 0 if a person has chosen the host or the service has no `sync`.
+    package func admitsTakeover(by host: String, session: UInt64) -> Bool {
+        session == 0 || term.holder == host || syncedCopies.contains(SyncedCopy(host: host, session: session))
+    }
 
     package func isNewer(than other: LeaseVoters) -> Bool {
         (term.epoch, version) > (other.term.epoch, other.version)
@@ -101,13 +110,18 @@ extension LeaseTerm {
 }
 
 extension LeaseVoters {
-    var item: CBOR { .array([.texts(hosts), term.item, .unsigned(version)]) }
+    var item: CBOR {
+        .array(
+            [.texts(hosts), term.item, .unsigned(version)] + (syncedCopies.isEmpty ? [] : [syncedCopies.item])
+        )
+    }
 
     init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(array: item, of: "voters")
         hosts = Set(try fields.texts(0, "names")).sorted()
         term = try LeaseTerm(fields.item(1))
         version = try fields.unsigned(2, below: 1 << 62)
+        syncedCopies = try Set(fields, 3)
     }
 }
 

@@ -15,8 +15,12 @@
 //   The holder changes the voters by Raft's rules: one host at a time, with each change confirmed by a majority before the next.
 //   It makes a change only if the voters that have just granted are also a majority afterwards, because a new voter may be dead.
 //   A voter rejects a host whose list of voters is older than its own. A new holder first has the voters confirm its own term.
+//
+//   With `sync`, the list of voters also names the copies that are in sync, and changes by the same rules. A voter refuses an
+//   automatic takeover from any other copy. Every majority includes a voter that knows the last confirmed list.
 
 import Primitives
+import Workloads
 
 package struct FailoverLease: Sendable {
     package struct LeaseInputs: Sendable {
@@ -36,6 +40,10 @@ package struct FailoverLease: Sendable {
         /// Whether hosts may be added to or removed from those that vote on the lease. False while the lease's state can't be
         /// saved to disk.
         package var mayChangeVoters = true
+        /// The copies that the holder wants the voters to regard as in sync, or nil to leave the list unchanged.
+        package var syncedCopies: Set<SyncedCopy>?
+        /// The deployment order's `VolumeDataSettings.takeoverSession`.
+        package var takeoverSession: UInt64 = 0
 
         package init(term: LeaseTerm) { self.term = term }
     }
@@ -57,6 +65,8 @@ package struct FailoverLease: Sendable {
     /// term or the set of voting hosts changes.
     private var grants: [String: MonotonicTime] = [:]
     private var requestsAt: MonotonicTime
+    /// The last list of voters that a majority has confirmed to this host.
+    private var confirmed: LeaseVoters?
     /// The time by which the service's programs on this host must have exited, unless the lease is renewed. Nil if this host
     /// doesn't hold the lease.
     package private(set) var deadline: MonotonicTime?
@@ -85,6 +95,9 @@ package struct FailoverLease: Sendable {
         status.lapsed = steppedAt - quietSince >= Limits.leaseWaitDuration ? term : nil
         return status
     }
+
+    /// Whether a majority knows `record.voters`, so that no earlier list of synchronous copies can allow a takeover.
+    package var areVotersConfirmed: Bool { isDesignatedHolder && confirmed == record.voters }
 
     private var isDesignatedHolder: Bool { term.holder == host && record.mayVoteForTerm(term) }
 
@@ -173,7 +186,8 @@ package struct FailoverLease: Sendable {
         guard request.term == term, request.sender == term.holder else { return false }
         if request.kind == .request { quietSince = now }
         guard record.mayVoteForTerm(term), !record.voters.isNewer(than: request.voters),
-            term.holder == host || !facts.isRunning
+            term.holder == host || !facts.isRunning,
+            record.voters.admitsTakeover(by: term.holder, session: facts.takeoverSession)
         else { return false }
         if !["", host, term.holder].contains(record.promise.holder), let grantedAt,
             now - grantedAt < Limits.leaseWaitDuration
@@ -196,10 +210,16 @@ package struct FailoverLease: Sendable {
         let quorum: Int = record.voters.quorumSize(poweredOff: facts.off)
         guard times.count >= quorum else { return }
         guard record.voters.term == term else { return changeVoters(to: record.voters.hosts, at: now) }
+        confirmed = record.voters
         let confirmedAt: MonotonicTime = times[quorum - 1]
         let end = confirmedAt + Limits.leaseDuration
         guard end > now else { return }
         deadline = max(end, deadline ?? end)
+        if facts.mayChangeVoters, let copies = facts.syncedCopies, copies != record.voters.syncedCopies {
+            changeVoters(to: record.voters.hosts, at: now)
+            record.voters.syncedCopies = copies
+            return
+        }
         let granting: Set<String> = Set(grants.filter { $0.value >= confirmedAt }.keys)
         let next =
             voters == record.voters.hosts
@@ -208,7 +228,9 @@ package struct FailoverLease: Sendable {
     }
 
     private mutating func changeVoters(to hosts: [String], at now: MonotonicTime) {
-        record.voters = LeaseVoters(hosts: hosts, term: term, version: record.voters.version + 1)
+        record.voters = LeaseVoters(
+            hosts: hosts, term: term, version: record.voters.version + 1,
+            syncedCopies: record.voters.term == term ? record.voters.syncedCopies : [])
         grants = [:]
         requestsAt = now
     }

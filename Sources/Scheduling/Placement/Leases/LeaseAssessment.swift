@@ -13,7 +13,7 @@ package struct LeaseAssessment: Sendable {
         /// Another host may take over the service.
         case lapsed
         /// The voting hosts reject the deployment order, because it was written without knowledge of a later term (period of
-        /// ownership) of the lease. `home` is the host with the newest data.
+        /// ownership) of the lease, or names a copy that is no longer in sync. `home` is the host with the newest data.
         case stale(home: String)
     }
 
@@ -31,10 +31,12 @@ package struct LeaseAssessment: Sendable {
     ///
     /// - Parameters:
     ///   - term: the host that should hold the lease, and the number of its term, according to the deployment order.
+    ///   - takeoverSession: the deployment order's `VolumeDataSettings.takeoverSession`.
     ///   - living: the lease status that each responding host reports.
     ///   - off: the hosts that an operator has confirmed to be powered off.
     package init(
-        _ origin: TakeoverLeaseID, term: LeaseTerm, living: [String: LeaseStatus], off: Set<String>
+        _ origin: TakeoverLeaseID, term: LeaseTerm, takeoverSession: UInt64 = 0,
+        living: [String: LeaseStatus], off: Set<String>
     ) {
         let statuses = living.filter { $0.value.record.origin == origin }
         let records = statuses.values.map(\.record)
@@ -45,6 +47,8 @@ package struct LeaseAssessment: Sendable {
         let counted = voters.votersExcluding(poweredOff: off, orElseHolder: term.holder)
         if !isHeld, counted.count(where: { statuses[$0] != nil }) < voters.quorumSize(poweredOff: off) {
             verdict = .noMajority
+        } else if !voters.admitsTakeover(by: term.holder, session: takeoverSession) {
+            verdict = .stale(home: voters.term.holder.isEmpty ? origin.host : voters.term.holder)
         } else if !records.allSatisfy({ $0.mayVoteForTerm(term) }) {
             verdict = .stale(home: voters.term.equalsOrMayPrecede(term) ? term.holder : voters.term.holder)
         } else {

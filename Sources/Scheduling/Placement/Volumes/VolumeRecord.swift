@@ -69,6 +69,10 @@ package struct VolumeRecord: Hashable, Sendable {
     /// Whether a copy combines the data of several services that share no volume. If so, replaying a database's write-ahead log
     /// must not advance the database past the time at which the other volumes were copied.
     package var hasSeveralParts: Bool = false
+    /// The session of the synchronous copy, or 0. For a volume, the session of the copy from which a takeover created the volume.
+    package var session: UInt64 = 0
+    /// The position in the session's journal at which the copy's index ends. Nil if the index contains the whole session.
+    package var journalPosition: Int?
 
     package init(volumes: [String], epoch: UInt64) {
         self.volumes = volumes
@@ -93,8 +97,11 @@ package struct VolumeRecord: Hashable, Sendable {
         let formerBackup: [CBOR] =
             backups.formerTime == 0 && backups.jointKey.isEmpty
             ? [] : [.unsigned(backups.formerTime), .text(backups.jointKey)]
+        let journal: [CBOR] = [.unsigned(session), journalPosition.map { .unsigned(UInt64($0)) } ?? .null]
         let later: [CBOR] =
-            hasSeveralParts ? [lineages.item, .bool(true)] : lineages.isEmpty ? [] : [lineages.item]
+            session != 0
+            ? [lineages.item, .bool(hasSeveralParts)] + journal
+            : hasSeveralParts ? [lineages.item, .bool(true)] : lineages.isEmpty ? [] : [lineages.item]
         return .array(
             [
                 .texts(volumes), .unsigned(epoch), .text(source), .unsigned(time),
@@ -121,6 +128,8 @@ package struct VolumeRecord: Hashable, Sendable {
         trouble = try fields.text(6)
         lineages = try [String: VolumeLineage](fields, 15)
         hasSeveralParts = fields.isTrue(16)
+        session = fields[17]?.asUnsigned ?? 0
+        journalPosition = fields[18]?.asCounter.map { Int($0) }
         guard let backups = try? BackupStatus(fields) else { return }
         self.backups = backups
         guard fields.has(13) else { return }

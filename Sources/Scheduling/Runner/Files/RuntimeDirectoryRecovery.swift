@@ -67,6 +67,7 @@ final class RuntimeDirectoryRecovery {
             let socket: Int32 = try RunnerSocket.listen(at: paths.runnerSocket)
             clients.replaceListeningSocket(with: socket)
             leases.recreateLeaseFiles()
+            leases.servedLaunches.recreateMarkers()
             log("files in \(paths.runnerDirectory) were removed and have been recreated")
             (checkAt, restartAt) = (now, now + RuntimeDirectoryRecovery.launchTimeout)
         } catch {

@@ -113,6 +113,7 @@ extension Runner {
             spec.environment +=
                 try leases.writeLeaseFileForLaunch(of: name, placing) + launchVariables(of: entry)
                 + launchWatcher.createExitNoticeFIFO(for: name)
+            spec.environment += try leases.servedLaunches.writeMarkerForLaunch(of: name, placing)
             recordJobRunStart(of: entry)
             files.forInstance(name.number).recordExitStatus(nil, of: name.workload)
             let others = supervisor.instances(of: name.workload).filter { $0.slot != name }
@@ -145,6 +146,8 @@ extension Runner {
     func handleLauncherExit(_ name: Slot, _ process: pid_t) {
         checks.removeAll(of: name)
         leases.handleInstanceExit(of: name, at: MonotonicTime.current(), restart: restartInstance)
+        leases.servedLaunches.handleInstanceExit(
+            of: name, at: MonotonicTime.current(), restart: restartInstance)
         programStops.removePendingStops(ofLauncher: process)
         reloads.cancelReload(for: name)
         instances.removeCachedPath(of: process)

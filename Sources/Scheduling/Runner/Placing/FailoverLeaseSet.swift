@@ -19,7 +19,7 @@ struct FailoverLeaseSet {
     private let run = UInt64.random(in: 0 ... .max)
     private(set) var all: [WorkloadName: FailoverLease] = [:]
     /// Maps a workload to the services whose failover leases this host must hold to run the workload. These are the services with
-    /// a lease among the workload itself and all services with which it shares volumes.
+    /// a lease among the workload itself and all services with which it shares volumes, or with `sync` also snapshots.
     private(set) var needed: [WorkloadName: Set<WorkloadName>] = [:]
     /// Whether the deployments have changed since the failover leases were last renewed.
     var isOutdated = false
@@ -62,7 +62,11 @@ struct FailoverLeaseSet {
             var rest = [work]
             while let member = rest.popLast() {
                 guard needed[member.workload, default: []].insert(name).inserted else { continue }
-                rest += works.values.filter { $0.volumes.contains(where: member.volumes.contains) }
+                rest += works.values.filter {
+                    member.placement.data.sync.isEnabled
+                        ? $0.sharesSnapshots(with: member)
+                        : $0.volumes.contains(where: member.volumes.contains)
+                }
                 if member.homeHost == host, !heldVolumes.isDisjoint(with: member.volumes) { all[name] = nil }
             }
         }
@@ -117,12 +121,23 @@ struct FailoverLeaseSet {
 extension PlacementContext {
     /// Answers the other hosts' lease messages, and renews this host's failover leases.
     ///
-    /// - Parameter running: the workloads that have a process on this host.
-    func renewLeases(running: Set<WorkloadName>, at now: MonotonicTime, _ log: (String) -> Void) {
+    /// - Parameters:
+    ///   - running: the workloads that have a process on this host.
+    ///   - usedVolumes: the volumes of those processes.
+    func renewLeases(
+        running: Set<WorkloadName>, usedVolumes: Set<String>, at now: MonotonicTime, _ log: (String) -> Void
+    ) {
         let steps: [(name: WorkloadName, message: LeaseMessage?)] =
             leases.inbox.map { ($0.name, $0.message) }
             + leases.all.filter { $0.value.nextDeadline <= now || leases.isOutdated }.map { ($0.key, nil) }
         leases.inbox = []
+        func updateSyncPolicies() {
+            guard !syncPolicies.isUnused, !steps.isEmpty || leases.isOutdated || !syncPolicies.isSettled
+            else { return }
+            let isSynced: Bool = hasSyncedDomainState(at: now)
+            syncPolicies.update(leases.all, isRetained: { !isSynced || usedVolumes.contains($0) }, log)
+        }
+        updateSyncPolicies()
         for (name, message) in steps {
             guard var facts = hostConditionsForLease(for: name, at: now) else { continue }
             facts.isRunning = running.contains { leases.needed[$0]?.contains(name) == true }
@@ -130,6 +145,7 @@ extension PlacementContext {
                 log("this host cannot vote on which host may run \(name): \(error)")
             }
         }
+        updateSyncPolicies()
         if let messages = leases.takeEncodedOutgoingMessages(), store?.isConnected == true {
             store?.enqueueMessage(messages)
         }
@@ -146,6 +162,8 @@ extension PlacementContext {
         }
         var facts = FailoverLease.LeaseInputs(
             term: LeaseTerm(epoch: placement.data.epoch, holder: placement.home))
+        facts.takeoverSession = placement.data.takeoverSession
+        facts.syncedCopies = syncPolicies.isSynchronous(name) ? syncPolicies.wantedCopies[name] : []
         let others = placer.otherHostStatuses
         facts.witnesses = Set(
             others.filter { other in

@@ -32,6 +32,9 @@ struct HostEligibilityCheck {
         {
             return obstacle
         }
+        if spec.placement.data.sync.isEnabled, !spec.volumes.isEmpty, access("/dev/fuse", R_OK | W_OK) != 0 {
+            return "sync needs access to /dev/fuse (as root: modprobe fuse && chmod 666 /dev/fuse)"
+        }
         for path in spec.paths where spec.requiresHostPath(path) {
             if case .described? = try? HostDevice(parsing: path) {
                 if let obstacle = devices.unavailabilityReason(ofDevice: path, paths) { return obstacle }

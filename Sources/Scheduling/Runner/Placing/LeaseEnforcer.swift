@@ -11,6 +11,7 @@ import Workloads
 final class LeaseEnforcer {
     typealias Restart = (Slot, _ reason: String, MonotonicTime) -> Void
 
+    let servedLaunches: ServedLaunchTracker
     private let paths: MeshPaths
     private let log: (String) -> Void
     /// The deadline that was last written to the lease file of each instance that needs a failover lease.
@@ -19,6 +20,7 @@ final class LeaseEnforcer {
     init(paths: MeshPaths, log: @escaping (String) -> Void) {
         self.paths = paths
         self.log = log
+        servedLaunches = ServedLaunchTracker(paths: paths)
     }
 
     /// Renews the failover leases, and passes their deadlines to the launcher processes that supervise the instances. Kills a
@@ -30,11 +32,15 @@ final class LeaseEnforcer {
         guard let placing else { return }
         if placing.leases.isOutdated {
             placing.leases.updateLeases(placing.works, host: placing.host, at: now)
+            placing.syncPolicies.updateGroups(Array(placing.works.values), host: placing.host)
         }
         defer { placing.leases.isOutdated = false }
-        guard placing.leases.isOutdated || !placing.leases.all.isEmpty else { return }
+        guard placing.leases.isOutdated || !placing.leases.all.isEmpty || !placing.syncPolicies.isSettled
+        else { return }
         let running = supervisor.kept.values.filter { $0.phase.process != nil }
-        placing.renewLeases(running: Set(running.map(\.slot.workload)), at: now, log)
+        placing.renewLeases(
+            running: Set(running.map(\.slot.workload)), usedVolumes: Set(running.flatMap(\.spec.volumes)),
+            at: now, log)
         for entry in running where entry.placement.scope == .domain {
             enforceLease(on: entry, placing, at: now, restart: restart)
         }

@@ -44,6 +44,8 @@ extension PlacementContext {
         facts.details.operates = PlacementContext.operatorKeyNamePatterns(paths.withCurrentDomain)
         VolumeLastUseTracker.addVolumesToHostState(paths, into: &facts)
         refreshVolumeLineages()
+        facts.details.syncStatuses = syncPolicies.statuses
+        facts.details.lacksFUSE = access("/dev/fuse", R_OK | W_OK) != 0
         (facts.details.imagesOf, facts.details.needsRegistry) = ([], [])
         let specs: [WorkloadSpec] = orders.values.compactMap(\.order.spec)
         for spec in specs {

@@ -37,6 +37,7 @@ final class PlacementContext {
     var fallbacks: [WorkloadName: PlacementOrder] = [:]
     var files: DeploymentOrderFileStore
     lazy var leases = FailoverLeaseSet(paths)
+    lazy var syncPolicies: SyncPolicyWriter = SyncPolicyWriter(paths: paths)
     var runs: DomainJobRunStore
     let updates: ImageUpdateScheduler
     let probe = HostResourceProbe()

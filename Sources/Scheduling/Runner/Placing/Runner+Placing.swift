@@ -45,6 +45,9 @@ extension Runner {
             if hasActed { syncJobRunsWithLedger(at: moment) }
             supervisor.held = own.placer.held.union(placing?.placer.held ?? [])
             supervisor.held.formUnion(startupHold.updateDelayedInstances(supervisor, placing, at: now))
+            supervisor.held.formUnion(
+                leases.servedLaunches.restartMisplacedAndListBlockedSlots(
+                    supervisor, placing, at: now, restart: restartInstance))
             let blocked: [Slot] =
                 admission.startChecksAndListBlockedSlots(supervisor, at: moment)
                 + leases.slotsWithoutLease(supervisor, placing, at: now)

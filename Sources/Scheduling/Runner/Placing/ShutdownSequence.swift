@@ -133,7 +133,7 @@ final class ShutdownSequence {
     private func isHomeOfReplicatedVolumes(_ placing: PlacementContext?) -> Bool {
         guard let placing else { return false }
         return placing.works.values.contains {
-            $0.homeHost == placing.host && ($0.placement.data.copies > 1 || $0.placement.data.takesOver)
+            $0.homeHost == placing.host && $0.placement.data.isCopied
         }
     }
 

@@ -91,6 +91,9 @@ package final class HostRequestRouter {
             return .bytes(try volumes.applyFileEdits(to: volume, of: workload, bytes))
         case .log(let volume, let hasLineages):
             try StoredPostgresLog.receiveLogStream(volume, hasLineages: hasLineages, over: link, paths)
+        case .journal(let volume, let session): try volumes.receiveJournal(of: volume, session: session)
+        case .journalPoint(let record, let limit):
+            return try volumes.acceptJournalPoint(record, foldLimit: Int(limit))
         case .key(let volume):
             return try BackupKey.responseToKeyRequest(
                 from: link.peer, for: volumes.hosts.volumeGroup(withVolume: volume), paths)
@@ -99,8 +102,7 @@ package final class HostRequestRouter {
         case .sites(let bytes): return try SiteCredentialExchange.handleRequest(bytes, from: link.peer, paths)
         case .inventory, .query, .projectFiles, .offerFiles, .bytes, .done, .more, .morePages, .root, .pages,
             .expecting, .notice,
-            .blocks, .renewed,
-            .refused:
+            .blocks, .renewed, .refused, .differs:
             throw HostMessage.unexpected
         }
         return .done

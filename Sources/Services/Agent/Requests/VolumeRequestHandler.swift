@@ -192,6 +192,28 @@ final class VolumeRequestHandler {
         }
     }
 
+    func receiveJournal(of volume: String, session: UInt64) throws {
+        let group: VolumeGroup = try waitForVolumeGroup(containing: volume) { [link] in
+            $0.home == link.peer.host
+        }
+        var record = VolumeRecord(volumes: [volume], epoch: group.epoch)
+        (record.source, record.workloads) = (link.peer.host, group.workloads)
+        _ = try validatedCopyRecordFromHome(record)
+        guard
+            VolumeRecordStore(paths: paths).all.allSatisfy({
+                !$0.isCopy || $0.session != session
+                    || $0.source == link.peer.host && $0.volumes.contains(where: group.volumes.contains)
+            })
+        else { throw HostMessage.unexpected }
+        try VolumeJournalReceiver(session: session, paths).receive(over: link)
+    }
+
+    func acceptJournalPoint(_ point: VolumeRecord, foldLimit: Int) throws -> HostMessage {
+        let record: VolumeRecord = try validatedCopyRecordFromHome(point)
+        return try StoredVolumeCopy(of: record.volumes, paths).acceptJournalPoint(
+            record, foldLimit: foldLimit)
+    }
+
     private func volumesNoLongerMounted(in copy: VolumeRecord) throws -> [String] {
         VolumeCopyRetentionRules.retainedUnmountedVolumes(
             of: copy, localCopies: VolumeRecordStore(paths: paths).recordsOfCopies(containing: copy.volumes),

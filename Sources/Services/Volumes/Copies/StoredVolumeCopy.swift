@@ -15,15 +15,15 @@ import Workloads
 package struct StoredVolumeCopy {
     private static let offerName = "/offer"
 
-    private let store: SnapshotStore
+    let store: SnapshotStore
     private let volumes: [String]
-    private let paths: MeshPaths
+    let paths: MeshPaths
 
-    private var indexFile: String { store.directory + "/index" }
+    var indexFile: String { store.directory + "/index" }
     /// The file that temporarily holds the metadata (`VolumeRecord`) of an incoming snapshot. The file is written just before the
     /// snapshot is committed, and removed once the metadata is saved in its usual place.
     private var offerFile: String { store.directory + StoredVolumeCopy.offerName }
-    private var receiver: SnapshotCopyReceiver { SnapshotCopyReceiver(of: volumes, in: store) }
+    var receiver: SnapshotCopyReceiver { SnapshotCopyReceiver(of: volumes, in: store) }
 
     /// Opens the copy, and blocks until no other process uses it.
     package init(of volumes: [String], _ paths: MeshPaths) throws {
@@ -48,8 +48,16 @@ package struct StoredVolumeCopy {
         // The copy may have user or group IDs that this host can't map. Fail here only if the sender offers the same snapshot
         // again, because a newer snapshot may no longer have those IDs.
         if let failure = try checkAndRecordFileOwnerMapping(), matchesDigest(digest) { throw failure }
+        guard try audit(against: record, digest, over: link) else { return }
+        try commitSnapshot(record, digest, over: link)
+    }
+
+    func commitSnapshot(_ record: VolumeRecord, _ digest: [UInt8], over link: some SnapshotTransferConnection)
+        throws
+    {
         do {
             try receiver.receiveSnapshot(digest: digest, over: link) {
+                try sealJournal(unlessContinuedBy: record)
                 try stageOfferedRecord(record, digest: digest)
             }
         } catch let unusable
@@ -60,7 +68,7 @@ package struct StoredVolumeCopy {
         try commitOfferedRecord(record)
     }
 
-    private func matchesDigest(_ digest: [UInt8]) -> Bool {
+    func matchesDigest(_ digest: [UInt8]) -> Bool {
         FileBytes.read(indexFile, limit: HostMessage.bytesMaximum).map { BLAKE2b.hash($0) } == digest
     }
 
@@ -99,8 +107,10 @@ package struct StoredVolumeCopy {
     }
 
     func commitOfferedRecord(_ record: VolumeRecord) throws {
+        let ended: StoredJournal? = try sealJournal(unlessContinuedBy: record)
         try StoredPostgresLog(of: volumes, paths).recordSnapshotAndTrimLog(record, in: store.directory)
         unlink(offerFile)
+        ended?.remove()
     }
 
     /// Completes a transfer that a crash interrupted. Otherwise the copy's `VolumeRecord` could name an older version than the
@@ -144,6 +154,7 @@ package struct StoredVolumeCopy {
                 fix: "stop the program first")
         }
         for volume in kept { try volume.requireNoMounts() }
+        let session: UInt64 = takeover == nil ? 0 : self.record?.session ?? 0
         // Try to split the volumes in `departed` off into a separate copy, but ignore a failure. The services must start even if
         // the disk has no space for the separate copy's index.
         let isSplit: Bool =
@@ -160,7 +171,7 @@ package struct StoredVolumeCopy {
             // after a crash, at least one of the two kinds is then on disk.
             for volume in kept {
                 var own = VolumeRecord(volumes: [volume.qualifiedName], epoch: record.epoch)
-                (own.backups, own.takeover) = (record.backups, takeover)
+                (own.backups, own.takeover, own.session) = (record.backups, takeover, session)
                 try VolumeRecordStore(paths: paths).saveRecord(own)
             }
         }
@@ -191,6 +202,7 @@ package struct StoredVolumeCopy {
     /// this copy must be removed next.
     private func createSeparateCopy(ofVolumes titles: [String], from record: VolumeRecord) throws {
         try receiver.replayJournal()
+        try sealAndFoldJournal()
         let names: [[UInt8]] = titles.map { Array(ManagedVolume($0, in: paths).name.utf8) }
         let index: SnapshotIndex = try SnapshotStore.readIndex(at: indexFile).subset(volumes: names)
         let target = try SnapshotStore(.copy, of: titles, in: paths)
@@ -207,6 +219,7 @@ package struct StoredVolumeCopy {
         try KeyFiles.writeAtomically(target.directory + "/index", pages.root.encoded())
         var part: VolumeRecord = record
         (part.volumes, part.lineages) = (titles, record.lineages.filter { titles.contains($0.key) })
+        (part.session, part.journalPosition) = (0, nil)
         part.bytes = UInt64(index.nodes.values.filter(\.isFile).reduce(0) { $0 + $1.size })
         try VolumeRecordStore(paths: paths).saveRecord(part)
     }
@@ -241,6 +254,7 @@ package struct StoredVolumeCopy {
         _ record: VolumeRecord, requiresSinglePointInTime keepsOnePoint: Bool, _ take: (String) throws -> Void
     ) throws {
         try receiver.replayJournal()
+        try sealAndFoldJournal()
         // Rename the copy's directory first, unless an interrupted attempt has already done so. The new volumes will share the
         // files in that directory, so later updates of the copy must not touch those files.
         let taken = try SnapshotStore(.taken, of: volumes, in: paths)
@@ -264,13 +278,19 @@ package struct StoredVolumeCopy {
             try StoredPostgresLog(of: volumes, paths).merge(intoSnapshotAt: taken.directory)
         }
         try take(try SnapshotUnpacker.unpack(taken.directory))
-        VolumeRecordStore(paths: paths).remove(record)
+        try removeRecordAndJournal(record)
         taken.deleteStoreDirectory()
+    }
+
+    private func removeRecordAndJournal(_ record: VolumeRecord) throws {
+        let ended: StoredJournal? = try sealJournal(unlessContinuedBy: nil)
+        VolumeRecordStore(paths: paths).remove(record)
+        ended?.remove()
     }
 
     package func removeCopyAndRecord(_ record: VolumeRecord) throws {
         try StoredPostgresLog(of: volumes, paths).remove()
-        VolumeRecordStore(paths: paths).remove(record)
+        try removeRecordAndJournal(record)
         store.deleteStoreDirectory()
         try SnapshotStore(.taken, of: volumes, in: paths).deleteStoreDirectory()
     }

@@ -7,6 +7,8 @@ import HostClient
 import HostSupport
 import Placement
 import Primitives
+import SystemIO
+import VolumeServerLogic
 import Workloads
 
 package final class VolumeCopySender {
@@ -19,6 +21,8 @@ package final class VolumeCopySender {
     private let content: SnapshotSender
     private var record: VolumeRecord
     private var points: OutgoingLineageUpdater
+    /// The synchronous copies that had every acknowledged sync before the snapshot was taken.
+    private let syncedCopies: Set<SyncedCopy>
 
     /// This host's CPU architecture. Sent with each copy, because a database may not read files written on another architecture.
     package static var cpuArchitecture: String {
@@ -51,9 +55,11 @@ package final class VolumeCopySender {
         throws
     {
         let volumes = group.volumes.filter { FileStatus(ManagedVolume($0, in: paths).directory) != nil }
-        guard !volumes.isEmpty else {
+        guard var record = VolumeCopySender.makeCopyRecord(of: volumes, in: group, at: .current(), paths)
+        else {
             throw CommandError("no data found for \(group.title)", fix: "start the service first")
         }
+        syncedCopies = group.sync.isEnabled ? VolumeSyncFiles(paths: paths).copiesInSync(of: volumes) : []
         let taken =
             if let move {
                 try move.takeNextSnapshot(of: volumes, allVolumesOfGroup: group.volumes, tries: tries, paths)
@@ -67,15 +73,36 @@ package final class VolumeCopySender {
         self.snapshot = snapshot
         points = OutgoingLineageUpdater(of: group.dataVolumes.filter(volumes.contains), paths)
         content = try SnapshotSender(snapshot)
-        let known = volumes.compactMap { VolumeRecordStore(paths: paths).record(of: $0)?.epoch }
-        record = VolumeRecord(volumes: volumes, epoch: max(group.epoch, known.max() ?? 0))
+        record.time = UInt64(clamping: snapshot.time.milliseconds)
+        record.bytes = UInt64(content.bytes)
+        self.record = record
+    }
+
+    /// Returns the record for a copy of the group's volumes, or nil if there are none.
+    static func makeCopyRecord(
+        of volumes: [String], in group: VolumeGroup, at time: WallTime, _ paths: MeshPaths
+    ) -> VolumeRecord? {
+        guard !volumes.isEmpty else { return nil }
+        let own: [VolumeRecord] = VolumeRecordStore(paths: paths).all.filter {
+            !$0.isCopy && $0.volumes.count == 1 && volumes.contains($0.volumes[0])
+        }
+        var record = VolumeRecord(volumes: volumes, epoch: max(group.epoch, own.map(\.epoch).max() ?? 0))
         record.source = group.home
         record.workloads = group.workloads
         record.hasSeveralParts = group.hasSeveralParts
-        record.backups =
-            VolumeRecordStore(paths: paths).record(of: volumes[0])?.backups.forNextHome ?? .init()
-        record.time = UInt64(clamping: snapshot.time.milliseconds)
-        record.bytes = UInt64(content.bytes)
+        record.backups = own.first { $0.volumes[0] == volumes[0] }?.backups.forNextHome ?? .init()
+        record.time = UInt64(clamping: time.milliseconds)
+        return record
+    }
+
+    /// Returns the record with the session of the host's synchronous copy. A snapshot that is taken after a session has ended
+    /// contains the whole session, so the copy stays fit for a takeover.
+    private func record(for host: String) -> VolumeRecord {
+        var record: VolumeRecord = record
+        let journal: JournalProgress? = snapshot.journals.first { $0.host == host }
+        record.session = journal?.session ?? syncedCopies.first { $0.host == host }?.session ?? 0
+        record.journalPosition = journal?.end
+        return record
     }
 
     package func copiesUpdatedResponse(hosts: [String]) -> HostMessage {
@@ -87,12 +114,14 @@ package final class VolumeCopySender {
             throw CommandError(
                 "the host wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
         }
-        var record = record
+        var record: VolumeRecord = record(for: link.peer.host)
         record.sourceClock = VolumeRecordStore.currentMilliseconds
         record.lineages = try points.recordContentOffered(to: link.peer.host)
         let offer = HostMessage.offer(
             record, digest: content.digest, processor: VolumeCopySender.cpuArchitecture)
-        try content.sendSnapshot(offer: offer, over: link)
+        var hasDiffered: Bool = false
+        try content.sendSnapshot(offer: offer, over: link) { hasDiffered = true }
+        if record.journalPosition != nil { recordAudit(of: link.peer.host, hasDiffered: hasDiffered) }
         points.recordContentReceived(by: link.peer.host)
         guard !isDraft else { return }
         AcknowledgedSnapshot(digest: content.digest, lineages: record.lineages).saveAsAcknowledged(
@@ -105,14 +134,15 @@ package final class VolumeCopySender {
     ///
     /// - Parameter isRoutine: whether to skip a copy that is unchanged and still recent.
     private func updateCopy(on host: String, hostStatus holder: HostStatus?, isRoutine: Bool) throws {
-        var record = record
+        var record: VolumeRecord = record(for: host)
         record.lineages = VolumeLineageStore(paths: paths).lineages(
             of: group.dataVolumes.filter(record.volumes.contains))
         let same: VolumeRecord? = holder?.details.volumeCopies(containingAnyOf: record.volumes).first {
             snapshot.isUnchanged && holder?.details.lineages != nil
                 && VolumeCopyRetentionRules.isSameDataVersion(record, asStoredCopy: $0)
         }
-        if isRoutine, let same, same.trouble.isEmpty, same.backups == record.backups,
+        if isRoutine, let same, same.trouble.isEmpty, same.session == record.session,
+            same.backups == record.backups,
             (same.time..<same.time + VolumeCopySender.idleMilliseconds).contains(record.time)
         {
             return
@@ -121,6 +151,36 @@ package final class VolumeCopySender {
         record.sourceClock = VolumeRecordStore.currentMilliseconds
         if same != nil, try link.request(.unchanged(record, digest: content.digest)) == .done { return }
         try offerAndSendSnapshot(over: link)
+    }
+
+    // MARK: Audits
+
+    private static func auditFailurePath(_ group: VolumeGroup, _ paths: MeshPaths) -> String {
+        SnapshotStore.directoryPath(for: .own, volumes: group.volumes, in: paths) + "/differed"
+    }
+
+    /// A failed audit is reported until the same host passes another.
+    private func recordAudit(of host: String, hasDiffered: Bool) {
+        let path: String = VolumeCopySender.auditFailurePath(group, paths)
+        guard hasDiffered else {
+            if FileBytes.readText(path) == host { unlink(path) }
+            return
+        }
+        try? FileBytes.replace(path, with: Array(host.utf8))
+        guard let failure = VolumeCopySender.lastAuditFailure(of: group, paths) else { return }
+        AgentLog.write("\(group.title): \(failure)")
+        VolumeCopySender.recordCopyProblem(failure.description, group, paths)
+    }
+
+    static func lastAuditFailure(of group: VolumeGroup, _ paths: MeshPaths) -> CommandError? {
+        guard group.sync.isEnabled, let host = FileBytes.readText(auditFailurePath(group, paths)) else {
+            return nil
+        }
+        return CommandError(
+            "an audit found that the copy on \(host) differed from the volumes, and repaired it",
+            fix:
+                "change these volumes only through their services, then check again with mesh volume copy \(group.volumes[0])"
+        )
     }
 
     // MARK: Copies
@@ -149,7 +209,13 @@ package final class VolumeCopySender {
         var sender: VolumeCopySender?
         var served: [String] = []
         var failures: [CommandError] = []
-        for host in group.copyCandidateHosts(in: view.hosts) where served.count + 1 < group.copies {
+        // The hosts with a session come first, because they have the copies that count.
+        let streamed: [String] =
+            group.sync.isEnabled
+            ? VolumeServerClient(of: group.volumes, paths)?.journals?.filter(\.isInSync).map(\.host) ?? []
+            : []
+        for host in streamed + group.copyCandidateHosts(in: view.hosts).filter({ !streamed.contains($0) })
+        where served.count + 1 < group.copies {
             let current = try sender ?? VolumeCopySender(group, tries: tries, paths)
             sender = current
             do {
@@ -169,6 +235,7 @@ package final class VolumeCopySender {
                 lack + (reasons.isEmpty ? "no other reachable host is eligible for a copy" : reasons),
                 fix: failures.first?.fix ?? (isPinned ? VolumeGroup.placementAdvice : "see mesh hosts"))
         }
+        if !streamed.isEmpty, let failure = lastAuditFailure(of: group, paths) { throw failure }
         dropSurplusCopies(group, except: served, view, paths)
         return sender.copiesUpdatedResponse(hosts: served)
     }

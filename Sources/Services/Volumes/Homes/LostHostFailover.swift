@@ -139,7 +139,9 @@ package struct LostHostFailover {
             do {
                 if let held = move.data?.held {
                     let notice =
-                        "\(move.group.title): the copy on \(move.home) is \(held.ageText) old, and later writes are missing"
+                        "\(move.group.title): the copy on \(move.home) "
+                        + (SyncReport.completeness(of: held, on: move.home, move.group, view)
+                            ?? "is \(held.ageText) old, and later writes are missing")
                     UserNotices.send(Table.sanitized("mesh: \(notice)") + "\n")
                     try LostHostFailover.requestCopyPromotion(
                         held, of: move.group, on: move.home, hosts.runner.paths, tries: 8)

@@ -76,6 +76,12 @@ package struct VolumeDataVerifier {
             return false
         }
         guard isStandaloneHost || mayCreateVolumes else { return false }
+        guard !VolumeSyncFiles(paths: paths).hasDirectLaunch(on: volumes) else {
+            AgentLog.write(
+                "\(requests[0].workload) waits for a program that uses its volumes without sync; see mesh status"
+            )
+            return false
+        }
         var hosts: [HostStatus] = heard ?? []
         let settled: [VolumeLineage] = volumes.compactMap(lineageNeedingConfirmation)
         let holders = Set(settled.flatMap(\.history.keys))
@@ -172,6 +178,7 @@ package struct VolumeDataVerifier {
                         epoch, VolumeDataVerifier.highestKnownEpoch(ofVolume: volume, paths: paths)),
                     nonce: .random(in: 0 ... .max))
                 record.location = origin ?? (stored?.location ?? "")
+                unlink(VolumeServerPaths(of: volume, paths).status(of: volume))
                 if let origin { try BindMountSourceDirectory.symlinkVolume(managed, to: origin, paths) }
                 try records.write(record, of: volume)
             }
@@ -258,6 +265,9 @@ package struct VolumeDataVerifier {
                 {
                     held.hold = VolumeIdentityRecord.StartBlocker(.foreign, host: held.hold?.host ?? "")
                     record = held
+                }
+                if VolumeSyncFiles(paths: paths).status(of: volume)?.phase == .failed {
+                    record.hold = VolumeIdentityRecord.StartBlocker(.unreadable)
                 }
                 if record.hold == nil, gate.sighting == nil, !prepares { return nil }
                 // mesh detects the user's edits to the directory by comparing it with a saved file listing. Delete the listing

@@ -85,7 +85,8 @@ package struct StoredPostgresLog {
         var record = snapshot
         record.lineages = VolumeCopyRetentionRules.latestLineages(
             offered: snapshot.lineages, stored: self.record?.lineages ?? [:])
-        guard let cluster = try SnapshotPostgresCluster(in: directory) else {
+        // The journal of a synchronous copy already includes the log.
+        guard record.session == 0, let cluster = try SnapshotPostgresCluster(in: directory) else {
             remove()
             return try VolumeRecordStore(paths: paths).saveRecord(record)
         }

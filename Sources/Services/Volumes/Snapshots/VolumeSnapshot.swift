@@ -10,6 +10,7 @@ import Glibc
 import HostSupport
 import Primitives
 import SystemIO
+import VolumeServerLogic
 import Workloads
 
 struct VolumeSnapshot {
@@ -29,6 +30,8 @@ struct VolumeSnapshot {
     private(set) var isDraft = false
     /// Whether the snapshot is known to be identical to the store's previous snapshot.
     private(set) var isUnchanged = true
+    /// The sessions of the volumes' synchronous copies, each of which ends where the snapshot was taken.
+    private(set) var journals: [JournalProgress] = []
 
     /// Takes a snapshot, pausing the volumes' programs if necessary. Returns nil if every attempt needed a longer pause than
     /// allowed, or saw a new process start during the pause. Throws instead if a reason for a long pause is known.
@@ -116,10 +119,15 @@ struct VolumeSnapshot {
             let writers = VolumeWriterProcesses(of: volumes, in: paths)
             let begin = MonotonicTime.millisecondsExcludingSuspend()
             time = WallTime.current()
-            if try worker.runScanPass(writers, changes: observer?.takeChanges()) == .same { return true }
+            let needsFreeze: Bool = store.purpose == .own && observer?.hasJournals == true
+            if try worker.runScanPass(writers, changes: observer?.takeChanges()) == .same, !needsFreeze {
+                return true
+            }
             isUnchanged = false
             // If no program is writing, a single pass is consistent and no pause is needed.
-            if writers.launches.isEmpty, VolumeWriterProcesses.instanceListChangeStamp(paths) == generation {
+            if writers.launches.isEmpty, !needsFreeze,
+                VolumeWriterProcesses.instanceListChangeStamp(paths) == generation
+            {
                 return true
             }
             if MonotonicTime.millisecondsExcludingSuspend() - begin < 200 { break }
@@ -133,12 +141,18 @@ struct VolumeSnapshot {
                 pauseMilliseconds = max(
                     pauseMilliseconds, MonotonicTime.millisecondsExcludingSuspend() - begin)
             }
-            guard let observer else { return try scanWhilePaused(volumes, writers, worker, paths) }
-            return try observer.whileFrozen(seconds: worker.pauseSeconds, writers) { deadline in
+            guard let observer else {
+                // A pause can't stop a thread that waits for a copy, and would give no position in the journal.
+                guard !VolumeSyncFiles(paths: paths).isEnabled(forAnyOf: volumes) else { return false }
+                return try scanWhilePaused(volumes, writers, worker, paths)
+            }
+            let isWhole: Bool = try observer.whileFrozen(seconds: worker.pauseSeconds, writers) { deadline in
                 time = WallTime.current()
                 return try worker.runScanPass(writers, changes: observer.takeChanges(), until: deadline)
                     != .late
-            } ?? false
+            }
+            journals = isWhole ? observer.frozenJournals : []
+            return isWhole
         }
     }
 

@@ -29,7 +29,8 @@ package enum VolumePlacementOrderWriter {
         guard let group = try hosts.volumeGroups().first(where: job.matchesVolumesHomeAndEpoch) else {
             return nil
         }
-        try group.setHomeHost(host, hosts)
+        // The session is 0 if the former home resumes after a takeover that was never confirmed. The voters still have to agree.
+        try group.setHomeHost(host, takeoverSession: group.sync.isEnabled ? max(1, copy.session) : 0, hosts)
         return "\(host) takes \(group.title) over from \(group.home)"
     }
 
@@ -82,7 +83,9 @@ package enum VolumePlacementOrderWriter {
         guard let group = try hosts.volumeGroups().first(where: job.matchesVolumesHomeAndEpoch) else {
             return nil
         }
-        try group.setHomeHost(home, hosts)
+        let session: UInt64 = try hosts.fetchDomainVolumeView().takeoverSession(
+            continuedOn: home, by: group, among: hosts.volumeGroups())
+        try group.setHomeHost(home, takeoverSession: session, hosts)
         return home == group.home
             ? "\(group.title) stays on \(home), and any other home host sets its data aside"
             : "\(group.title) continues with its newest data, on \(home)"

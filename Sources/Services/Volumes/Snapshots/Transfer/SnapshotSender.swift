@@ -38,8 +38,20 @@ struct SnapshotSender {
     /// Offers the snapshot, and returns once the other host has it on disk. A draft (an inconsistent snapshot of volumes that are
     /// being written) isn't sent to a host on release 0.2.0. The connection can't be reused after offering a draft.
     func sendSnapshot(offer: HostMessage, over link: some SnapshotTransferConnection) throws {
+        try sendSnapshot(offer: offer, over: link, whenDiffering: {})
+    }
+
+    /// - Parameter whenDiffering: called if the snapshot shows that the other host's synchronous copy is wrong.
+    func sendSnapshot(
+        offer: HostMessage, over link: some SnapshotTransferConnection, whenDiffering: () -> Void
+    ) throws {
         try link.send(offer.encoded())
-        switch try link.awaitResponse() {
+        var response: HostMessage = try link.awaitResponse()
+        if response == .differs {
+            whenDiffering()
+            response = try link.awaitResponse()
+        }
+        switch response {
         case .done: return
         case .morePages:
             try link.send(HostMessage.root(index.root.encoded(), isDraft: isDraft).encoded())

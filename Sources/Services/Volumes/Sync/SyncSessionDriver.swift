@@ -1,0 +1,174 @@
+// Drives one session of a synchronous copy from the volumes' home host.
+//
+// Theory of operation
+//
+//   A child process relays the journal, and another sends the snapshot that the journal continues. Later snapshots are audits: the
+//   other host compares each with its folded journal, and is repaired if they differ.
+//
+//   This process gives the copy a new version in each second with writes. A home that is restored from a disk image then has an
+//   older version than the copy, and doesn't overwrite it.
+
+import AgentLogic
+import Glibc
+import HostClient
+import HostSupport
+import Placement
+import Primitives
+import SystemIO
+import VolumeServerLogic
+import Workloads
+
+final class SyncSessionDriver {
+    private static let auditMilliseconds: Int = 3_600_000
+    /// The shortest time between two audits, and also the delay after an audit that couldn't be made.
+    private static let auditRetryMilliseconds: Int = 60_000
+    private static let foldMilliseconds: Int = 10_000
+    private static let foldBytes: Int = 64 << 20
+    /// A fold waits for a snapshot in progress, which could otherwise not be compared, unless the journal grows by this much.
+    private static let heldBytesMaximum: Int = 1 << 30
+
+    private let group: VolumeGroup
+    private let host: String
+    private let paths: MeshPaths
+    private var snapshot: pid_t?
+    private var snapshotAt: Int?
+    private var isAuditDue: Bool = false
+    private var link: AuthenticatedHostConnection?
+    private var point: (position: Int, at: Int, backupTime: UInt64)?
+    private var fold: (position: Int, at: Int) = (0, 0)
+
+    private var now: Int { MonotonicTime.millisecondsExcludingSuspend() }
+
+    init(_ group: VolumeGroup, to host: String, _ paths: MeshPaths) {
+        (self.group, self.host, self.paths) = (group, host, paths)
+    }
+
+    /// Starts a child process that runs `work`, and records its failure as the problem of the group's copies.
+    static func startChild(
+        for group: VolumeGroup, to host: String, _ paths: MeshPaths, _ work: @escaping () throws -> Void
+    ) -> pid_t? {
+        VolumeWorkerSpawner.start(SIGKILL) {
+            do throws(CommandError) {
+                try CommandError.withHostPrefix(host, work)
+                return 0
+            } catch {
+                if VolumeRecordStore(paths: paths).record(of: group.volumes[0])?.trouble != error.description
+                {
+                    AgentLog.write("the synchronous copy of \(group.title): \(error)")
+                }
+                VolumeCopySender.recordCopyProblem(error.description, group, paths)
+                return 1
+            }
+        }
+    }
+
+    /// Returns when the session or its connection has ended. The children have then recorded the reason.
+    func run() throws {
+        try requirePlainDirectories()
+        var relay: pid_t? = SyncSessionDriver.startChild(for: group, to: host, paths) {
+            [group, host, paths] in
+            try JournalRelay(of: group.volumes, to: host, paths).run()
+        }
+        defer {
+            for case let child? in [relay, snapshot] { ChildProcess.killAndReap(child) }
+            link = nil
+        }
+        guard let server = VolumeServerClient(of: group.volumes, paths) else { return }
+        while let process = relay, let journals = server.journals {
+            guard ChildProcess.reapIfEnded(process) == nil else {
+                relay = nil
+                return
+            }
+            guard let progress = journals.first(where: { $0.host == host && $0.isConnected }) else {
+                usleep(100_000)
+                continue
+            }
+            if let child = snapshot, let status = ChildProcess.reapIfEnded(child) {
+                (snapshot, snapshotAt, isAuditDue) = (nil, now, status != 0)
+                guard status == 0 || progress.hasSnapshot else { return }
+            }
+            if progress.hasSnapshot {
+                let age: Int = now - (snapshotAt ?? now)
+                if snapshotAt == nil { snapshotAt = now }
+                if age
+                    >= (isAuditDue
+                        ? SyncSessionDriver.auditRetryMilliseconds : SyncSessionDriver.auditMilliseconds)
+                {
+                    startSnapshot()
+                }
+                try sendPointIfDue(progress)
+            } else if let snapshotAt {
+                // The other host reports the snapshot with its next acknowledgement.
+                guard now - snapshotAt < 10_000 else { return }
+            } else {
+                startSnapshot()
+            }
+            usleep(progress.hasSnapshot ? 1_000_000 : 200_000)
+        }
+    }
+
+    private func requirePlainDirectories() throws {
+        for volume in group.volumes.map({ ManagedVolume($0, in: paths) }) {
+            guard volume.linkTarget == nil, (try? volume.requireNoMounts()) != nil else {
+                throw CommandError(
+                    "sync can't cover \(volume.qualifiedName), which is a link or contains a mount",
+                    fix: "move its files into the volume's own directory")
+            }
+        }
+    }
+
+    private func startSnapshot() {
+        guard snapshot == nil else { return }
+        snapshot = SyncSessionDriver.startChild(for: group, to: host, paths) { [group, host, paths] in
+            let sender = try VolumeCopySender(group, tries: 3, paths)
+            // The progress lines show in `mesh volume list`, as the reason why the copy isn't in sync yet.
+            let report: @Sendable (String) -> Void = { line in
+                VolumeCopySender.recordCopyProblem(
+                    String(line.drop { $0 != " " }.dropFirst().dropLast()), group, paths)
+            }
+            try UserNotices.deliverNotices(to: report) {
+                try sender.offerAndSendSnapshot(over: try AuthenticatedHostConnection(to: host, paths))
+            }
+        }
+    }
+
+    private func sendPointIfDue(_ progress: JournalProgress) throws {
+        let hasWrites: Bool = progress.acknowledged != point?.position
+        let isFoldDue: Bool = isFoldDue(at: progress.acknowledged)
+        guard hasWrites || isFoldDue || now - (point?.at ?? 0) >= SyncSessionDriver.foldMilliseconds else {
+            return
+        }
+        let volumes: [String] = group.volumes.filter {
+            FileStatus(ManagedVolume($0, in: paths).directory) != nil
+        }
+        var points = OutgoingLineageUpdater(
+            of: hasWrites ? group.dataVolumes.filter(volumes.contains) : [], paths)
+        guard var record = VolumeCopySender.makeCopyRecord(of: volumes, in: group, at: .current(), paths)
+        else { return }
+        record.session = progress.session
+        record.sourceClock = record.time
+        record.lineages = try points.recordContentOffered(to: host, updatesMarker: false)
+        let link: AuthenticatedHostConnection = try link ?? AuthenticatedHostConnection(to: host, paths)
+        self.link = link
+        let answer: HostMessage = try link.request(
+            .journalPoint(record, foldLimit: isFoldDue ? UInt64(progress.acknowledged) : 0))
+        points.recordContentReceived(by: host)
+        if isFoldDue { fold = (progress.acknowledged, now) }
+        if answer == .differs || point.map({ $0.backupTime != record.backups.time }) == true {
+            isAuditDue = true
+        }
+        point = (progress.acknowledged, now, record.backups.time)
+    }
+
+    /// The position was read before this check, so a snapshot that starts afterwards is at that position or beyond.
+    private func isFoldDue(at position: Int) -> Bool {
+        let bytes: Int = position - fold.position
+        guard
+            bytes >= SyncSessionDriver.foldBytes
+                || bytes > 0 && now - fold.at >= SyncSessionDriver.foldMilliseconds
+        else { return false }
+        return bytes >= SyncSessionDriver.heldBytesMaximum
+            || !FileBytes.isLocked(
+                SnapshotStore.directoryPath(for: .own, volumes: group.volumes, in: paths) + ".lock")
+    }
+}
