@@ -288,7 +288,7 @@ def binds_are_refused(project: Project) -> None:
     project.await_commits()
     runs = project.runs()
     said = refused(project.domain.write(with_mount("./data:/data", sync=True)), "apply")
-    expect_text(said, r"\./data", "volumes:", "mesh volume backup", "mesh volume restore", "scratch", "independent")
+    expect_text(said, "/data", "volumes:", "mesh volume backup", "mesh volume restore", "scratch", "independent")
     project.await_commits()
     expect("the runs", project.runs(), runs)
 

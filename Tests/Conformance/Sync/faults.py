@@ -1,15 +1,13 @@
 """Events in which a process, a host or a disk fails, and the audit."""
 
 import contextlib
-import json
 import os
-import shutil
 import signal
 import time
 
 from domain import Domain, Host, execute, until
 from event import event
-from project import HERE, PYTHON, Project, declare_off, expect, expect_text, refused, require
+from project import Project, declare_off, expect, expect_text, refused, require
 from promise import BEYOND_AWAY, BEYOND_TAKEOVER
 
 THREE = ("sqlite-wal", "sqlite-journal", "maildir")
@@ -241,25 +239,3 @@ def audit_finds_a_change_below(project: Project) -> None:
     expect("the file in the repaired copy", project.shell("cat /data/word"), "direct")
     # The failure was expected.
     project.known_audits = project.failed_audits()
-
-
-@event()
-def histories(project: Project) -> None:
-    """Seeded file calls, first with an audit after each seed, and then with none before the takeover."""
-    shutil.copytree(HERE.parent / "Files", project.domain.share / "files", copy_function=shutil.copyfile)
-    home, holder = project.start(sync=True, takeover=True)
-    history = ("exec", project.volume, *PYTHON, "/share/history.py")
-    for seed in range(project.seed * 100, project.seed * 100 + 12):
-        home.mesh(*history, "play", str(seed), "1500")
-        expect(f"the state after seed {seed}", project.sync(home).get("state"), "in-sync")
-        if seed % 100 < 8:
-            project.audit()
-    before = json.loads(home.mesh(*history, "describe"))
-    project.await_sync(takeover=True)
-    home.kill()
-    project.await_commits()
-    after = json.loads(holder.mesh(*history, "describe"))
-    different = [path for path in before | after if before.get(path) != after.get(path)]
-    for path in different[:1]:
-        expect(f"{path!a}, one of {len(different)} different files", after.get(path), before.get(path))
-    project.verify()

@@ -6,7 +6,7 @@ import time
 from collections import defaultdict
 
 from domain import Failure, Host, until
-from project import Loss, Project, expect
+from project import Loss, Project, expect, require
 
 VICTIMS = ("holder", "server", "home")
 TITLES = {
@@ -44,6 +44,9 @@ class Kills:
         has_audit, delay, absence = self.random.random() < 0.25, self.random.uniform(0, 1.5), self.random.uniform(0, 9)
         project.await_sync(takeover=True)
         self.remove_set_aside()
+        # A passed audit would clear this.
+        trouble = self.domain.volume(project.volume)["trouble"] or ""
+        require(trouble, "audit" not in trouble)
         if has_audit:
             project.audit()
         time.sleep(delay)

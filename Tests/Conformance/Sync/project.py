@@ -82,7 +82,7 @@ class Project:
         self.removed: set[str] = set()
         self.acked: dict[str, list[Ack]] = {program: [] for program in self.programs}
         self.offsets = dict.fromkeys(self.programs, 0)
-        for name in ("programs.py", "history.py"):
+        for name in ("programs.py", "history.py", "syncs.py"):
             shutil.copyfile(HERE / name, domain.share / name)
         (domain.share / "acks").mkdir()
         for program in self.programs:

@@ -1,13 +1,14 @@
 """Events that decide whether the promise holds: the first copy, absent holders, full disks and lost homes."""
 
 import contextlib
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 
 import kills
-from domain import Domain, Host, execute, until
+from domain import TIMEOUT, Domain, Host, execute, until
 from event import event
-from project import Project, declare_off, expect, expect_text, refused, require
+from project import PYTHON, Project, declare_off, expect, expect_text, refused, require
 
 # Longer than the 3.25 s after which a holder is away, and than the 8 s after which voters grant a lease again.
 BEYOND_AWAY, BEYOND_TAKEOVER = 6, 16
@@ -136,6 +137,32 @@ def holder_away_strict(project: Project) -> None:
     holder.boot()
     expect_kept_promise(project)
     expect("the runs", project.runs(), runs)
+
+
+@event("ab")
+def every_kind_of_sync_waits(project: Project) -> None:
+    kinds = {"fsync", "fdatasync", "O_SYNC", "O_DSYNC", "RWF_DSYNC", "msync", "directory", "link", "rename", "unlink"}
+    share = project.domain.share
+
+    def reported(stage: str) -> set[str]:
+        return {path.name for path in (share / stage).iterdir()}
+
+    for name in ("prepared", "returned"):
+        (share / name).mkdir()
+        (share / name).chmod(0o777)
+    home, holder = project.start(sync="strict")
+    words = home.command("mesh", "exec", project.volume, *PYTHON, "/share/syncs.py", "unsynced", *kinds)
+    program = subprocess.Popen(words, stdin=subprocess.DEVNULL)
+    until("the files", lambda: len(reported("prepared")) == len(kinds) + 1)
+    holder.kill()
+    (share / "go").touch()
+    project.await_state(home, "writes-wait")
+    time.sleep(BEYOND_AWAY)
+    expect("the calls that have returned without a copy", reported("returned"), {"unsynced"})
+    holder.boot()
+    expect("the exit code", program.wait(TIMEOUT), 0)
+    expect("calls that have failed", kinds - reported("returned"), set())
+    project.settle()
 
 
 @event("ab")
