@@ -35,8 +35,11 @@ def play(seed: int, steps: int) -> None:
 
 
 def describe() -> None:
-    """Leaves out sockets, which no copy has."""
+    """Leaves out what no snapshot restores, with or without `sync`: sockets, and the hard links and ACLs of FIFOs."""
     tree = trees.describe(ROOT)
+    for fields in tree.values():
+        if fields["mode"][0] == "p":
+            del fields["links"], fields["first name"], fields["attributes"]
     print(json.dumps({path: fields for path, fields in tree.items() if fields["mode"][0] != "s"}))
 
 
