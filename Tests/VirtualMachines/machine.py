@@ -1,16 +1,20 @@
-"""A Debian machine in qemu, and further hosts in namespaces, on a bridge without a way out."""
+"""Debian machines in qemu, and further hosts in namespaces, on a bridge without a way out."""
 
 import os
 import re
 import shlex
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from reader import wait_for
 from terminal import Terminal
 from world import Failure
 
 ADDRESSES = {"a": "10.77.0.2", "b": "10.77.0.3", "c": "10.77.0.4"}
+BRIDGE = "10.77.0.1"
+# The hosts that can be machines.
+MAC_ADDRESSES = {"a": "52:54:00:77:00:02", "b": "52:54:00:77:00:03"}
 BOOT_SECONDS = 900
 
 
@@ -18,13 +22,20 @@ def shell(script):
     subprocess.run(["sh", "-ec", script], check=True, stdout=subprocess.DEVNULL)
 
 
+def side_by_side(action, items):
+    """Calls the action with each item in a thread of its own, and returns the results."""
+    with ThreadPoolExecutor(len(items)) as pool:
+        return list(pool.map(action, items))
+
+
 def start_network(directory):
     """Makes the bridge, with DHCP, and with a registry that stands in for docker.io and has the image busybox."""
+    leases = shlex.join(f"static_lease {mac} {ADDRESSES[name]}" for name, mac in MAC_ADDRESSES.items())
     shell(f"""cd {shlex.quote(directory)}
         ip link set lo up; ip link add br0 up type bridge; ip addr add 10.77.0.1/24 dev br0
-        ip tuntap add tap0 mode tap; ip link set tap0 master br0 up
-        printf '%s\\n' 'interface br0' 'start 10.77.0.2' 'end 10.77.0.2' 'max_leases 1' 'lease_file leases' \\
-            'pidfile dhcp.pid' 'static_lease 52:54:00:77:00:02 10.77.0.2' 'option subnet 255.255.255.0' \\
+        for tap in tap-a tap-b; do ip tuntap add $tap mode tap; ip link set $tap master br0 up; done
+        printf '%s\\n' 'interface br0' 'start 10.77.0.2' 'end 10.77.0.3' 'max_leases 2' 'lease_file leases' \\
+            'pidfile dhcp.pid' {leases} 'option subnet 255.255.255.0' \\
             'option router 10.77.0.1' 'option dns 10.77.0.1' >dhcp.conf
         touch leases; busybox udhcpd -f dhcp.conf >dhcp.log 2>&1 &
         printf '%s\\n' 'version: 0.1' 'storage: {{filesystem: {{rootdirectory: registry}}}}' \\
@@ -94,11 +105,11 @@ class Shell:
 
 
 class Machine:
-    """The host a. Its second disk holds root's state."""
+    """A host with its own kernel. Its second disk holds root's state."""
 
-    def __init__(self, image, directory):
-        self.image, self.directory, self.process = image, directory, None
-        shell(f"""cd {shlex.quote(directory)}
+    def __init__(self, name, image, directory):
+        self.name, self.image, self.directory, self.process = name, image, directory, None
+        shell(f"""mkdir -p {shlex.quote(directory)}; cd {shlex.quote(directory)}
             qemu-img create -q -f qcow2 -F raw -b {shlex.quote(image)}/disk.raw root.qcow2
             qemu-img create -q -f qcow2 data.qcow2 4G""")
         self.root, self.user = self.login("root"), self.login("user")
@@ -106,40 +117,43 @@ class Machine:
     def ssh(self, user):
         options = ["StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null", "BatchMode=yes", "ConnectTimeout=60",
                    "KexAlgorithms=curve25519-sha256", "ControlMaster=auto", "ControlPersist=yes",
-                   f"ControlPath=/run/ssh-{user}"]
+                   f"ControlPath=/run/ssh-{user}-{self.name}"]
         return ["ssh", "-q", "-F", "/dev/null", "-i", f"{self.image}/key", *(f"-o{option}" for option in options),
-                f"{user}@{ADDRESSES['a']}"]
+                f"{user}@{ADDRESSES[self.name]}"]
 
     def login(self, user):
-        return Shell(f"{user}@a", self.ssh(user), ["env", "TERM=xterm", *self.ssh(user), "-tt"])
+        return Shell(f"{user}@{self.name}", self.ssh(user), ["env", "TERM=xterm", *self.ssh(user), "-tt"])
 
     def boot(self):
         # With cache=unsafe a flush still writes qemu's own tables. So a kill keeps what the guest has flushed, and
         # loses its page cache and the new blocks that it hasn't flushed.
         arguments = ("root=/dev/vda ro console=ttyS0 quiet net.ifnames=0 mitigations=off norandmaps cryptomgr.notests "
-                     "systemd.hostname=a")
+                     f"systemd.hostname={self.name}")
         has_kvm = os.access("/dev/kvm", os.W_OK) and os.environ.get("MESH_TEST_KVM") != "0"
         accelerator = ["kvm", "-cpu", "host"] if has_kvm else ["tcg,tb-size=1024", "-cpu", "Westmere"]
         self.process = subprocess.Popen(
             ["qemu-system-x86_64", "-accel", *accelerator, "-m", "3072", "-nodefaults", "-display", "none",
              "-no-reboot", "-kernel", f"{self.image}/kernel", "-initrd", f"{self.image}/initrd", "-append", arguments,
              "-drive", "file=root.qcow2,if=virtio,cache=unsafe", "-drive", "file=data.qcow2,if=virtio,cache=unsafe",
-             "-netdev", "tap,id=n,ifname=tap0,script=no,downscript=no", "-device", "virtio-rng-pci",
-             "-device", "virtio-net-pci,netdev=n,romfile=,mac=52:54:00:77:00:02",
+             "-netdev", f"tap,id=n,ifname=tap-{self.name},script=no,downscript=no", "-device", "virtio-rng-pci",
+             "-device", f"virtio-net-pci,netdev=n,romfile=,mac={MAC_ADDRESSES[self.name]}",
              "-chardev", "file,id=console,path=console.log,append=on", "-serial", "chardev:console"],
             cwd=self.directory, stdin=subprocess.DEVNULL)
         begun = time.monotonic()
         for login in (self.root, self.user):
             while login.attempt("true", stdout=subprocess.DEVNULL)[0] != 0:
                 if self.process.poll() is not None or time.monotonic() - begun > BOOT_SECONDS:
-                    raise Failure(f"the machine doesn't boot; see {self.directory}/console.log")
+                    raise Failure(f"{self.name} doesn't boot; see {self.directory}/console.log")
                 time.sleep(2)
-        print(f"--- the machine has booted in {time.monotonic() - begun:.0f} s", flush=True)
+        print(f"--- {self.name} has booted in {time.monotonic() - begun:.0f} s", flush=True)
 
-    def cut_power(self):
-        self.process.kill()
-        self.wait_until_off()
-        print("--- the power is cut", flush=True)
+    def cut_power(self, *others):
+        """The other machines lose their power at the same moment."""
+        for machine in (self, *others):
+            machine.process.kill()
+        for machine in (self, *others):
+            machine.wait_until_off()
+            print(f"--- the power of {machine.name} is cut", flush=True)
 
     def reboot(self):
         self.root.attempt("systemctl reboot")

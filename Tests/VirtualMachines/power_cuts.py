@@ -53,7 +53,7 @@ def during_writes_and_apply(site):
 def received_bytes():
     """What the machine has received by its network device."""
     with open("/proc/net/dev", encoding="ascii") as devices:
-        return next(int(line.split(":")[1].split()[8]) for line in devices if line.strip().startswith("tap0:"))
+        return next(int(line.split(":")[1].split()[8]) for line in devices if line.strip().startswith("tap-a:"))
 
 
 def during_copy_and_move(site):

@@ -47,6 +47,7 @@ class Site:
 
 
 def install(site, package):
+    site.machine.boot()
     site.root.run("uname -r; . /etc/os-release; echo $PRETTY_NAME; aa-enabled", "Yes")
     site.root.run(f"""mkfs.{site.file_system} -q /dev/vdb && mkdir /var/lib/mesh &&
         echo '/dev/vdb /var/lib/mesh {site.file_system} defaults 0 0' >>/etc/fstab && systemctl daemon-reload &&
@@ -62,7 +63,9 @@ def install(site, package):
     reader.block("apt install -y ./mesh_")
     reader.section("Checking the machine")
     site.root.run("systemctl is-enabled mesh-runner && mesh check")
-    site.root.run("dpkg-query -W -f '${Depends}' mesh", r"libc6 \(>= 2\.36\)")
+    # Packed relocations need this version. A build with other linker flags than `make build` may have none.
+    if "(RELR)" in subprocess.check_output(["readelf", "--dynamic", f"{site.executables}/mesh"], text=True):
+        site.root.run("dpkg-query -W -f '${Depends}' mesh", r"libc6 \(>= 2\.36\)")
 
 
 def pages(site, login):
