@@ -95,8 +95,20 @@ class Project:
 
     def make_strict(self) -> None:
         """A slow holder counts as away, and under `true` the promise would then end until it is back."""
-        self.await_sync()
-        self.apply("strict")
+
+        def is_applied() -> bool:
+            self.await_sync()
+            try:
+                self.apply("strict")
+            except Failure as refusal:
+                # The holder can also become slow between those two steps.
+                if "has data that isn't in sync" not in str(refusal):
+                    raise
+                print(refusal, flush=True)
+                return False
+            return True
+
+        wait_for(f"{self.name} to accept strict", is_applied)
         self.await_sync("strict")
 
     @contextlib.contextmanager
