@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from domain import JSON, Domain, Host, execute, until
+from domain import JSON, TIMEOUT, Domain, Host, execute, until
 from event import event
 from project import HERE, Project, declare_off, expect, expect_text, refused, require
 
@@ -334,3 +334,50 @@ def one_host_lacks_fuse(project: Project) -> None:
     expect_text(refused(lacking, "volume", "move", project.volume, lacking.name), "/dev/fuse")
     expect_text(json.dumps(lacking.json("check")["findings"]), "/dev/fuse")
     expect("the home and the holder", project.settle(), hosts)
+
+
+@event("ab")
+def open_run_blocks_turning_it_on(project: Project) -> None:
+    """The server would wait for the run, which uses the volume directly, while the services are stopped."""
+    project.apply()
+    project.await_commits()
+    runs, home, share = project.runs(), project.domain.home(project.volume), project.domain.share
+    script = "touch /share/began; until [ -e /share/end ]; do sleep 0.1; done"
+    run = subprocess.Popen(
+        home.command("mesh", "run", "-T", project.volume, "sh", "-c", script), stdin=subprocess.DEVNULL
+    )
+    until("the run", (share / "began").exists)
+    expect_text(refused(project.domain.write(project.compose(sync=True)), "apply"), "sync", "mesh run|one-off")
+    project.await_commits()
+    expect("the runs", project.runs(), runs)
+    (share / "end").touch()
+    expect("the run's exit code", run.wait(TIMEOUT), 0)
+    project.apply(sync=True)
+    project.settle()
+
+
+@event("ab")
+def strict_needs_a_host_for_the_copy(project: Project) -> None:
+    hosts = project.start(sync="strict")
+    runs = project.runs()
+    project.keys["x-mesh"] = {"hosts": [hosts[0].name]}
+    expect_text(refused(project.domain.write(project.compose(sync="strict")), "apply"), "strict")
+    expect("the home and the holder", project.settle(), hosts)
+    expect("the runs", project.runs(), runs)
+
+
+@event("ab")
+def down_and_up_strict(project: Project) -> None:
+    home, _ = project.start(sync="strict")
+    home.mesh("down")
+    until("the state to vanish", lambda: project.sync(home).get("state") != "in-sync")
+    home.mesh("up", "-d")
+    project.settle()
+    expect("the mode", project.sync(home).get("mode"), "strict")
+
+
+@event()
+def live_copy_is_not_removed(project: Project) -> None:
+    home, holder = project.start(sync="strict")
+    expect_text(refused(holder, "volume", "remove", project.volume), "sync")
+    expect("the home and the holder", project.settle(), (home, holder))
