@@ -37,19 +37,10 @@ struct SeenUpdateIndex: Sendable {
 
     func subject(ofUpdate id: UpdateID) -> GossipUpdateSubject? { subjects[id] }
 
+    var isFull: Bool { subjects.count >= Limits.updateSubjectsMaximum }
+
     /// Records which instance's announcement or exit a gossip update reports.
-    ///
-    /// - Parameter held: returns the updates that the node currently stores. When the index reaches its size limit, it is rebuilt
-    ///   from just these updates.
-    mutating func recordSeenUpdate(
-        _ id: UpdateID, subject: GossipUpdateSubject,
-        storedUpdates held: () -> [(UpdateID, GossipUpdateSubject)]
-    ) {
-        if subjects.count >= Limits.updateSubjectsMaximum {
-            subjects = Dictionary(held(), uniquingKeysWith: { first, _ in first })
-        }
-        subjects[id] = subject
-    }
+    mutating func recordSeenUpdate(_ id: UpdateID, subject: GossipUpdateSubject) { subjects[id] = subject }
 
     mutating func forgetSeenUpdates() { subjects = [:] }
 

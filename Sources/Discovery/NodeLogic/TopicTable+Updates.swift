@@ -87,10 +87,20 @@ extension TopicTable {
     }
 
     private mutating func addUpdateToIndex(_ id: UpdateID, subject: SeenUpdateIndex.GossipUpdateSubject) {
-        updates.recordSeenUpdate(id, subject: subject) {
-            (store?.allEntries ?? []).map {
-                ($0.id, .announcement($0.announcement.instance, $0.announcement.topic))
-            } + (store?.storedTombstones ?? []).map { ($0.id, .end($0.tombstone.instance)) }
+        if updates.isFull { rebuildUpdateIndex() }
+        updates.recordSeenUpdate(id, subject: subject)
+    }
+
+    /// Reduces the index to the stored updates. Every stored update must be in the index, because this node offers the update to
+    /// its neighbours, which disconnect a node that can't supply what it has offered.
+    mutating func rebuildUpdateIndex() {
+        updates.forgetSeenUpdates()
+        for entry in store?.allEntries ?? [] {
+            updates.recordSeenUpdate(
+                entry.id, subject: .announcement(entry.announcement.instance, entry.announcement.topic))
+        }
+        for burial in store?.storedTombstones ?? [] {
+            updates.recordSeenUpdate(burial.id, subject: .end(burial.tombstone.instance))
         }
     }
 

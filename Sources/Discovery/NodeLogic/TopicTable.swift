@@ -252,7 +252,9 @@ package struct TopicTable: Sendable {
         case .processEnded(let client): handleProcessExit(client, at: now, effects: &effects)
         case .trust(let bundle, let discoveryKey):
             updateTrust(bundle, discoveryKey, at: now, effects: &effects)
-        case .saved(let memories): store?.restore(memories, at: now)
+        case .saved(let memories):
+            store?.restore(memories, at: now)
+            rebuildUpdateIndex()
         case .savedPolicy(let bytes): restorePolicy(bytes, effects: &effects)
         case .neighbourCame(let neighbour, let host):
             handleNeighbourConnect(neighbour, host, at: now, effects: &effects)
@@ -428,7 +430,7 @@ package struct TopicTable: Sendable {
     ) {
         if store != nil { effects.append(.log(.notice, "the trust bundle has changed")) }
         // Forget which gossip updates were already seen, because a rejected update may be valid under the new root certificates.
-        updates.forgetSeenUpdates()
+        defer { rebuildUpdateIndex() }
         setTrustBundleForPolicies(bundle)
         logOwnStatements(effects: &effects)
         if store?.updateTrustBundle(bundle, discoveryKey, at: now) == true { return }

@@ -106,6 +106,26 @@ struct GossipUpdateTests {
             ])
     }
 
+    @Test("a node can supply the updates that it restored from disk, also after its trust bundle has changed")
+    func restored() throws {
+        var earlier = try TopicTableFixture()
+        let web = earlier.connect(1)
+        earlier.send(.register(try earlier.registration()), from: web)
+        var table = try table(hosts: Limits.hostsAllConnected)
+        _ = feed(&table, .saved(earlier.handle(.processEnded(web)).persisted))
+        for number in 2...3 as ClosedRange<UInt64> {
+            let neighbour = Neighbour(number: number)
+            _ = feed(&table, .neighbourCame(neighbour, host: "h\(number)"))
+            let offered = feed(&table, .neighbourSaid(neighbour, sums)).flatMap { effect -> [UpdateID] in
+                if case .tell(neighbour, .overlay(.have(let ids))) = effect { ids } else { [] }
+            }
+            try #require(offered.count == 1)
+            let answer = feed(&table, .neighbourSaid(neighbour, .overlay(.want(offered))))
+            #expect(answer.contains { if case .tell(neighbour, .tombstone) = $0 { true } else { false } })
+            _ = feed(&table, .trust(fixture.bundle, fixture.discoveryKey))
+        }
+    }
+
     @Test("a neighbour that floods requests or advertises bogus ids is replaced, and the others stay")
     func faults() throws {
         for isAsking in [true, false] {
