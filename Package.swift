@@ -161,7 +161,7 @@ let productTargets: [Target] = [
     pure("Rendezvous", ["Primitives"]),
     pure("Placement", ["Identity", "Orders", "Primitives", "Workloads"], busy + small),
     pure("AgentLogic", ["Identity", "Orders", "Placement", "Primitives", "Workloads"], small),
-    pure("VolumeServerLogic", ["Primitives"]),
+    pure("VolumeServerLogic", ["Primitives", "Workloads"]),
 
     shell("SystemIO", ["CLinuxShims", "Primitives"], busy),
     shell(
@@ -198,7 +198,10 @@ let productTargets: [Target] = [
     // Only `mesh` links this module, but every write to a served volume passes through it, so it is optimized for speed.
     shell(
         "VolumeServer",
-        ["CLinuxShims", "CVolumeServer", "HostSupport", "Primitives", "SystemIO", "VolumeServerLogic"], busy),
+        [
+            "CLinuxShims", "CVolumeServer", "HostSupport", "Primitives", "SystemIO", "VolumeServerLogic",
+            "Workloads",
+        ], busy),
 
     command("Applications", ["Identity", "Orders", "Primitives", "Workloads"]),
     command(
@@ -285,13 +288,14 @@ let testTargets: [Target] = [
             "Identity", "Orders", "Placement", "Primitives", "SeededInput", "SystemIO", "VolumeServerLogic",
             "Volumes", "Workloads",
         ]),
-    tests("Unit/VolumeServerTests", ["SeededInput", "VolumeServerLogic"]),
+    tests("Unit/VolumeServerTests", ["Primitives", "SeededInput", "VolumeServerLogic", "Workloads"]),
     tests("Unit/PrimitivesTests", ["Primitives", "SeededInput"]),
     tests(
         "Unit/GoldenTests",
         [
             "HostClient", "HostSupport", "Identity", "Launcher", "NodeLogic", "Orders", "Overlay",
-            "Placement", "Primitives", "Rendezvous", "SidecarProtocol", "Sites", "Volumes", "Workloads",
+            "Placement", "Primitives", "Rendezvous", "SidecarProtocol", "Sites", "VolumeServerLogic",
+            "Volumes", "Workloads",
         ]),
     tests("Unit/ReplicatedStateTests", ["Primitives", "ReplicatedState", "SeededInput"]),
     tests("Unit/RendezvousTests", ["Primitives", "Rendezvous", "SeededInput"]),
@@ -344,7 +348,8 @@ let testTargets: [Target] = [
         [
             "Agent", "AgentLogic", "Applications", "Deployments", "HostClient", "HostSupport", "Identity",
             "InterceptedCalls", "Orders", "Placement", "Planning", "Primitives", "Runner",
-            "SidecarProtocol", "Simulator", "SystemIO", "Volumes", "Workloads",
+            "SidecarProtocol", "Simulator", "SystemIO", "VolumeServer", "VolumeServerLogic", "Volumes",
+            "Workloads",
         ], settings: busy),
     tests("Simulation/PlannerTests", ["PlannerWorld", "Planning", "Primitives"]),
     tests(

@@ -62,7 +62,7 @@ struct HostsRemove: Command {
         let ending = try removal.keyIDsToRevoke()
         let doubtful = removal.ambiguousKeys
         OrderAndPolicyResigner.syncDeploymentOrders(options.directories)
-        let exposed = RemovedHostSecretsReport.exposureWarning(for: host, in: paths)
+        var warnings: String = RemovedHostSecretsReport.exposureWarning(for: host, in: paths)
         let left = try removal.reSignDeploymentOrders(revoking: ending)
         let words =
             (ending + guests.revokedIDs).map { "issuer:\($0.hex)" } + [
@@ -70,6 +70,7 @@ struct HostsRemove: Command {
             ]
         var (services, failure): ([WorkloadName], String) = ([], "")
         if let domain = DomainHosts.connectIfRunning(paths), domain.key != nil {
+            warnings += HostsRemove.syncWarnings(removing: host.name, domain)
             // Save an error for later instead of throwing it. The host must be revoked even if the change to its settings can't
             // be written, for example on a full disk.
             do {
@@ -79,10 +80,8 @@ struct HostsRemove: Command {
                 }
             } catch {
                 let advice: String = "run mesh hosts drain \(host.name) --off"
-                failure =
-                    Table.sanitized(
-                        "mesh: cannot release its services: \(CommandError(error).what); \(advice)")
-                    + "\n"
+                failure = HostsRemove.warningLine(
+                    "cannot release its services: \(CommandError(error).what); \(advice)")
             }
         }
         // Ignore signals if the removed host has a root key. An interruption between revoking the host and retiring its root key
@@ -103,7 +102,7 @@ struct HostsRemove: Command {
             unsignedWorkloads: left,
             unrevokedKeys: doubtful
                 + (try OrderAndPolicyResigner.operatorKeyIDsWithUnknownHost(paths, besides: removal.hosts)))
-        answer.warning += exposed + failure
+        answer.warning += warnings + failure
         let (work, areRunning) = LostHostFailover.restartServicesOfRemovedHost(
             host.name, services: services, paths)
         if !areRunning || !failure.isEmpty { answer.exitCode = 1 }
@@ -151,6 +150,12 @@ struct HostsRemove: Command {
             "the key \($0.hex) is still valid, because its host is unknown; if it belongs to the removed "
                 + "host, run mesh identity revoke issuer:\($0.hex)"
         }
-        return notes.map { Table.sanitized("mesh: \($0)") + "\n" }.joined()
+        return notes.map(warningLine).joined()
     }
+
+    private static func syncWarnings(removing host: String, _ domain: DomainHosts) -> String {
+        ((try? SyncedCopyDrain.warningsOnRemoval(of: host, domain)) ?? []).map(warningLine).joined()
+    }
+
+    private static func warningLine(_ text: String) -> String { Table.sanitized("mesh: \(text)") + "\n" }
 }

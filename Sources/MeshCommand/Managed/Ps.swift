@@ -63,6 +63,9 @@ struct Ps: Command, ServiceCommand {
             HostMembership.exclusionOrExpiryFinding(options.directories.paths))
         if !options.json {
             answer.warning += ProjectFileChecks.unreachableCheckoutNotes(options.directories.paths)
+            answer.warning += SyncReport.notesOnGroupsNotInSync(
+                DomainHosts.connectIfDomainStateReceived(options.directories.paths)
+            ).map { Table.sanitized("note: \($0)") + "\n" }.joined()
         }
         return answer
     }

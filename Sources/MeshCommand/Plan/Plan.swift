@@ -9,6 +9,7 @@ import HostClient
 import HostSupport
 import Identity
 import Orders
+import Planning
 import Primitives
 import Volumes
 import Workloads
@@ -85,9 +86,15 @@ enum PlanReport {
         return CommandOutput(text: SecretCommandExecutor.masked(text), exitCode: exitCode)
     }
 
-    /// Returns problems for workloads in mesh's reserved namespace, and for workloads whose schedule can't be evaluated on this host.
+    /// Returns problems for workloads in mesh's reserved namespace, for binds with `sync`, and for workloads whose schedule can't
+    /// be evaluated on this host.
     static func problems(_ applied: ApplyInputFiles) -> [ConfigurationProblem] {
         ReservedNamespaceChecks.namespaceViolations(in: applied.workloads)
+            + applied.workloads.compactMap { workload in
+                SyncPlanner.bindMountError(of: workload.spec).map {
+                    ConfigurationProblem(file: workload.spec.source, line: 1, $0)
+                }
+            }
             + applied.workloads.compactMap { workload in
                 ScheduleValidation.timeZoneError(of: workload.configuration).map {
                     ConfigurationProblem(

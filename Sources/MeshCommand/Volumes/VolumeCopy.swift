@@ -9,9 +9,11 @@ struct VolumeCopy: Command {
     static let configuration = CommandConfiguration(
         commandName: "copy", abstract: "Update the copies of a volume now.",
         discussion: """
-            Applies to services with copies: in their files. Copies are otherwise updated every 10 to 60 s.
+            Applies to services with copies: in their files. Copies are otherwise updated every 10 to 60 s. \
+            A synchronous copy is audited instead: it is compared with the volume, and repaired if it differs.
 
-            Exit codes: 0 all copies are up to date; 1 failed, or a host with a copy can't run the service.
+            Exit codes: 0 all copies are up to date; 1 failed, an audit found a difference, or a host with a \
+            copy can't run the service.
             """)
 
     @Argument(help: "NAME, NAMESPACE/NAME, or a bind mount path such as ./data.") var volume: String

@@ -81,7 +81,7 @@ struct VolumeList: Command {
             for note in [
                 row.location.map { "is the directory \($0)" } ?? "", sync?.line ?? "",
                 sync?.line.hasSuffix(trouble) == true ? "" : trouble,
-                record?.takeover?.takeoverDescription(on: row.host) ?? "", takeover?.line ?? "",
+                record?.takeover?.takeoverDescription(on: row.host, in: group) ?? "", takeover?.line ?? "",
                 ManagedVolume.newerDatabaseWritesAdvice(forVersion: row.volume) ?? "",
             ]
             where !note.isEmpty {

@@ -15,6 +15,7 @@ struct VolumeRemove: Command {
     @OptionGroup var options: ReportOptions
 
     func makeOutput() throws -> CommandOutput {
+        try VolumeRemover.requireNoSynchronousCopy(of: names, options.directories.paths)
         let removal: VolumeRemover = try VolumeRemover(of: names, options.directories.value)
         try removal.waitUntilHostsReportRemoval()
         return removal.makeOutput(json: options.json)

@@ -52,7 +52,9 @@ package struct ManualFailoverPlan {
         if let copy = copies.copyForUnconfirmedFailover(
             lostHome: group.home, hasConfiguredCopies: group.copies > 1)
         {
-            (home, data) = (copy.host, copy)
+            let chosen: VolumeDataRanking.DataLocation = view.preferringCopyInSync(
+                to: copy, of: group, among: copies)
+            (home, data) = (chosen.host, chosen)
             return
         }
         switch consent {

@@ -16,7 +16,10 @@ extension VolumePlacementView {
             })
         else { return nil }
         for status in reported { worst.copies.formIntersection(status?.copies ?? []) }
-        if worst.phase == .inSync, worst.copies.isEmpty { worst.phase = .catchingUp }
+        // With `takeover`, a copy counts as in sync only once a takeover could use it.
+        let isKnownToVoters: Bool =
+            !group.takesOver || !isAlive(group.home) || !dataInSyncForTakeover(of: group).isEmpty
+        if worst.phase == .inSync, worst.copies.isEmpty || !isKnownToVoters { worst.phase = .catchingUp }
         return worst
     }
 
@@ -34,6 +37,21 @@ extension VolumePlacementView {
                 $0.syncedCopies.contains(SyncedCopy(host: data.host, session: data.session))
             }
         }
+    }
+
+    /// Returns the copy that the lost home last reported as in sync, or else `newest`. The time of a copy in sync lags by some seconds,
+    /// so a copy that is catching up can have a later time and still lack synced writes.
+    func preferringCopyInSync(
+        to newest: VolumeDataRanking.DataLocation, of group: VolumeGroup, among copies: VolumeDataRanking
+    ) -> VolumeDataRanking.DataLocation {
+        guard group.sync.isEnabled, newest.held != nil, let listed = syncStatus(of: group)?.copies else {
+            return newest
+        }
+        return copies.all.first {
+            $0.standing == .here && $0.lacking.isEmpty
+                && listed.contains(SyncedCopy(host: $0.host, session: $0.session))
+                && $0.usedAt ?? 0 >= (newest.usedAt ?? 0) - 15
+        } ?? newest
     }
 
     /// Returns whether an automatic takeover of a group with `sync` still needs the voters' confirmation. Until then the new home's

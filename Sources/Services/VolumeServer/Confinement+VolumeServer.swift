@@ -10,6 +10,7 @@ extension Confinement {
             SystemCall("accept4", SYS_accept4, because: "launches"),
             SystemCall("getsockopt", SYS_getsockopt, because: "a launch's credentials"),
             SystemCall("sendmsg", SYS_sendmsg, because: "passing namespaces to a launch"),
+            SystemCall("shutdown", SYS_shutdown, because: "ending the connection of a copy's journal"),
             SystemCall("setfsuid", SYS_setfsuid, because: "creating files as the calling program"),
             SystemCall("setfsgid", SYS_setfsgid, because: "creating files as the calling program"),
             SystemCall("mknodat", SYS_mknodat, because: "programs' named pipes and sockets"),

@@ -128,6 +128,13 @@ package struct VolumeServer {
                     fix: "see mesh check"
                 ).send(to: connection)
             }
+            // A launch would follow a link out of the mount, and write past the journal.
+            if let link = volumes.first(where: { name in mount.session.withJournals { $0.isLink(name) } }) {
+                return VolumeServerMessage.failed(
+                    what: "sync can't cover the volume \(link), which is a link",
+                    fix: "move its files into the volume's own directory, or turn sync off"
+                ).send(to: connection)
+            }
             dropCachesUnlessInUse(volumes)
             launches[connection]? += volumes
             isTerminating = false

@@ -20,7 +20,7 @@ package enum VolumeChecks {
             + MovedBindMountReport.unusedDirectoryMessages(of: nil, paths).map {
                 .note("volumes", $0, fix: "")
             }
-            + copyTakeoverAndBackupFindings(paths)
+            + SyncReport.missingDeviceFindings(paths) + copyTakeoverAndBackupFindings(paths)
     }
 
     /// Returns the `mesh check` results for volumes' copies, automatic failover and backups, with their ages. Unlike `findings`,

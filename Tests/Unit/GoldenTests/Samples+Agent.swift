@@ -1,11 +1,14 @@
 // The messages between host agents, with the volumes' and the sites' formats that they carry.
 
 import HostSupport
+import Placement
 import Primitives
+import VolumeServerLogic
 
 @testable import HostClient
 @testable import Sites
 @testable import Volumes
+@testable import Workloads
 
 extension Samples {
     mutating func addAgent() throws {
@@ -31,6 +34,48 @@ extension Samples {
             "host-query", [query] + kinds.map { HostToHostQuery(kind: $0) }, write: \.encoded,
             read: HostToHostQuery.init)
         try addTransfers()
+        try addSynchronousCopies()
+    }
+
+    private mutating func addSynchronousCopies() throws {
+        var record = VolumeRecord(volumes: ["shop/data"], epoch: 1)
+        (record.source, record.session, record.journalPosition) = ("a", 7, 8)
+        try add(
+            "journal-message",
+            [
+                HostMessage.journal(volume: "data", session: 7), .journalPoint(record, foldLimit: 9),
+                .compared(isEqual: false),
+            ])
+        try add(
+            "journal-acknowledgement", [JournalAcknowledgement(position: 1, hasSnapshot: true)],
+            write: { $0.encoded() }, read: JournalAcknowledgement.init(canonical:))
+        let status = JournalRecord.Status(mode: 0o100_644, user: 2, group: 3, modified: 4, size: 5)
+        let changes: [JournalRecord] = [
+            .create(1, status, target: [6]), .status(1, status),
+            .attributes(1, [.init(name: [2], value: [3])]), .write(1, offset: 2, bytes: [3]),
+            .zero(1, 2..<3), .addName(1, directory: 2, name: [3]), .removeName(1, directory: 2, name: [3]),
+        ]
+        try add(
+            "journal-entry", [changes],
+            write: { JournalEntry($0).header(session: 7, position: 8) + JournalEntry($0).body },
+            read: {
+                try JournalEntry(
+                    header: Array($0.prefix(8)), body: Array($0.dropFirst(8)), session: 7, position: 8)?
+                    .records()
+            })
+        let copies: Set<SyncedCopy> = [SyncedCopy(host: "b", session: 7)]
+        try add(
+            "sync-status", [VolumeSyncStatus(.inSync, since: 1, copies: copies)], item: \.item,
+            read: VolumeSyncStatus.init)
+        var policy = VolumeSyncPolicy()
+        policy.volumes["data"] = .init(.strict, vouched: copies)
+        try add("sync-policy", [policy], write: { $0.encoded() }, read: VolumeSyncPolicy.init(canonical:))
+        var lease = DurableLeaseState(TakeoverLeaseID(host: "a", time: 1))
+        lease.voters.syncedCopies = copies
+        try add("sync-lease", [lease], item: \.item, read: DurableLeaseState.init)
+        var settings = VolumeDataSettings()
+        (settings.sync, settings.takeoverSession) = (.on, 7)
+        try add("sync-settings", [settings], item: \.item, read: VolumeDataSettings.init)
     }
 
     private mutating func addTransfers() throws {

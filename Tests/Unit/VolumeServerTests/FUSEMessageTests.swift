@@ -144,7 +144,8 @@ struct FUSEMessageTests {
             .attach(volumes: ["db", "files"]), .attached, .failed(what: "a", fix: "b"),
             .observe(volumes: ["db"]), .launches([7, 70_000]), .takeChanges, .changes(nil),
             .changes([ChangedRange(inode: 9, bytes: 5..<Int.max)]), .freeze(milliseconds: 900), .frozen([]),
-            .thaw, .thawed(wasFrozen: true),
+            .thaw, .thawed(wasFrozen: true), .listLaunches(volumes: ["db"]),
+            .openJournal(host: "b", volumes: ["db"]), .listJournals(volumes: ["db"]), .journals([]),
         ]
         try Mutations.check("volume-server-message", of: Self.properties, from: messages.map { $0.encoded() })
     }

@@ -120,6 +120,9 @@ import Workloads
             .accept(volume: "shop/data", .all), .findPaths(["/srv"]), .projectFiles(digest: "0"),
             .unchanged(VolumeRecord(volumes: ["shop/data"], epoch: 2), digest: [1, 2]),
             .offerFiles(digest: "0", workloads: ["shop/web"]), .useAside("shop/data@a"),
+            .journal(volume: "shop/data", session: 7),
+            .journalPoint(VolumeRecord(volumes: ["shop/data"], epoch: 2), foldLimit: 9),
+            .compared(isEqual: false),
             .edits(volume: "shop/data", workload: "shop/db", [1]),
         ]
         var lineage = VolumeLineage(id: 1, point: VolumeVersion(epoch: 2, number: 3, nonce: 4))

@@ -147,12 +147,18 @@ extension ConfigurationKey {
     )
         -> ConfigurationKey
     {
-        var key: ConfigurationKey = singleValueKey(
+        let key: ConfigurationKey = singleValueKey(
             name, field, change, example: "true", explanation,
             value: { .text($0.map { $0 ? "true" : "false" } ?? "auto") },
             read: { (text, _) throws(ConfigurationError) in
                 text.lowercased() == "auto" ? nil : try ConfigurationGrammar.parseBooleanValue(text, of: name)
             })
+        return key.writtenOnlyIfSet
+    }
+
+    /// The same key, omitted from a printed config while the key has its default value.
+    var writtenOnlyIfSet: ConfigurationKey {
+        var key: ConfigurationKey = self
         key.isWrittenOnlyIfSet = true
         return key
     }

@@ -246,7 +246,8 @@ extension ConfigurationKey {
             away; with `strict`, its syncs wait. Turning it on or off restarts the workload.
             """,
             value: { .text($0 == .unset ? "false" : $0.rawValue) },
-            read: { (text, _) throws(ConfigurationError) in try VolumeSyncMode.parse(text) }),
+            read: { (text, _) throws(ConfigurationError) in try VolumeSyncMode.parse(text) }
+        ).writtenOnlyIfSet,
         ConfigurationKey(
             name: "backup", form: .pairs, change: .ofKeeping, flag: nil,
             example: "{to: /mnt/backups, keep: 14}",

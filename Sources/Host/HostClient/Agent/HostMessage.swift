@@ -63,10 +63,10 @@ package enum HostMessage: Equatable {
     /// The host that stores a volume starts streaming the journal of a synchronous copy; see `VolumeJournalReceiver`.
     case journal(volume: String, session: UInt64)
     /// Gives a synchronous copy the time and the version histories in the record. The receiver also folds its journal into the
-    /// copy, up to `foldLimit`. The response is `done`, or `differs`.
+    /// copy, up to `foldLimit`. The response is `done`, or `compared` if the journal shows a difference.
     case journalPoint(VolumeRecord, foldLimit: UInt64)
-    /// Reports that a synchronous copy doesn't match the volumes. In response to an `offer`, `morePages` follows.
-    case differs
+    /// Reports whether a synchronous copy matches the volumes. In response to an `offer`, the usual response follows.
+    case compared(isEqual: Bool)
     /// Requests the key of a service's backups. The response is `bytes`.
     case key(volume: String)
     /// Opens a backup repository on the peer (`HostedRepository`). Once the peer has responded with `done`, each repository
@@ -131,7 +131,7 @@ package enum HostMessage: Equatable {
                 [.unsigned(60), .text(volume)] + (hasLineages ? [.bool(true)] : [])
             case .journal(let volume, let session): [.unsigned(170), .text(volume), .unsigned(session)]
             case .journalPoint(let record, let limit): [.unsigned(171), record.item, .unsigned(limit)]
-            case .differs: [.unsigned(172)]
+            case .compared(let isEqual): [.unsigned(172), .bool(isEqual)]
             case .useAside(let title): [.unsigned(150), .text(title)]
             case .edits(let volume, let workload, let bytes):
                 [.unsigned(151), .text(volume), .text(workload), .bytes(bytes)]
@@ -186,7 +186,7 @@ package enum HostMessage: Equatable {
         case 171:
             self = try .journalPoint(
                 VolumeRecord(fields.item(0)), foldLimit: fields.unsigned(1, below: 1 << 62))
-        case 172: self = .differs
+        case 172: self = try .compared(isEqual: fields.bool(0))
         case 150: self = try .useAside(fields.text(0))
         case 151: self = try .edits(volume: fields.text(0), workload: fields.text(1), fields.bytes(2))
         case 61: self = try .bytes(fields.bytes(0))

@@ -92,6 +92,9 @@ extension DomainHosts {
                     "is waiting " + (try waitDescription(for: waitReason, isProgress: true))
                 }
                 UserNotices.send("mesh: \(name) \(Table.sanitized(says ?? "is starting"))\n")
+                for note in SyncReport.notesOnGroupsNotInSync(of: name, self) {
+                    UserNotices.send(Table.sanitized("mesh: \(note)") + "\n")
+                }
             }
             return nil
         }

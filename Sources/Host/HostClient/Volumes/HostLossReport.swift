@@ -114,12 +114,22 @@ extension HostLossReport.ServiceImpactRow {
         fix = "run one instance or use a named volume to keep that content, or list it in scratch:"
     }
 
+    private func isSuccessorInSync(_ view: VolumePlacementView) -> Bool {
+        guard let group = line.group, group.sync.isEnabled, let status = view.syncStatus(of: group),
+            [.inSync, .idle, .writesWait].contains(status.phase)
+        else { return false }
+        return switch line.outcome {
+        case .takesOver(let host, _), .waitsForCommand(let host, _):
+            status.copies.contains { $0.host == host }
+        default: false
+        }
+    }
+
     fileprivate mutating func fillInOutcomeAndFix(_ view: VolumePlacementView) {
         let command = "mesh hosts drain \(lost) --off"
-        let isInSync: Bool =
-            line.group.map { $0.sync.isEnabled && view.syncStatus(of: $0)?.phase == .inSync } ?? false
+        let isInSync: Bool = isSuccessorInSync(view)
         func describeLostWrites(_ age: Int?) -> String {
-            if isInSync, successor != nil { return "no synced write is missing" }
+            if isInSync { return "no synced write is missing" }
             return age.map { "the last \(HumanReadable.duration(seconds: $0)) of writes are missing" }
                 ?? "no data is missing"
         }
@@ -205,7 +215,7 @@ extension HostLossReport.ServiceImpactRow {
                 (isSpread
                     ? "move them to one host with mesh volume move, and give them"
                     : "they get one snapshot once all hosts run a current release, if they have")
-                + " the same hosts:, takeover: and backup:; or write independent: true"
+                + " the same hosts:, takeover:, sync: and backup:; or write independent: true"
         } else if line.group?.hasSeveralParts == true, line.group?.sync.isEnabled != true {
             text +=
                 "; all of the project's data reverts to that time (independent: true exempts a service)"
@@ -226,7 +236,8 @@ extension HostLossReport.ServiceImpactRow {
                     $0.hostStatus.host != lost
                         && line.group?.placementConditionsAreMet(by: $0.hostStatus) == true
                 }
-                    ? "its copy does not exist yet: see mesh volume list" : VolumeGroup.placementAdvice
+                    ? "its copy is unreachable or does not exist yet: see mesh volume list"
+                    : VolumeGroup.placementAdvice
         default: break
         }
     }

@@ -58,7 +58,13 @@ package struct SyncReport {
         let reason: String =
             group.volumes.compactMap { view.status(of: group.home)?.details.volumeRecord(of: $0)?.trouble }
             .first { !$0.isEmpty } ?? ""
-        (text, fix) = describe(home: group.home, reason: reason, volume: group.volumes[0])
+        let cause: String =
+            !reason.isEmpty
+            ? reason
+            : group.copyCandidateHosts(in: view.hosts).isEmpty
+                ? "no other reachable host is eligible for a copy; see mesh hosts"
+                : phase == .alone ? "see mesh hosts" : "the copy is being prepared"
+        (text, fix) = describe(home: group.home, cause: cause, volume: group.volumes[0])
         if !view.isAlive(group.home) {
             (isKnown, text, fix) = (
                 false, "unknown: \(group.home) is not responding; it last reported: \(text)", "see mesh ps"
@@ -66,22 +72,19 @@ package struct SyncReport {
         }
     }
 
-    private func describe(home: String, reason: String, volume: String) -> (text: String, fix: String) {
+    private func describe(home: String, cause: String, volume: String) -> (text: String, fix: String) {
         let start: String = since.map { " since \(WallTime.rfc3339(seconds: $0))" } ?? ""
-        let cause: String = reason.isEmpty ? "see mesh hosts" : reason
+
         return switch phase {
         case .inSync: ("in sync with \(hosts.joined(separator: ", "))", "")
         case .idle: ("not in use, so it is copied by snapshots", "")
         case .catchingUp:
-            (
-                "catching up, so synced writes are only on \(home)",
-                reason.isEmpty ? "the copy is being prepared" : reason
-            )
-        case .alone: ("alone\(start), so synced writes are only on \(home)", cause)
+            ("catching up, so new writes are safe only on \(home)", cause)
+        case .alone: ("alone\(start), so new writes are safe only on \(home)", cause)
         case .writesWait:
             (
-                "writes wait\(start), because no copy is in sync",
-                "\(cause); to continue without a copy, apply sync: true"
+                "writes wait\(start), until a copy is in sync",
+                "\(cause); sync: true would continue without a copy"
             )
         case .dropped:
             (
@@ -105,6 +108,23 @@ package struct SyncReport {
         }
     }
 
+    /// Returns a note for each group that a host reports as not in sync.
+    ///
+    /// - Parameter name: a workload of the only group to consider, or nil for all groups.
+    package static func notesOnGroupsNotInSync(of name: WorkloadName? = nil, _ hosts: DomainHosts?)
+        -> [String]
+    {
+        let statuses: [VolumeSyncStatus] = ((try? hosts?.allHosts()) ?? []).filter(\.isAlive).flatMap(
+            \.hostStatus.details.syncStatuses.values)
+        guard let hosts, statuses.contains(where: { $0.phase != .inSync && $0.phase != .idle }) else {
+            return []
+        }
+        return all(hosts.runner.paths).filter { group, report in
+            report.phase != .inSync && report.phase != .idle
+                && name.map { group.workloads.contains($0.description) } != false
+        }.map { "\($0.group.title): \($0.report.line)" }
+    }
+
     /// Waits briefly for the workloads' copies to catch up, and returns a note for each group that is still not in sync.
     package static func notesAfterApply(of specs: [WorkloadSpec], _ paths: MeshPaths) -> [String] {
         guard specs.contains(where: \.placement.data.sync.isEnabled) else { return [] }
@@ -124,12 +144,24 @@ package struct SyncReport {
         }
     }
 
+    /// Returns a finding if the domain has services with `sync`, and this host can neither run them nor keep their copies.
+    package static func missingDeviceFindings(_ paths: MeshPaths) -> [CheckFinding] {
+        guard access("/dev/fuse", R_OK | W_OK) != 0, !all(paths).isEmpty else { return [] }
+        return [
+            .note(
+                "sync",
+                "mesh can't open /dev/fuse here, so this host neither runs services with sync nor keeps their copies",
+                fix: "run as root: modprobe fuse && chmod 666 /dev/fuse")
+        ]
+    }
+
     /// Describes what a copy lacks after the loss of its home. Returns nil unless the home last reported the copy as in sync.
     package static func completeness(
         of copy: VolumeRecord, on host: String, _ group: VolumeGroup, _ view: VolumePlacementView
     ) -> String? {
         guard group.sync.isEnabled,
-            view.syncStatus(of: group)?.copies.contains(SyncedCopy(host: host, session: copy.session)) == true
+            let listed = view.syncStatus(of: group)?.copies,
+            listed.contains(SyncedCopy(host: host, session: copy.session))
         else { return nil }
         let others: [HostStatusAndLiveness] = view.hosts.filter { $0.hostStatus.host != group.home }
         // Under `strict`, only another host's copy could have acknowledged later writes.
@@ -137,6 +169,7 @@ package struct SyncReport {
             other.isAlive
                 && other.hostStatus.details.volumeCopies(containingAnyOf: group.volumes).allSatisfy {
                     $0.time <= copy.time
+                        || listed.contains(SyncedCopy(host: other.hostStatus.host, session: $0.session))
                 }
         }
         return group.sync == .strict && isNewest

@@ -75,7 +75,7 @@ package struct TakeoverReport {
             text =
                 "no takeover now: no reachable, schedulable host has "
                 + (group.sync.isEnabled ? "a copy in sync" : "the newest copy")
-            fix = "see mesh volume list"
+            fix = group.sync.isEnabled ? "wait until it is in sync" : "see mesh volume list"
         }
     }
 
@@ -122,8 +122,12 @@ extension VolumeRecord.TakeoverRecord {
     /// Describes the takeover for users.
     ///
     /// - Parameter host: the host that has the volume now.
-    package func takeoverDescription(on host: String) -> String {
+    package func takeoverDescription(on host: String, in group: VolumeGroup?) -> String {
         let ago = max(0, WallTime.currentSeconds() - Int(time / 1_000))
+        if group?.takeoverSession ?? 0 != 0 {
+            return
+                "\(host) took over from \(source) \(HumanReadable.duration(seconds: ago)) ago, with every synced write"
+        }
         let age = Int((copyAge + 999) / 1_000)
         return
             "\(host) took over from \(source) \(HumanReadable.duration(seconds: ago)) ago, with a copy that was"

@@ -170,8 +170,8 @@ package struct WaitingWorkload {
             return
         }
         let group = try hosts.volumeGroups().first { $0.workloads.contains(work.workload.description) }
-        let copies = try hosts.fetchDomainVolumeView().rankedCopies(
-            of: group?.volumes ?? work.volumes, homeHost: work.homeHost)
+        let view: VolumePlacementView = try hosts.fetchDomainVolumeView()
+        let copies = view.rankedCopies(of: group?.volumes ?? work.volumes, homeHost: work.homeHost)
         let own = copies.all.first { $0.host == work.homeHost }
         reason =
             "its data is on \(work.homeHost), which \(gone)"
@@ -186,12 +186,13 @@ package struct WaitingWorkload {
         advice =
             takeover
             + WaitingWorkload.recoveryOptions(
-                work, copies, isCopied: (group?.copies ?? 1) > 1, command, startAtBoot)
+                work, copies, group, view, command, startAtBoot)
     }
 
     /// Returns advice on how to start the workload after the host that stores its volumes was lost.
     private static func recoveryOptions(
-        _ work: DeployedWorkloadList.PlacedWorkload, _ copies: VolumeDataRanking, isCopied: Bool,
+        _ work: DeployedWorkloadList.PlacedWorkload, _ copies: VolumeDataRanking, _ group: VolumeGroup?,
+        _ view: VolumePlacementView,
         _ command: String,
         _ startAtBoot: String
     ) -> [String] {
@@ -213,13 +214,15 @@ package struct WaitingWorkload {
                 "with an empty volume: \(command) --empty \(work.workload)",
             ]
         }
+        let isCopied: Bool = (group?.copies ?? 1) > 1
         if copies.copyForUnconfirmedFailover(lostHome: work.homeHost, hasConfiguredCopies: isCopied) == copy {
-            guard copy.held != nil else {
+            guard let held = copy.held else {
                 return ["\(copy.host) has a newer copy; to start it there: \(command)"]
             }
+            let synced: String? = group.flatMap { SyncReport.completeness(of: held, on: copy.host, $0, view) }
             return [
-                "\(copy.host) has a copy, which \(copies.ageDescription(of: copy)); if \(work.homeHost) is off, "
-                    + "start the service from that copy, without later writes: \(command)",
+                "\(copy.host) has a copy, which \(synced ?? copies.ageDescription(of: copy)); if \(work.homeHost) is off, "
+                    + "start the service from that copy\(synced == nil ? ", without later writes" : ""): \(command)",
                 "if \(work.homeHost) is permanently lost, do the same and revoke its access: "
                     + "mesh hosts remove \(work.homeHost)",
             ]

@@ -57,7 +57,7 @@ extension MountRoleAssignment {
         case .data:
             let protections: [String] =
                 (data.isCopied
-                    ? ["\(max(2, data.copies)) \(data.sync.isEnabled ? "synchronous " : "")copies"] : [])
+                    ? ["\(max(2, data.copies)) copies\(data.sync.isEnabled ? " in sync" : "")"] : [])
                 + (data.backup == nil ? [] : ["backups"])
             let name: String = mount.isNamed ? "" : ", as the volume \(mount.volume)"
             let isFile: Bool =

@@ -8,6 +8,7 @@ import HostSupport
 import Identity
 import Images
 import Placement
+import Planning
 import SystemIO
 import Volumes
 import Workloads
@@ -57,6 +58,7 @@ package struct MountRoleAssignment {
             reasons.merge(roles.reasons) { first, _ in first }
             for (volume, path) in roles.absorbed { absorbed["\(namespace)/\(volume)"] = path }
         }
+        workloads = SyncPlanner.extendedToGroups(workloads)
     }
 
     /// Throws if a symbolic link inside a writable bind mount points outside that mount. The paths of secrets, env files and

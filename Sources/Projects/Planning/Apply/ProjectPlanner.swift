@@ -24,7 +24,7 @@ struct ProjectPlanner {
     }
 
     func plan() throws(PlanRefusal) {
-        var workloads: [WorkloadToApply] = SyncPlanner.extendedToGroups(project.workloads).filter {
+        var workloads: [WorkloadToApply] = project.workloads.filter {
             options.selection?.contains($0.spec.workload) != false || draft.defect == .ignoresSelection
         }
         let selected: Set<WorkloadName> = Set(workloads.map(\.spec.workload))

@@ -82,7 +82,9 @@ struct VolumeCopyFailureDetector {
             guard !phases.isEmpty else { return nil }
             let problem = AlertCondition(
                 .copy, "\(work.workload)", on: host,
-                "not in sync, so synced writes may be lost with this host; see mesh check")
+                phases.contains(.writesWait)
+                    ? "its writes wait until a copy is in sync; see mesh check"
+                    : "not in sync, so synced writes may be lost with this host; see mesh check")
             let since: MonotonicTime = before[work.workload] ?? now
             catchingUpSince[work.workload] = since
             let isExpected: Bool =

@@ -62,6 +62,18 @@ final class LeaseEnforcer {
         }
     }
 
+    /// Returns the instances whose takeover from a synchronous copy the voters may still refuse. Their volumes must not be checked
+    /// yet, because that check marks the data as newer than the former home's.
+    func slotsAwaitingTakeoverVote(_ supervisor: InstanceSupervisor, _ placing: PlacementContext?) -> [Slot] {
+        guard let placing, !placing.leases.needed.isEmpty else { return [] }
+        return supervisor.kept.keys.filter { slot in
+            (placing.leases.needed[slot.workload] ?? []).contains { name in
+                placing.works[name]?.placement.data.takeoverSession ?? 0 != 0
+                    && placing.leases.all[name].map { $0.record.voters.term.holder != placing.host } == true
+            }
+        }
+    }
+
     /// Writes the deadline of the instance's failover lease to a file, and returns the environment variable that tells the
     /// launcher the file's path. If the instance needs no lease, removes the file and returns no variable.
     func writeLeaseFileForLaunch(of slot: Slot, _ placing: PlacementContext?) throws(RunnerFailure)

@@ -48,6 +48,7 @@ extension Runner {
             supervisor.held.formUnion(
                 leases.servedLaunches.restartMisplacedAndListBlockedSlots(
                     supervisor, placing, at: now, restart: restartInstance))
+            supervisor.held.formUnion(leases.slotsAwaitingTakeoverVote(supervisor, placing))
             let blocked: [Slot] =
                 admission.startChecksAndListBlockedSlots(supervisor, at: moment)
                 + leases.slotsWithoutLease(supervisor, placing, at: now)

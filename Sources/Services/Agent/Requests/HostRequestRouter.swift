@@ -102,7 +102,7 @@ package final class HostRequestRouter {
         case .sites(let bytes): return try SiteCredentialExchange.handleRequest(bytes, from: link.peer, paths)
         case .inventory, .query, .projectFiles, .offerFiles, .bytes, .done, .more, .morePages, .root, .pages,
             .expecting, .notice,
-            .blocks, .renewed, .refused, .differs:
+            .blocks, .renewed, .refused, .compared:
             throw HostMessage.unexpected
         }
         return .done

@@ -12,6 +12,7 @@ struct PlacementExplanation {
     private let opinions: [DomainHosts.HostPlacementExplanation]
     private let waiting: [WaitingWorkload]
     private var takeover: TakeoverReport?
+    private var sync: SyncReport?
     /// A description of the last automatic failover of the workload's volumes to another host.
     private var lastTakeover: String?
 
@@ -31,12 +32,13 @@ struct PlacementExplanation {
         takeover = try TakeoverReport(group, hosts)
         let home = try hosts.allHosts().first { $0.hostStatus.host == group.home }?.hostStatus
         lastTakeover = home?.details.volumeRecord(of: group.volumes[0])?.takeover?.takeoverDescription(
-            on: group.home)
+            on: group.home, in: group)
+        sync = SyncReport(group, try hosts.fetchDomainVolumeView())
     }
 
     var text: String {
         opinions.map { Table.sanitized("\(name): \($0.host) \($0.says)") + "\n" }.joined()
-            + [lastTakeover, waiting.isEmpty ? takeover?.line : nil].compactMap { $0 }
+            + [lastTakeover, sync?.line, waiting.isEmpty ? takeover?.line : nil].compactMap { $0 }
             .map { Table.sanitized("\(name): \($0)") + "\n" }.joined() + waiting.map(\.text).joined()
     }
 

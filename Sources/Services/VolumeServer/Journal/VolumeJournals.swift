@@ -85,6 +85,12 @@ package final class VolumeJournals {
         if let root = roots[name], root.refresh() { coordinator.invalidate(root.name) }
     }
 
+    func isLink(_ volume: String) -> Bool {
+        let name = FUSEName(volume.utf8CString)
+        checkForChangeFromBelow(name)
+        return roots[name]?.status?.type == S_IFLNK
+    }
+
     package func append(in volume: String, _ records: () -> [JournalRecord]?) {
         coordinator.append(in: volume, records)
         flush(atLeast: VolumeJournals.batchBytes)

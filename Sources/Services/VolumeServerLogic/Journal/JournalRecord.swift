@@ -65,7 +65,7 @@ package struct JournalEntry: Sendable {
 
     package init(_ records: [JournalRecord]) { self.init(body: CBOR.array(records.map(\.item)).encoded()) }
 
-    private init(body: [UInt8]) {
+    package init(body: [UInt8]) {
         self.body = body
         bodyChecksum = CRC32C.checksum(body)
     }

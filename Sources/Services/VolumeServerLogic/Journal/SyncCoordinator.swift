@@ -30,7 +30,9 @@ package struct SyncCoordinator {
         var ended: Set<SyncedCopy>
         /// Whether the volume has changed since the sessions of `ended` did.
         var hasChanged: Bool = false
-        let trackedAt: Int
+        var needsRestart: Bool = false
+        /// When the volume last began to need a new session for a reason other than an absent host.
+        var startedAt: Int
     }
 
     /// How long a copy's host may make no progress before it counts as away.
@@ -74,7 +76,7 @@ package struct SyncCoordinator {
         _ name: String, _ policy: VolumeSyncPolicy.Entry, earlier: VolumeSyncStatus?, at now: Int
     ) {
         let copies: Set<SyncedCopy> = earlier?.copies ?? []
-        volumes[name] = Volume(policy: policy, listed: copies, ended: copies, trackedAt: now)
+        volumes[name] = Volume(policy: policy, listed: copies, ended: copies, startedAt: now)
     }
 
     /// Whether this server has written the volume's status.
@@ -82,8 +84,13 @@ package struct SyncCoordinator {
 
     /// Ends the volume's sessions, because its files have changed without a journal entry.
     package mutating func invalidate(_ name: String) {
-        endSessions { $0.volumes.contains(name) }
+        restartSessions { $0.volumes.contains(name) }
         volumes[name]?.hasChanged = true
+    }
+
+    private mutating func restartSessions(where isEnded: (JournalSession) -> Bool) {
+        for name in sessions.filter(isEnded).flatMap(\.volumes) { volumes[name]?.needsRestart = true }
+        endSessions(where: isEnded)
     }
 
     /// Disowns the volume's copies, because its status was removed together with its data.
@@ -136,6 +143,8 @@ package struct SyncCoordinator {
         }
         var statuses: [String: VolumeSyncStatus] = [:]
         for (name, var volume) in volumes {
+            if volume.needsRestart { (volume.needsRestart, volume.startedAt) = (false, now) }
+            if hasWorkingCopy(of: name, at: now) { volume.startedAt = .min / 2 }
             if hasWorkingCopy(of: name, at: now) || volume.hasChanged && volume.policy.mode != .strict {
                 volume.ended = []
             }
@@ -160,8 +169,7 @@ package struct SyncCoordinator {
         if hasWorkingCopy(of: name, at: now) { return .inSync }
         if volume.policy.mode == .strict { return .writesWait }
         let isStarting: Bool =
-            now - volume.trackedAt < SyncCoordinator.startMilliseconds
-            && volume.stored?.phase ?? .catchingUp == .catchingUp
+            now - volume.startedAt < SyncCoordinator.startMilliseconds && volume.stored?.phase != .alone
         return isStarting
             || sessions.contains { $0.sent != nil && $0.volumes.contains(name) && !isAway($0, at: now) }
             ? .catchingUp : .alone
@@ -180,7 +188,7 @@ package struct SyncCoordinator {
             sessions[index].disconnect()
             return sessions[index].progress
         }
-        endSessions { $0.volumes != Set(names) && !$0.volumes.isDisjoint(with: names) }
+        restartSessions { $0.volumes != Set(names) && !$0.volumes.isDisjoint(with: names) }
         sessions.append(JournalSession(SyncedCopy(host: host, session: newID), volumes: Set(names), at: now))
         return sessions.last?.progress
     }

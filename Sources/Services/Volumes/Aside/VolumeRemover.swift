@@ -7,6 +7,7 @@ import Identity
 import Images
 import Placement
 import Primitives
+import SystemIO
 import Workloads
 
 package struct VolumeRemover {
@@ -18,6 +19,18 @@ package struct VolumeRemover {
     private var removedCopies: [String: [String]] = [:]
     private let directories: MeshDirectories
     private var paths: MeshPaths { directories.paths }
+
+    /// Throws if a volume's home is streaming its journal to this host's copy, on which the home's syncs then rely.
+    package static func requireNoSynchronousCopy(of names: [String], _ paths: MeshPaths) throws {
+        for record in VolumeRecordStore(paths: paths).recordsOfCopies(containing: names)
+        where record.journalPosition != nil
+            && FileBytes.isLocked(StoredJournal(session: record.session, paths).directory)
+        {
+            throw CommandError(
+                "this host's copy of \(record.volumes.joined(separator: ", ")) is the synchronous copy for \(record.source), and is in use",
+                fix: "move the copy away with mesh hosts drain, or apply sync: false first")
+        }
+    }
 
     /// Removes the named volumes. If this host has only a copy of a volume, removes that copy.
     package init(of names: [String], _ directories: MeshDirectories) throws {

@@ -23,6 +23,8 @@ package final class VolumeCopySender {
     private var points: OutgoingLineageUpdater
     /// The synchronous copies that had every acknowledged sync before the snapshot was taken.
     private let syncedCopies: Set<SyncedCopy>
+    /// The hosts that have compared their synchronous copy with the snapshot.
+    private(set) var auditedHosts: Set<String> = []
 
     /// This host's CPU architecture. Sent with each copy, because a database may not read files written on another architecture.
     package static var cpuArchitecture: String {
@@ -119,9 +121,9 @@ package final class VolumeCopySender {
         record.lineages = try points.recordContentOffered(to: link.peer.host)
         let offer = HostMessage.offer(
             record, digest: content.digest, processor: VolumeCopySender.cpuArchitecture)
-        var hasDiffered: Bool = false
-        try content.sendSnapshot(offer: offer, over: link) { hasDiffered = true }
-        if record.journalPosition != nil { recordAudit(of: link.peer.host, hasDiffered: hasDiffered) }
+        try content.sendSnapshot(offer: offer, over: link) {
+            recordAudit(of: link.peer.host, hasDiffered: !$0)
+        }
         points.recordContentReceived(by: link.peer.host)
         guard !isDraft else { return }
         AcknowledgedSnapshot(digest: content.digest, lineages: record.lineages).saveAsAcknowledged(
@@ -161,6 +163,7 @@ package final class VolumeCopySender {
 
     /// A failed audit is reported until the same host passes another.
     private func recordAudit(of host: String, hasDiffered: Bool) {
+        auditedHosts.insert(host)
         let path: String = VolumeCopySender.auditFailurePath(group, paths)
         guard hasDiffered else {
             if FileBytes.readText(path) == host { unlink(path) }
@@ -177,7 +180,7 @@ package final class VolumeCopySender {
             return nil
         }
         return CommandError(
-            "an audit found that the copy on \(host) differed from the volumes, and repaired it",
+            "an audit found that the copy on \(host) differed from the volumes, which then replaced it",
             fix:
                 "change these volumes only through their services, then check again with mesh volume copy \(group.volumes[0])"
         )
@@ -236,6 +239,9 @@ package final class VolumeCopySender {
                 fix: failures.first?.fix ?? (isPinned ? VolumeGroup.placementAdvice : "see mesh hosts"))
         }
         if !streamed.isEmpty, let failure = lastAuditFailure(of: group, paths) { throw failure }
+        if let host = served.first(where: { streamed.contains($0) && !sender.auditedHosts.contains($0) }) {
+            throw CommandError("the copy on \(host) couldn't be compared with the volumes", fix: "try again")
+        }
         dropSurplusCopies(group, except: served, view, paths)
         return sender.copiesUpdatedResponse(hosts: served)
     }

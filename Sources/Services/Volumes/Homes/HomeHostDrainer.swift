@@ -97,7 +97,11 @@ extension HomeHostSelector.SelectionError {
                 fix: "let them all run on \(host ?? "one host") in their files, or give each its own volume")
         case .noHost:
             return CommandError(
-                "no host is eligible to run \(name)", fix: "see mesh ps --wide, and the file's hosts")
+                "no host is eligible to run \(name)",
+                fix: "see mesh ps --wide, and the file's hosts"
+                    + (spec.placement.data.sync.isEnabled
+                        ? "; sync needs access to /dev/fuse (as root: modprobe fuse && chmod 666 /dev/fuse)"
+                        : ""))
         }
     }
 }

@@ -37,20 +37,21 @@ enum SnapshotUnpacker {
         var paths: [[UInt8]] = []
         for entry in index.entries {
             paths.append((entry.parent.map { paths[$0] } ?? top) + [UInt8(ascii: "/")] + entry.name)
-            guard let node = index.nodes[entry.node], let path = paths.last?.nulTerminated else { continue }
-            let result: Int32 =
-                switch node.type {
-                case S_IFDIR: mkdir(path, 0o700)
-                case S_IFLNK: symlink(node.content.nulTerminated, path)
-                case S_IFIFO: mkfifo(path, 0o600)
-                default: link(SnapshotStore.contentFilePath(ofNode: entry.node, in: directory), path)
-                }
-            try throwIfFailed(result, entry)
+            guard let node = index.nodes[entry.node], let whole = paths.last else { continue }
+            try withShortPath(whole, entry) { path in
+                let result: Int32 =
+                    switch node.type {
+                    case S_IFDIR: mkdir(path, 0o700)
+                    case S_IFLNK: symlink(node.content.nulTerminated, path)
+                    case S_IFIFO: mkfifo(path, 0o600)
+                    default: link(SnapshotStore.contentFilePath(ofNode: entry.node, in: directory), path)
+                    }
+                try throwIfFailed(result, entry)
+            }
         }
         for (entry, path) in zip(index.entries, paths).reversed() {
-            if let node = index.nodes[entry.node] {
-                try restoreFileMetadata(at: path.nulTerminated, from: node, entry: entry)
-            }
+            guard let node = index.nodes[entry.node] else { continue }
+            try withShortPath(path, entry) { try restoreFileMetadata(at: $0, from: node, entry: entry) }
         }
         // Sync each entry, so that owners and modes are durable too. Symbolic links and pipes can't be opened for syncing. If the
         // tree has any, or has too many entries, the parent process syncs the whole file system instead.
@@ -60,6 +61,22 @@ enum SnapshotUnpacker {
         {
             _ = FileBytes.write(syncedReport, to: STDOUT_FILENO)
         }
+    }
+
+    /// Calls `body` with a path that the kernel accepts. A journal can give a synchronous copy paths beyond PATH_MAX.
+    private static func withShortPath(
+        _ path: [UInt8], _ entry: SnapshotIndex.DirectoryEntry, _ body: ([CChar]) throws -> Void
+    ) throws {
+        var (rest, directory): (ArraySlice<UInt8>, Int32) = (path[...], AT_FDCWD)
+        defer { if directory >= 0 { close(directory) } }
+        while rest.count > 4_000, let slash = rest.prefix(4_000).lastIndex(of: UInt8(ascii: "/")) {
+            let next: Int32 = openat(
+                directory, Array(rest[..<slash]).nulTerminated, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+            try throwIfFailed(next, entry)
+            if directory >= 0 { close(directory) }
+            (rest, directory) = (rest[(slash + 1)...], next)
+        }
+        try body(((directory >= 0 ? Array("/proc/self/fd/\(directory)/".utf8) : []) + rest).nulTerminated)
     }
 
     private static func fsyncPath(_ path: [UInt8]) -> Bool {

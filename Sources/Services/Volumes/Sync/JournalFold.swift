@@ -35,14 +35,11 @@ final class JournalFold: SnapshotTransferConnection {
     private var nodes: [UInt64: ChangedNode] = [:]
     private var memory: Int = 0
     private var openFile: (id: UInt64, file: OpenSnapshotFile)?
-    /// The responses that the receiver has yet to read, last one first.
     private var offersRoot: Bool = false
+    /// The blocks that the receiver has yet to read, last one first.
     private var requested: [(id: UInt64, block: Int)] = []
 
-    init(into directory: String) throws {
-        let root: [UInt8] = try FileContent.read(directory + "/index", atMost: HostMessage.bytesMaximum)
-        index = PagedIndex(try SnapshotIndexRoot(canonical: root), in: directory)
-    }
+    init(into index: PagedIndex) { self.index = index }
 
     /// Whether the fold should be committed before more records are applied.
     var isFull: Bool { memory >= JournalFold.memoryMaximum }

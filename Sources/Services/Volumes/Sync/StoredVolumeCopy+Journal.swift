@@ -23,8 +23,11 @@ extension StoredVolumeCopy {
         var isConsistent: Bool = true
         while var record, let start = record.journalPosition, start < limit, FileStatus(indexFile) != nil {
             try receiver.replayJournal()
+            let root = try SnapshotIndexRoot(
+                canonical: FileContent.read(indexFile, atMost: HostMessage.bytesMaximum))
             let (journal, fold) = (
-                StoredJournal(session: record.session, paths), try JournalFold(into: store.directory)
+                StoredJournal(session: record.session, paths),
+                JournalFold(into: PagedIndex(root, in: store.directory))
             )
             var position: Int = start
             while position < limit, !fold.isFull, let entry = try journal.entry(at: position) {
@@ -61,7 +64,7 @@ extension StoredVolumeCopy {
         return journal
     }
 
-    /// Compares the copy with a snapshot from its own session, and tells the sender if they differ.
+    /// Compares the copy with a snapshot from its own session, and tells the sender the result.
     ///
     /// - Returns: false if the copy is already newer than the snapshot, which must then not be received.
     func audit(against offered: VolumeRecord, _ digest: [UInt8], over link: some SnapshotTransferConnection)
@@ -78,16 +81,16 @@ extension StoredVolumeCopy {
         }
         let deadline: Int =
             MonotonicTime.millisecondsExcludingSuspend() + StoredVolumeCopy.auditWaitMilliseconds
-        // If the journal can't be folded that far, the snapshot replaces the copy without a comparison.
-        while (try? foldJournal(upTo: position)) != nil, record?.journalPosition != position,
-            MonotonicTime.millisecondsExcludingSuspend() < deadline
-        {
+        while true {
+            let isFolded: Bool = (try? foldJournal(upTo: position)) != nil
+            if !isFolded || record?.journalPosition == position {
+                try link.send(HostMessage.compared(isEqual: isFolded && matchesDigest(digest)).encoded())
+                return true
+            }
+            // If the journal doesn't arrive, the snapshot replaces the copy without a comparison.
+            guard MonotonicTime.millisecondsExcludingSuspend() < deadline else { return true }
             usleep(100_000)
         }
-        if record?.journalPosition == position, !matchesDigest(digest) {
-            try link.send(HostMessage.differs.encoded())
-        }
-        return true
     }
 
     /// Handles `HostMessage.journalPoint`, and returns the response.
@@ -107,7 +110,7 @@ extension StoredVolumeCopy {
         record.workloads = point.workloads
         try VolumeRecordStore(paths: paths).saveRecord(record)
         do {
-            return try foldJournal(upTo: foldLimit) ? .done : .differs
+            return try foldJournal(upTo: foldLimit) ? .done : .compared(isEqual: false)
         } catch {
             // A copy that can't be folded can't be put to use either, so it must stop acknowledging syncs.
             try StoredJournal(session: record.session, paths).seal()

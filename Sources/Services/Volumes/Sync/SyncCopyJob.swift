@@ -64,7 +64,7 @@ package struct SyncCopyJob {
         for host in decision.stopped { drivers.removeValue(forKey: host).map(ChildProcess.killAndReap) }
         for host in decision.started {
             drivers[host] = SyncSessionDriver.startChild(
-                for: group, to: host, paths, SyncSessionDriver(group, to: host, paths).run)
+                for: group, paths, SyncSessionDriver(group, to: host, paths).run)
         }
         guard inSync.count + 1 >= group.copies else {
             if drivers.count == inSync.count, candidates.count + 1 < group.copies {
@@ -76,8 +76,13 @@ package struct SyncCopyJob {
         }
         guard cleanedAt == 0 || now - cleanedAt >= SyncCopyJob.cleanupMilliseconds else { return }
         cleanedAt = now
-        VolumeCopySender.recordCopyProblem(
-            VolumeCopySender.lastAuditFailure(of: group, paths)?.description ?? "", group, paths)
+        // A snapshot that fails is deleted. Its problem stays on record, because the next session couldn't start either.
+        if FileStatus(SnapshotStore.directoryPath(for: .own, volumes: group.volumes, in: paths) + "/index")
+            != nil
+        {
+            VolumeCopySender.recordCopyProblem(
+                VolumeCopySender.lastAuditFailure(of: group, paths)?.description ?? "", group, paths)
+        }
         VolumeCopySender.dropSurplusCopies(group, except: Array(drivers.keys), view, paths)
     }
 }

@@ -32,6 +32,7 @@ final class SyncSessionDriver {
     private let paths: MeshPaths
     private var snapshot: pid_t?
     private var snapshotAt: Int?
+    private var snapshotPosition: Int = 0
     private var isAuditDue: Bool = false
     private var link: AuthenticatedHostConnection?
     private var point: (position: Int, at: Int, backupTime: UInt64)?
@@ -44,14 +45,15 @@ final class SyncSessionDriver {
     }
 
     /// Starts a child process that runs `work`, and records its failure as the problem of the group's copies.
-    static func startChild(
-        for group: VolumeGroup, to host: String, _ paths: MeshPaths, _ work: @escaping () throws -> Void
-    ) -> pid_t? {
+    static func startChild(for group: VolumeGroup, _ paths: MeshPaths, _ work: @escaping () throws -> Void)
+        -> pid_t?
+    {
         VolumeWorkerSpawner.start(SIGKILL) {
-            do throws(CommandError) {
-                try CommandError.withHostPrefix(host, work)
+            do {
+                try work()
                 return 0
-            } catch {
+            } catch let failure {
+                let error = CommandError(failure)
                 if VolumeRecordStore(paths: paths).record(of: group.volumes[0])?.trouble != error.description
                 {
                     AgentLog.write("the synchronous copy of \(group.title): \(error)")
@@ -65,9 +67,10 @@ final class SyncSessionDriver {
     /// Returns when the session or its connection has ended. The children have then recorded the reason.
     func run() throws {
         try requirePlainDirectories()
-        var relay: pid_t? = SyncSessionDriver.startChild(for: group, to: host, paths) {
-            [group, host, paths] in
-            try JournalRelay(of: group.volumes, to: host, paths).run()
+        var relay: pid_t? = SyncSessionDriver.startChild(for: group, paths) { [group, host, paths] in
+            try CommandError.withHostPrefix(host) {
+                try JournalRelay(of: group.volumes, to: host, paths).run()
+            }
         }
         defer {
             for case let child? in [relay, snapshot] { ChildProcess.killAndReap(child) }
@@ -85,49 +88,69 @@ final class SyncSessionDriver {
             }
             if let child = snapshot, let status = ChildProcess.reapIfEnded(child) {
                 (snapshot, snapshotAt, isAuditDue) = (nil, now, status != 0)
+                snapshotPosition = progress.acknowledged
                 guard status == 0 || progress.hasSnapshot else { return }
             }
             if progress.hasSnapshot {
                 let age: Int = now - (snapshotAt ?? now)
                 if snapshotAt == nil { snapshotAt = now }
+                if hasOutgrownDisk(at: progress.acknowledged) { isAuditDue = true }
                 if age
                     >= (isAuditDue
                         ? SyncSessionDriver.auditRetryMilliseconds : SyncSessionDriver.auditMilliseconds)
                 {
-                    startSnapshot()
+                    startSnapshot(isAudit: true)
                 }
-                try sendPointIfDue(progress)
+                try CommandError.withHostPrefix(host) { try sendPointIfDue(progress) }
             } else if let snapshotAt {
                 // The other host reports the snapshot with its next acknowledgement.
                 guard now - snapshotAt < 10_000 else { return }
             } else {
-                startSnapshot()
+                startSnapshot(isAudit: false)
             }
             usleep(progress.hasSnapshot ? 1_000_000 : 200_000)
         }
+    }
+
+    /// Whether the writes since the last snapshot may exceed the free space. The next session will need a snapshot, so an early
+    /// audit reports the lack of space while the copy is still in sync.
+    private func hasOutgrownDisk(at position: Int) -> Bool {
+        position - snapshotPosition > max(0, DiskSpace.availableBytes(at: paths.snapshotsDirectory) ?? .max)
     }
 
     private func requirePlainDirectories() throws {
         for volume in group.volumes.map({ ManagedVolume($0, in: paths) }) {
             guard volume.linkTarget == nil, (try? volume.requireNoMounts()) != nil else {
                 throw CommandError(
-                    "sync can't cover \(volume.qualifiedName), which is a link or contains a mount",
+                    "sync can't cover \(volume.qualifiedName), which is a link or contains a mount on \(group.home)",
                     fix: "move its files into the volume's own directory")
             }
         }
     }
 
-    private func startSnapshot() {
+    private func startSnapshot(isAudit: Bool) {
         guard snapshot == nil else { return }
-        snapshot = SyncSessionDriver.startChild(for: group, to: host, paths) { [group, host, paths] in
-            let sender = try VolumeCopySender(group, tries: 3, paths)
+        snapshot = SyncSessionDriver.startChild(for: group, paths) { [group, host, paths] in
+            let sender = try CommandError.withHostPrefix(
+                "\(group.home) can't take the snapshot that sync needs"
+            ) {
+                try VolumeCopySender(group, tries: 3, paths)
+            }
             // The progress lines show in `mesh volume list`, as the reason why the copy isn't in sync yet.
             let report: @Sendable (String) -> Void = { line in
                 VolumeCopySender.recordCopyProblem(
                     String(line.drop { $0 != " " }.dropFirst().dropLast()), group, paths)
             }
             try UserNotices.deliverNotices(to: report) {
-                try sender.offerAndSendSnapshot(over: try AuthenticatedHostConnection(to: host, paths))
+                try CommandError.withHostPrefix(host) {
+                    try sender.offerAndSendSnapshot(over: try AuthenticatedHostConnection(to: host, paths))
+                }
+            }
+            guard !isAudit || sender.auditedHosts.contains(host) else {
+                throw CommandError(
+                    "the copy on \(host) couldn't be compared with the volumes",
+                    fix: "the audit is repeated in a minute"
+                )
             }
         }
     }
@@ -154,7 +177,8 @@ final class SyncSessionDriver {
             .journalPoint(record, foldLimit: isFoldDue ? UInt64(progress.acknowledged) : 0))
         points.recordContentReceived(by: host)
         if isFoldDue { fold = (progress.acknowledged, now) }
-        if answer == .differs || point.map({ $0.backupTime != record.backups.time }) == true {
+        if answer == .compared(isEqual: false) || point.map({ $0.backupTime != record.backups.time }) == true
+        {
             isAuditDue = true
         }
         point = (progress.acknowledged, now, record.backups.time)

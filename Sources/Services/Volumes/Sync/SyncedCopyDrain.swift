@@ -46,6 +46,22 @@ package struct SyncedCopyDrain {
         }
     }
 
+    /// Returns a warning for each group that the removal of `host` leaves without a host for its copy. A removal is never refused,
+    /// because the host may have been stolen.
+    package static func warningsOnRemoval(of host: String, _ hosts: DomainHosts) throws -> [String] {
+        let groups: [VolumeGroup] = try hosts.volumeGroups().filter(\.sync.isEnabled)
+        guard !groups.isEmpty else { return [] }
+        let view: VolumePlacementView = try hosts.fetchDomainVolumeView()
+        return groups.filter { group in
+            group.copyCandidateHosts(in: view.hosts).count { $0 != host } < (group.home == host ? 2 : 1)
+        }.map { group in
+            "no other host is eligible for the synchronous copy of \(group.title), so "
+                + (group.sync == .strict
+                    ? "its writes wait; add a host, or apply sync: true (mesh config export recreates the file)"
+                    : "it runs alone; add a host")
+        }
+    }
+
     /// Waits until each group is in sync with another host.
     ///
     /// - Returns: an error message for each group that isn't.

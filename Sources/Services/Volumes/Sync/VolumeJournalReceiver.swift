@@ -23,7 +23,7 @@ package final class VolumeJournalReceiver {
     private let lock: OpenSnapshotFile
     private var segment: (number: Int, file: OpenSnapshotFile, size: Int)?
     private var isSynced: Bool = true
-    private var position: Int = 0
+    private(set) var position: Int = 0
     private var hasSnapshot: Bool = false
 
     private static let ended = CommandError(

@@ -160,7 +160,7 @@ import Workloads
     @Test("what prints says every key, once")
     func printsEveryKey() throws {
         let lines = ConfigYAMLWriter.configFileText(
-            try compile("mesh: 1\nworkload: web\ninit: true\ninstance-addresses: false")
+            try compile("mesh: 1\nworkload: web\ninit: true\ninstance-addresses: false\nsync: false")
         ).split(separator: "\n")
         #expect(lines.map { String($0.prefix { $0 != ":" }) } == ConfigurationKey.all.map(\.name))
     }
