@@ -161,6 +161,7 @@ final class DomainWorld {
         timers = []
         for host in hosts {
             (host.runnerProcess, host.relayProcess, host.agent, host.examinations) = (nil, nil, nil, .init())
+            host.volumeServer = nil
         }
     }
 

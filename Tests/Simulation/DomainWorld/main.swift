@@ -1,6 +1,7 @@
 // Runs histories of `DomainWorld`. It is a program of its own, since it replaces functions of libc.
 //
-//   DomainWorld FIRST LAST [--brief]    runs these seeds, and prints the shortest history of each failure
+//   DomainWorld FIRST LAST [--brief]    runs these seeds, and prints the shortest history of each failure; seeds from
+//                                       1000000 on have `sync`
 //   DomainWorld --trace SEED            prints one history, event by event
 //   DomainWorld --scripts FIRST LAST    runs each `DomainScript` with these seeds, and prints the history of each failure;
 //                                       names of scripts may follow
@@ -39,10 +40,13 @@ func run(_ seeds: ClosedRange<UInt64>, isBrief: Bool) -> Bool {
     }
     let tally: [String] = DomainOutcome.Event.allCases.map { "\($0) \(counts[$0] ?? 0)" }
     print("\(seeds.count - failures) of \(seeds.count) seeds passed: \(tally.joined(separator: ", "))")
-    let usual: [DomainOutcome.Event] = [
-        .copy, .setAside, .deletion, .hold, .takeover, .move, .backup, .forecast, .editDelivered,
-        .interruption,
-    ]
+    let usual: [DomainOutcome.Event] =
+        seeds.lowerBound >= DomainScenario.firstSyncSeed
+        ? [.syncedWrite, .writeAlone, .syncedTakeover, .move]
+        : [
+            .copy, .setAside, .deletion, .hold, .takeover, .move, .backup, .forecast, .editDelivered,
+            .interruption,
+        ]
     let unseen: [DomainOutcome.Event] = seeds.count < 40 ? [] : usual.filter { counts[$0] == nil }
     if !unseen.isEmpty { print("no seed had these events: \(unseen)") }
     return failures == 0 && unseen.isEmpty
@@ -69,7 +73,7 @@ func testItself() -> Bool {
     for defect in DomainDefect.allCases {
         // A change of the product may send a seed another way, so later ones count too.
         let found: UInt64? = (defect.firstSeed..<defect.firstSeed + 300).first {
-            DomainScenario(seed: $0).run(defect).violation?.invariant == defect.brokenInvariant
+            defect.scenario(seed: $0).run(defect).violation?.invariant == defect.brokenInvariant
         }
         print("\(defect): \(found.map { "seed \($0) breaks" } ?? "NO SEED BREAKS") \(defect.brokenInvariant)")
         fflush(nil)

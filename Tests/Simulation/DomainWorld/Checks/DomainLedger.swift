@@ -76,10 +76,17 @@ struct DomainLedger {
     var contestedEpochs: Set<UInt64> = []
     /// The host that was cut off between stopping the former home's services and sending its orders for a new home.
     var isolatedClaimant: DomainMachine?
+    /// For each volume with `sync`: the host that last started on it, the acknowledged writes there, and the number of decisions
+    /// that people had made by then.
+    var synced: [String: (host: String, writes: [Int], choices: Int)] = [:]
+    /// How often a person has chosen a home or its data.
+    var choices: Int = 0
+    private(set) var hasHadAmnesia: Bool = false
     /// Is called with the host that is about to take the orders for another home.
     var beforeHomeChange: ((DomainMachine) -> Void)?
 
     mutating func noteAmnesia(of host: Int, among count: Int) {
+        hasHadAmnesia = true
         unheard[host] = Set(0..<count).subtracting([host])
     }
 

@@ -28,6 +28,10 @@ struct DomainOutcome {
         case keepsOrders
         /// A restore that succeeds has the chosen backup's data, and leaves no service paused, even by an earlier attempt.
         case restoresAll
+        /// With `sync`, a sync returns only once each copy that is listed as in sync has it on disk. With `strict` there is one.
+        case waitsForCopy
+        /// With `sync`, no automatically chosen home lacks an acknowledged write.
+        case keepsSyncedWrites
         /// A `DomainScript` has the outcome that its description states.
         case followsScript
     }
@@ -41,6 +45,8 @@ struct DomainOutcome {
         case copy, setAside, deletion, hold, takeover, repair, move, lostHome, restoration, otherHome
         case acceptance, backup, backupRestored, olderBackupRestored
         case edit, editDelivered, editDiscarded, interruption
+        /// A sync returns with a copy, or without any. An automatic takeover starts with all synced writes.
+        case syncedWrite, writeAlone, syncedTakeover
         case crashBetweenSteps, lostMessage, rejoining, forecast, leaseTrial
         /// Two hosts write, after a person has declared a running host off.
         case twoWritersAfterOff

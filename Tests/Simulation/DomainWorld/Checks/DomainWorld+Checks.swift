@@ -184,6 +184,7 @@ extension DomainWorld {
                 spec.placement.data.epoch > former.data.epoch, let target = self.host(spec.placement.home)
             else { continue }
             count(DomainOutcome.Event(origin.kind))
+            if origin.isTyped { ledger.choices += 1 }
             ledger.beforeHomeChange.take()?(host)
             noteClaim(of: target, in: spec.placement.data.epoch, by: host)
             if origin.kind == .move, let source = self.host(former.home) {
@@ -239,6 +240,7 @@ extension DomainWorld {
         if scenario.names.contains(where: { host.order(of: $0)?.spec?.placement.home == host.name }) {
             noteClaim(of: host, in: over + 1, by: host)
         }
+        ledger.choices += 1
         // Only an accepted directory exists before its record.
         if host.directory(of: volume) != nil || !record.isMade { ledger.mayDifferInTime = true }
         decide(for: volume, on: host, over: over + 1, by: process.origin.choosesNewestCopy ? host : nil)

@@ -54,7 +54,10 @@ extension DomainWorld {
         var writer: DomainMachine? { hosts.first { $0.isUp && $0.isInUse(group.volumes) } }
         /// Whether the successor's data has all writes from before that age.
         func runs(on name: String, age: Int?) -> Bool {
-            guard let writer, writer.name == name else { return false }
+            // Several copies may be in sync, and any of them will do.
+            guard let writer, writer.name == name || scenario.sync.isEnabled && group.copies > 2 else {
+                return false
+            }
             return group.volumes.allSatisfy { volume in
                 let kept: Set<Int> = WriteLog(in: writer.directory(of: volume)).map(Set.init) ?? []
                 return WriteLog(in: lost.directory(of: volume))?.allSatisfy {

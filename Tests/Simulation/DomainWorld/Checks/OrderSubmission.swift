@@ -22,7 +22,7 @@ final class OrderSubmission {
 }
 
 extension DomainWorld {
-    /// Is called for each message between a runner and a client. The planted defect `dropsGroups` changes the message.
+    /// Is called for each message between a runner and a client. Some planted defects change the message.
     func observe(
         _ frame: inout ArraySlice<UInt8>, of submission: OrderSubmission, sentBy process: SimulatedProcess
     ) {
@@ -41,10 +41,15 @@ extension DomainWorld {
         }
         switch request {
         case .stage(var bytes, let expected):
-            if defect == .dropsGroups, var order = PlacementOrder(accepted: bytes),
+            if defect == .dropsGroups || defect == .dropsTakeoverSession,
+                var order = PlacementOrder(accepted: bytes),
                 case .run(var spec, let isStopped, let turn) = order.subject
             {
-                spec.placement.data.group = ""
+                if defect == .dropsGroups {
+                    spec.placement.data.group = ""
+                } else {
+                    spec.placement.data.takeoverSession = 0
+                }
                 order.subject = .run(spec, isStopped: isStopped, turn: turn)
                 bytes = order.signed(by: DomainKeys.operatorKey, certificate: DomainKeys.operatorCertificate)
                 frame = LengthPrefix.frame(RunnerRequest.stage(bytes, expecting: expected).encoded())[...]

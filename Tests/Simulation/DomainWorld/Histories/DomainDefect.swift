@@ -16,6 +16,12 @@ enum DomainDefect: String, CaseIterable {
     case missesLastWrite
     /// The runner drops the group from each order, so that each service has its own snapshots.
     case dropsGroups
+    /// The disks report a sync of a journal without making it.
+    case ignoresJournalSyncs
+    /// The volume server continues alone without waiting for the voters.
+    case ignoresVouchedCopies
+    /// The order of an automatic takeover passes for a person's decision.
+    case dropsTakeoverSession
 
     /// The first seed that is known to show the defect.
     var firstSeed: UInt64 {
@@ -28,6 +34,8 @@ enum DomainDefect: String, CaseIterable {
         case .skipsGate: 28
         case .ignoresLease: 157
         case .ignoresSyncs: 181
+        case .ignoresJournalSyncs, .ignoresVouchedCopies: DomainScenario.firstSyncSeed
+        case .dropsTakeoverSession: 1
         }
     }
 
@@ -40,6 +48,16 @@ enum DomainDefect: String, CaseIterable {
         case .ignoresSyncs, .deletesInPlaceOfSettingAside: .keepsWrites
         case .missesLastWrite: .movesAll
         case .dropsGroups: .onePointInTime
+        case .ignoresJournalSyncs: .waitsForCopy
+        case .ignoresVouchedCopies, .dropsTakeoverSession: .keepsSyncedWrites
+        }
+    }
+
+    func scenario(seed: UInt64) -> DomainScenario {
+        switch self {
+        case .dropsTakeoverSession: DomainScript.overtakenTakeover.scenario(seed: seed)
+        case .ignoresVouchedCopies: DomainScript.isolatedSyncHome.scenario(seed: seed)
+        default: DomainScenario(seed: seed)
         }
     }
 }

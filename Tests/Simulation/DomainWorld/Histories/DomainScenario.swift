@@ -10,7 +10,7 @@ struct DomainStep: CustomStringConvertible {
     enum Kind: CaseIterable {
         case idle, takeImages, kill, killBetweenSteps, cut, loseAnswers, fillDisk
         case unmount, emptyDisk, emptyDirectory, setDataBack, setHostBack, replaceMachine
-        case bootAhead, crash, killRunner
+        case bootAhead, crash, killRunner, killServer
         case move, drain, drainOff, uncordon, stop, restart, remove, apply, accept, restore
         case removeHost, backUp, restoreBackup, restoreProject, edit, label, cordon
         case rivals, rivalsAlone
@@ -22,7 +22,7 @@ struct DomainStep: CustomStringConvertible {
 
         /// Some seeds get these in addition to their random steps.
         fileprivate static let additions: [Kind] = [
-            .crash, .killRunner, .restoreProject, .edit, .label, .cordon, .rivals, .rivalsAlone,
+            .crash, .killRunner, .killServer, .restoreProject, .edit, .label, .cordon, .rivals, .rivalsAlone,
         ]
 
         var isCommand: Bool { Kind.allCases.drop { $0 != .move }.contains(self) }
@@ -62,6 +62,8 @@ struct DomainStep: CustomStringConvertible {
 }
 
 struct DomainScenario: CustomStringConvertible {
+    /// The seeds from this one on have `sync`.
+    static let firstSyncSeed: UInt64 = 1_000_000
     static let repository: String = "/backups/shop"
     static let bindPath: String = "/shop/data"
     static let bindVolume: String = "shop/bind-data"
@@ -102,13 +104,17 @@ struct DomainScenario: CustomStringConvertible {
         var random = SeededRandom(seed: ~seed)
         func pick<Value>(_ values: [Value]) -> Value { values[Int(random.next() % UInt64(values.count))] }
         let count: Int = pick([3, 3, 3, 4, 5])
-        (self.seed, hosts, hasEarlierHost) = (seed, count, pick(Array(0..<6)) == 0)
-        let hasBind: Bool = seed % 8 == 3 && !hasEarlierHost
+        let hasSync: Bool = seed >= DomainScenario.firstSyncSeed
+        (self.seed, hosts, hasEarlierHost) = (seed, count, pick(Array(0..<6)) == 0 && !hasSync)
+        let hasBind: Bool = seed % 8 == 3 && !hasEarlierHost && !hasSync
         self.hasBind = hasBind
         var data = VolumeDataSettings()
         (data.copies, data.takesOver) = pick([
             (1, false), (2, false), (2, false), (3, false), (2, true), (3, true),
         ])
+        if hasSync {
+            (data.sync, data.takesOver) = (pick([.on, .on, .strict]), pick([true, true, true, false]))
+        }
         // These two hosts come first by name, so they would be the voters if they weren't witnesses.
         uninvited = count == 4 && data.takesOver && !hasEarlierHost && seed % 2 == 0 ? [1, 2] : []
         if !uninvited.isEmpty { data.copies = 2 }
@@ -165,16 +171,22 @@ struct DomainScenario: CustomStringConvertible {
         for _ in 0..<2 where seed % 3 == 1 {
             steps.insert(step(.killRunner, on: targets), at: pick(Array(0..<12)))
         }
+        for kind in [DomainStep.Kind.killServer, .cut, .killBetweenSteps, .kill] where sync.isEnabled {
+            steps.insert(
+                step(kind, on: kind == .killServer ? [.home] : [.home, .holder]), at: pick(Array(0..<8)))
+        }
         for index in steps.indices where seed % 5 == 3 && steps[index].kind.isCommand {
             steps[index].interruption = pick([nil, 1, 2, 3, 4, 5, 7])
         }
         // Two homes need data on both sides of a partition.
-        if data.backup != nil && seed % 4 == 2 || data.isProtected && seed % 11 == 6 {
+        if !sync.isEnabled, data.backup != nil && seed % 4 == 2 || data.isProtected && seed % 11 == 6 {
             let isAlone: Bool = !hasBind && pick([true, false])
             steps.insert(
                 step(isAlone ? .rivalsAlone : .rivals, on: [.home]), at: isAlone ? 0 : pick(Array(0..<12)))
         }
     }
+
+    var sync: VolumeSyncMode { workloads[0].spec.placement.data.sync }
 
     static var backup: BackupSettings {
         var settings = BackupSettings()
@@ -251,6 +263,7 @@ struct DomainScenario: CustomStringConvertible {
         let data: VolumeDataSettings = workloads[0].spec.placement.data
         return
             "\(hosts) hosts\(hasEarlierHost ? ", the last of 0.2.0" : ""), volumes \(workloads.map(\.spec.volumes)), "
+            + (sync.isEnabled ? "sync: \(sync.rawValue), " : "")
             + (uninvited.isEmpty ? "" : "uninvited \(uninvited), ")
             + "\(data.copies) copies\(data.takesOver ? ", takeover" : "")\(data.backup == nil ? "" : ", backup"): "
             + steps.map { "\($0.kind)" }.joined(separator: ", ")

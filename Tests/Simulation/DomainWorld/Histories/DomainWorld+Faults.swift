@@ -76,6 +76,7 @@ extension DomainWorld {
                 kill(host, seconds: step.seconds)
             }
         case .killRunner: killRunner(on: host)
+        case .killServer: host.volumeServer?.process?.kill()
         case .cut: cut(step.variant % 2 == 0 ? [host] : [host, find(step.other)], seconds: step.seconds)
         case .loseAnswers: lossyUntil = time + step.seconds
         case .fillDisk: host.fullUntil = time + step.seconds

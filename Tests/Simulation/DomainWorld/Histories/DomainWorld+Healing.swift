@@ -1,6 +1,7 @@
 // The end of each history: all faults end, and a person types only what mesh prints, until every service runs with its copies.
 
 import AgentLogic
+import Applications
 import HostClient
 import Identity
 import Orders
@@ -74,6 +75,11 @@ extension DomainWorld {
             !finish(apply(on: host), within: 5), host.works.count < scenario.names.count
         else { return }
         // The refusal names this command.
+        if scenario.sync == .strict {
+            var relaxed: [WorkloadToApply] = scenario.workloads
+            for index in relaxed.indices { relaxed[index].spec.placement.data.sync = .on }
+            if finish(apply(relaxed, on: host), within: 5) { return }
+        }
         for volume in volumes {
             guard let newest = host.view.rankedCopies(of: [volume], homeHost: "").all.first,
                 newest.held != nil,

@@ -50,6 +50,7 @@ final class DomainMachine {
     var startedRunner: (runner: Runner, process: SimulatedProcess)?
     var relayProcess: SimulatedProcess?
     var agent: SimulatedProcess?
+    var volumeServer: SimulatedVolumeServer?
     /// The programs whose launchers haven't been reaped.
     var launched: [SimulatedProgram] = []
     var examinations = Examinations()
@@ -131,7 +132,9 @@ final class DomainMachine {
 
     /// Whether the process is a daemon or a launcher, as opposed to a command or a job.
     func isLasting(_ process: SimulatedProcess) -> Bool {
-        ([runnerProcess, relayProcess, agent] + launched.map(\.launcher)).contains { $0 === process }
+        process.isStreaming
+            || ([runnerProcess, relayProcess, agent, volumeServer?.process] + launched.map(\.launcher))
+                .contains { $0 === process }
     }
 
     func isInUse(_ volumes: [String]) -> Bool {

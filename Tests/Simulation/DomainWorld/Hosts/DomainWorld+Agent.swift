@@ -72,6 +72,9 @@ extension DomainWorld {
         let process: SimulatedProcess = start(job.subject, on: host, origin: .init(kind, at: time)) { _ in
             DomainWorld.exitCode(of: job.body)
         }
+        if case .volume(let decided) = job.key, case .streamJournal = decided.kind {
+            process.isStreaming = true
+        }
         agent.adopt(process)
         process.atEnd.append { [unowned self, unowned process] in
             guard !process.isKilled else { return }
@@ -136,6 +139,7 @@ extension DomainWorld {
             }
         }
         router.files[3] = other
+        router.isStreaming = caller.isStreaming
         callee.agent?.adopt(router)
         if callee.isEarlier { router.atEnd.append { [unowned self] in forgetLineages(on: callee) } }
         if callee !== caller.host, let socket = own.socket {

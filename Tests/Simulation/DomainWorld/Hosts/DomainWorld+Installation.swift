@@ -68,6 +68,7 @@ extension DomainWorld {
             put(nil, at: path, in: root)
         }
         if scenario.hasBind { installCheckout(in: root) }
+        if scenario.sync.isEnabled { put([], at: "/dev/fuse", in: root) }
         if scenario.script != nil { installImage(in: root) }
         return MachineDisks(system: system, data: makeDisk(), machine: machine)
     }

@@ -22,15 +22,20 @@ final class SimulatedProgram {
     /// Zero after a stop signal, and another code after a crash.
     var exitCode: Int32?
     var whenSignalled: (() -> Void)?
+    /// The server through which the program writes, if its volumes have `sync`.
+    weak var server: SimulatedVolumeServer?
 
     init(_ spec: WorkloadSpec, launcher: SimulatedProcess) { (self.spec, self.launcher) = (spec, launcher) }
 }
 
 extension DomainWorld {
     /// The exit code of `mesh-launch` if the program couldn't be started.
-    private static let launchFailure: Int32 = 125
+    static let launchFailure: Int32 = 125
 
-    func startLauncher(of spec: WorkloadSpec, leaseFile: String?, _ record: String, on host: DomainMachine)
+    func startLauncher(
+        of spec: WorkloadSpec, leaseFile: String?, serverExitFile: String?, _ record: String,
+        on host: DomainMachine
+    )
         -> SimulatedProcess
     {
         var isRecorded: Bool = false
@@ -41,7 +46,14 @@ extension DomainWorld {
             // Certificates have expired while the clock is ahead.
             guard isRecorded, host.clockLead == 0, !process.isKilled else { return DomainWorld.launchFailure }
             guard spec.workload == .domainStore else {
-                return run(SimulatedProgram(spec, launcher: process), leaseFile: leaseFile)
+                let program = SimulatedProgram(spec, launcher: process)
+                guard attachIfServed(program) else { return DomainWorld.launchFailure }
+                let isServed: Bool = program.server != nil
+                let code: Int32 = run(program, leaseFile: leaseFile)
+                if isServed, program.server?.process?.isAlive != true, let serverExitFile {
+                    try? FileBytes.overwrite(serverExitFile, with: [1])
+                }
+                return code
             }
             return process.outside {
                 noteStart(of: spec, process, holding: nil)
@@ -86,7 +98,9 @@ extension DomainWorld {
         guard !launcher.isKilled, let code = program.exitCode else { return 1 }
         if code == 0 {
             launcher.wait(milliseconds: number(below: 1_000))
-            if !launcher.isKilled { launcher.outside { acknowledgeWrites(of: program) } }
+            if !launcher.isKilled, program.server == nil {
+                launcher.outside { acknowledgeWrites(of: program) }
+            }
         }
         return code
     }
@@ -108,12 +122,14 @@ extension DomainWorld {
             return false
         }
         for volume in spec.volumes {
+            if host.place(of: volume) == nil { program.server?.noteCreation(of: volume) }
             let place: DiskPlace = host.place(of: volume) ?? put(nil, at: volume, in: host.volumes)
             program.directories[volume] = place
             if volume == DomainScenario.bindVolume { program.openFile = openFiles(in: place, on: host) }
         }
         trace(host, "starts \(spec.workload) on \(spec.volumes.map { wording(of: $0, on: host) })")
         checkStart(of: spec, on: host)
+        checkSyncedWrites(atStartOf: spec, on: host)
         noteStart(of: spec, program.launcher, holding: program.openFile?.inode)
         host.launched.append(program)
         program.launcher.atEnd.append { [unowned self] in
@@ -184,14 +200,19 @@ extension DomainWorld {
     func write(by program: SimulatedProgram) {
         let host: DomainMachine = program.launcher.host
         guard program.exitCode == nil else { return }
+        if let server = program.server { return server.requestWrites(of: program) }
         acknowledgeWrites(of: program)
         guard !isFull(host) else { return }
         for (volume, place) in program.directories.sorted(by: { $0.key < $1.key }) {
-            let epoch: UInt64 = host.lineageRecord(of: volume)?.lineage?.point.epoch ?? 0
-            ledger.writes.append(.init(epoch: epoch, time: wallSeconds, named: lastWrite(besides: program)))
-            append(ledger.writes.count - 1, to: volume, at: place)
-            program.pending.append(ledger.writes.count - 1)
+            makeWrite(by: program, to: volume, at: place)
         }
+    }
+
+    func makeWrite(by program: SimulatedProgram, to volume: String, at place: DiskPlace) {
+        let epoch: UInt64 = program.launcher.host.lineageRecord(of: volume)?.lineage?.point.epoch ?? 0
+        ledger.writes.append(.init(epoch: epoch, time: wallSeconds, named: lastWrite(besides: program)))
+        append(ledger.writes.count - 1, to: volume, at: place)
+        program.pending.append(ledger.writes.count - 1)
     }
 
     private func acknowledgeWrites(of program: SimulatedProgram) {

@@ -65,7 +65,8 @@ extension DomainWorld {
         switch child {
         case .launch(let spec, let variables, let record):
             return startLauncher(
-                of: spec, leaseFile: variables[LeaseDeadlineFile.variableName], record, on: host)
+                of: spec, leaseFile: variables[LeaseDeadlineFile.variableName],
+                serverExitFile: variables[VolumeSyncPolicy.serverExitVariableName], record, on: host)
         case .command(let words, let variables, let parentDeathSignal):
             let process: SimulatedProcess = startCommand(words, variables, on: host)
             if parentDeathSignal != nil { runner.adopt(process) }

@@ -21,7 +21,7 @@ final class Inode {
     let number: UInt64
     var mode: mode_t
     var current = State()
-    fileprivate var synced = State()
+    fileprivate(set) var synced = State()
     fileprivate(set) weak var parent: Inode?
     /// The holder of its flock(2).
     weak var lock: AnyObject?

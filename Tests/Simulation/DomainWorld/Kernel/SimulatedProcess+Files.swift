@@ -62,12 +62,14 @@ extension SimulatedProcess {
             }
             given.buffer(2, count: given[3]).copyBytes(from: value)
             return value.count
-        case .fsync, .syncfs:
+        case .fsync, .fdatasync, .syncfs:
             let place: DiskPlace = try place(given.int(0))
             world.noteOverwrite(of: place.inode, by: self)
             try takeDurableStep()
-            if world.defect == .ignoresSyncs { break }
-            if call == .fsync { place.disk.sync(place.inode) } else { place.disk.syncAll() }
+            if world.defect == .ignoresSyncs || world.defect == .ignoresJournalSyncs && call == .fdatasync {
+                break
+            }
+            if call != .syncfs { place.disk.sync(place.inode) } else { place.disk.syncAll() }
         case .flock: try lock(given.int(0), given.int(1))
         default: return try answerAboutStreams(call, given)
         }

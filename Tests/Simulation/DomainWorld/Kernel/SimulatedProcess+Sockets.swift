@@ -26,7 +26,7 @@ extension SimulatedProcess {
             given.pointer(3)?.update(from: [Int32(add(one)), Int32(add(other))], count: 2)
         case .connect: try connect(try socket(given.int(0)), to: given.socketPath(1))
         case .bind:
-            guard origin.kind == .runner else { throw Failure(EACCES) }
+            guard origin.kind == .runner || self === host.volumeServer?.process else { throw Failure(EACCES) }
             let socket: SocketEnd = try socket(given.int(0))
             try createSocketFile(at: given.socketPath(1)).listener = socket
             socket.owner = id
@@ -77,7 +77,9 @@ extension SimulatedProcess {
         }
         let accepted: SocketEnd = socket.makePeer()
         (socket.owner, accepted.owner, accepted.isBlocking) = (id, listener.owner, false)
-        socket.submission = OrderSubmission(by: origin)
+        if listener.owner != host.volumeServer?.process?.id {
+            socket.submission = OrderSubmission(by: origin)
+        }
         accepted.submission = socket.submission
         listener.backlog.append(OpenFile(socket: accepted))
     }

@@ -34,6 +34,8 @@ final class SimulatedProcess: @unchecked Sendable {
     /// The token under which an epoll instance watches the process's signalfd.
     var signalToken: UInt64?
     var hasReadSignal: Bool = false
+    /// Whether the process belongs to a synchronous copy, whose processes last as long as the volume server.
+    var isStreaming: Bool = false
     private(set) var exitCode: Int32?
     private(set) var isKilled: Bool = false
     /// How far the clocks of a killed process are ahead, in seconds.
@@ -61,11 +63,14 @@ final class SimulatedProcess: @unchecked Sendable {
             Unmanaged<SimulatedProcess>.fromOpaque(process).takeUnretainedValue()
                 .answer(call, CallArguments(values: arguments))
         }
-        VolumeWorkerSpawner.start = { _, body in
+        VolumeWorkerSpawner.start = { parentDeathSignal, body in
             guard let pointer = intercepted_enter(nil) else { preconditionFailure("no process is running") }
             defer { intercepted_enter(pointer) }
             let parent: SimulatedProcess = Unmanaged.fromOpaque(pointer).takeUnretainedValue()
-            return parent.isKilled ? nil : parent.startChild("worker", files: parent.files, body)
+            guard !parent.isKilled else { return nil }
+            let id: pid_t = parent.startChild("worker", files: parent.files, body)
+            if parentDeathSignal != nil, let child = parent.children[id] { parent.adopt(child) }
+            return id
         }
     }
 
@@ -86,6 +91,7 @@ final class SimulatedProcess: @unchecked Sendable {
     func startChild(_ name: String, files: [Int32: OpenFile], _ body: @escaping () -> Int32) -> pid_t {
         let child: SimulatedProcess = world.start(name, on: host, origin: origin) { _ in body() }
         child.files.merge(files) { $1 }
+        child.isStreaming = isStreaming
         children[child.id] = child
         return child.id
     }

@@ -52,12 +52,24 @@ enum DomainScript: String, CaseIterable {
     case joinedVolumes
     /// An automatic or manual rollback to a version with a volume returns the service to that volume's home, and its copies continue.
     case rollback
+    /// With `sync`, a home that is cut off acknowledges nothing that its successor lacks.
+    case isolatedSyncHome
+    /// With `sync`, a copy that has fallen behind waits for a person.
+    case copyBehind
+    /// With `sync`, the voters refuse a takeover if the home has continued alone since that takeover began.
+    case overtakenTakeover
+    /// With `sync: strict`, nothing is acknowledged while no host has a copy, and the waiting service can be stopped.
+    case strictWithoutCopy
 
     func scenario(seed: UInt64) -> DomainScenario {
         var data = VolumeDataSettings()
         data.copies =
             [.killedMove, .cutMove, .failedDrain, .joinedVolumes, .backupWithoutCopies].contains(self) ? 1 : 2
         data.takesOver = [.missingDisk, .sharedTakeover, .uninvitedHosts].contains(self)
+        if [.isolatedSyncHome, .copyBehind, .overtakenTakeover].contains(self) {
+            (data.sync, data.takesOver) = (.on, true)
+        }
+        if self == .strictWithoutCopy { data.sync = .strict }
         if [.backupOnHome, .backupOnHolder, .backupAfterLoss, .backupWithoutCopies, .backupBeforeVolume]
             .contains(self)
         {
@@ -106,6 +118,10 @@ extension DomainWorld {
             loseHomeAfterRemovingService(isCopiedAgain: script == .removedThenCopied)
         case .joinedVolumes: shareVolumesOfTwoHosts()
         case .rollback: rollBackToVersionWithVolume()
+        case .isolatedSyncHome: isolateSyncHome()
+        case .copyBehind: loseHomeWhileAlone()
+        case .overtakenTakeover: continueAloneDuringTakeover()
+        case .strictWithoutCopy: loseCopiesUnderStrict()
         }
     }
 }

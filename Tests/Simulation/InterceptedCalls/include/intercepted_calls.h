@@ -12,7 +12,8 @@
     X(stat) X(lstat) X(fstat) X(fstatat) X(access) X(statvfs) X(readlink) X(closedir) X(dirfd) \
     X(mkdir) X(rmdir) X(unlink) X(unlinkat) X(rename) X(link) X(symlink) X(chmod) X(lchown) X(utimes) X(utimensat) \
     X(mkdirat) X(renameat) X(linkat) X(fchmod) X(fchownat) X(futimens) \
-    X(fgetxattr) X(flistxattr) X(lsetxattr) X(fsync) X(syncfs) X(flock) X(fcntl) X(ioctl) X(memfd_create) \
+    X(fgetxattr) X(flistxattr) X(lsetxattr) X(fsync) X(fdatasync) X(syncfs) X(flock) X(fcntl) X(ioctl) \
+    X(memfd_create) \
     X(socket) X(socketpair) X(connect) X(bind) X(shutdown) X(send) X(recv) X(sendmsg) X(recvmsg) \
     X(setsockopt) X(getsockopt) X(poll) X(listen) X(accept4) \
     X(epoll_create1) X(epoll_ctl) X(signalfd) X(sigqueue) X(inotify_init1) X(mkfifo) X(dup2) X(fork) X(setpgid) \

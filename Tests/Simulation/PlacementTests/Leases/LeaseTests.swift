@@ -3,6 +3,7 @@ import Placement
 import Primitives
 import SeededInput
 import Testing
+import Workloads
 
 @Suite("The lease of a service with takeover")
 struct LeaseTests {
@@ -148,6 +149,45 @@ struct LeaseTests {
         }
         #expect(world.run(within: 40) { $0.writers != ["h0"] } == nil)
         #expect(world.violation == nil)
+    }
+
+    @Test(
+        "the voters refuse an automatic takeover from a copy that has left the list, and a new term clears the list",
+        arguments: [true, false])
+    func syncedCopies(isRemoved: Bool) {
+        var world = settled(hosts: 3)
+        let copy = SyncedCopy(host: "h1", session: 7)
+        world.takeoverSession = 7
+        world.syncedCopies = ["h0": [copy]]
+        world.run(seconds: 3)
+        #expect(world.hosts.allSatisfy { $0.disk.voters.syncedCopies == [copy] })
+        if isRemoved {
+            // The host with the copy never hears of its removal from the home.
+            world.isolate(1, for: 4_000)
+            world.syncedCopies = ["h0": []]
+            world.run(seconds: 3)
+            #expect(
+                world.hosts[0].lease?.areVotersConfirmed == true
+                    && world.hosts[1].disk.voters.syncedCopies == [copy])
+        }
+        world.reset(0, for: 60_000)
+        world.run(seconds: 50)
+        #expect(world.writers == (isRemoved ? [] : ["h1"]) && world.hosts[2].disk.voters.syncedCopies.isEmpty)
+        world.run(seconds: 60)
+        #expect(world.writers == [isRemoved ? "h0" : "h1"] && world.violation == nil)
+    }
+
+    @Test("a home that is cut off never sees the removal of a copy confirmed")
+    func unconfirmedRemoval() {
+        var world = settled(hosts: 3)
+        world.syncedCopies = ["h0": [SyncedCopy(host: "h1", session: 7)]]
+        world.run(seconds: 3)
+        world.isolate(0, for: 60_000)
+        world.syncedCopies = ["h0": []]
+        #expect(
+            world.run(within: 30) {
+                $0.hosts[0].lease?.areVotersConfirmed == true && $0.hosts[0].disk.voters.syncedCopies.isEmpty
+            } == nil)
     }
 
     // MARK: Random histories

@@ -45,6 +45,9 @@ struct LeaseWorld {
     var isRough = false
     /// Hosts that may not run the service.
     var witnesses: Set<String> = []
+    /// The copies that each host wants listed as in sync, and the session that all orders name.
+    var syncedCopies: [String: Set<SyncedCopy>] = [:]
+    var takeoverSession: UInt64 = 0
     private var messages: [(due: Int, to: Int, message: LeaseMessage)] = []
     /// The terms in which a program has begun, in their order.
     private(set) var terms: [LeaseTerm] = []
@@ -154,7 +157,9 @@ struct LeaseWorld {
         let name = hosts[index].name
         let term = hosts[index].order.term
         statuses[name] = hosts[index].lease?.status
-        let view = LeaseAssessment(LeaseWorld.origin, term: term, living: statuses, off: hosts[index].off)
+        let view = LeaseAssessment(
+            LeaseWorld.origin, term: term, takeoverSession: takeoverSession, living: statuses,
+            off: hosts[index].off)
         if view.verdict != hosts[index].verdict.value { hosts[index].verdict = (view.verdict, time) }
         let duration = time - hosts[index].verdict.since
         let epoch = max(view.epoch, term.epoch) + 1
@@ -181,6 +186,7 @@ struct LeaseWorld {
         facts.isRunning = hosts[index].program != nil
         facts.off = hosts[index].off
         facts.witnesses = witnesses
+        (facts.syncedCopies, facts.takeoverSession) = (syncedCopies[hosts[index].name], takeoverSession)
         facts.mayChangeVoters = hosts[index].fullUntil <= time
         let sent = message.map { lease.receive($0, facts, at: now) } ?? lease.runLeaseTimers(facts, at: now)
         guard lease.record == hosts[index].disk || hosts[index].fullUntil <= time else { return }
