@@ -302,14 +302,30 @@ def binds_are_refused(project: Project) -> None:
     project.settle()
 
 
-@event("ab")
-def mounts_in_a_volume_are_refused(project: Project) -> None:
+def mount_inside(project: Project) -> Host:
+    """Starts the project without `sync`, mounts a file system in its volume, and returns its home."""
     project.apply()
     project.await_commits()
     home = project.domain.home(project.volume)
     inner = project.below(home) / "inner"
     execute("nsenter", f"--target={home.init}", "--mount", "--pid", "mount", "--mkdir", "-t", "tmpfs", "tmpfs", inner)
-    expect_text(refused(project.domain.write(project.compose(sync=True)), "apply"), "sync", "mount|file system")
+    return home
+
+
+@event("ab")
+def mounts_in_a_volume_are_refused(project: Project) -> None:
+    # The home records a volume's mounts before each start. The launch may then fail at the mount, also without `sync`.
+    mount_inside(project).run("mesh", "restart", project.volume)
+    said = refused(project.domain.write(project.compose(sync=True)), "apply")
+    expect_text(said, "sync", "mounted inside", "nothing was changed")
+
+
+@event("ab")
+def later_mount_is_reported(project: Project) -> None:
+    home = mount_inside(project)
+    expect_text(project.apply(sync=True), "sync doesn't protect", "contains a mount")
+    expect_text(project.await_state(home, "catching-up", "alone")["says"], "contains a mount")
+    project.await_verdict(home, is_bad=True)
 
 
 def without_fuse(names: str) -> Callable[[Domain], None]:

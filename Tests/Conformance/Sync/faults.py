@@ -230,12 +230,14 @@ def audit_finds_a_change_below(project: Project) -> None:
     project.audit()
     (project.below(home) / "word").write_text("direct\n")
     expect_text(refused(home, "volume", "copy", project.volume), "audit|differ")
-    until("the log to report the audit", project.failed_audits, 10)
-    reported = project.failed_audits()
+
+    def reports() -> list[bool]:
+        findings = [line for line in home.json("check")["findings"] if line["state"] == "bad"]
+        return ["audit" in str(text) for text in (project.domain.volume(project.volume, home)["trouble"], findings)]
+
+    until("mesh volume list and mesh check to report the audit", lambda: all(reports()), 30)
     project.settle()
-    expect("failed audits after the new session", project.failed_audits(), reported)
+    until("the reports to end after a passed audit", lambda: not any(reports()), 30)
     home.kill()
     declare_off(home, holder)
     expect("the file in the repaired copy", project.shell("cat /data/word"), "direct")
-    # The failure was expected.
-    project.known_audits = project.failed_audits()

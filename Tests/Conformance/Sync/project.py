@@ -72,8 +72,6 @@ class Project:
     def __init__(self, domain: Domain, programs: Iterable[str] = ("sqlite-wal",), seed: int = 1) -> None:
         self.domain = domain
         self.seed = seed
-        # Lines of the logs about audits that an event has made fail.
-        self.known_audits: list[str] = []
         self.programs = list(programs)
         # The volume by which commands name the group.
         self.volume = f"p/{self.programs[0]}"
@@ -155,6 +153,7 @@ class Project:
         until(f"the alert `copy` on {viewer} to {'begin' if is_raised else 'end'}", probe, 90, pause=0.5)
 
     def failed_audits(self) -> list[str]:
+        """Returns the logs' lines about automatic audits. One that `mesh volume copy` runs fails that command."""
         lines = ((host, line) for host in self.domain.hosts for line in host.log().splitlines())
         return [f"{host}: {line}" for host, line in lines if "audit" in line]
 
