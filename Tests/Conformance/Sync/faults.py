@@ -68,7 +68,7 @@ def server_crashes_while_syncs_wait(project: Project) -> None:
 def thin_disk(domain: Domain) -> None:
     """Gives host a an ext4 whose device fails writes once the file system below it is full."""
     host, backing = domain["a"], domain.directory / "backing"
-    execute("mount", "--mkdir", "-t", "tmpfs", "-o", "size=256m", "tmpfs", backing)
+    execute("mount", "--mkdir", "-t", "tmpfs", "-o", "size=64m", "tmpfs", backing)
     execute("mkfs.ext4", "-q", "-O", "^has_journal", "-E", "lazy_itable_init=0", backing / "disk", "200M")
     for path in (host.state, host.volumes):
         host.make_directory(path, 0o700)
@@ -81,13 +81,13 @@ def local_sync_fails(project: Project) -> None:
     backing = project.domain.directory / "backing"
     home, holder = project.start(sync=True)
     servers = home.servers()
-    os.sync()
-    room = os.statvfs(backing)
-    execute("mount", "-o", f"remount,nr_blocks={room.f_blocks - room.f_bfree}", backing)
+    with contextlib.suppress(OSError), open(backing / "filler", "wb", buffering=0) as filler:
+        while True:
+            filler.write(bytes(1 << 20))
     refused(home, "exec", project.volume, "dd", "if=/dev/urandom", "of=/data/large", "bs=1M", "count=8", "conv=fsync")
     until("the server to exit", lambda: not set(servers) & set(home.servers()), 30)
     moment = time.monotonic()
-    execute("mount", "-o", "remount,size=256m", backing)
+    (backing / "filler").unlink()
     until("the service to wait", lambda: "waits" in home.run("mesh", "ps").stdout, 30)
     time.sleep(BEYOND_AWAY)
     project.expect_no_commits(moment)
