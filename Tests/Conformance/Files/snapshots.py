@@ -68,7 +68,7 @@ class Freeze(contextlib.AbstractContextManager):
     def __init__(self, host: Host, seconds: float = ENDLESS) -> None:
         self.connection = connect(host)
         expect("the kind of the reply to observe", self.request(OBSERVE, ["data"])[1:2], encode(OBSERVING))
-        expect("the reply to freeze", self.request(FREEZE, int(seconds * 1000)), encode([FROZEN]))
+        expect("the reply to freeze", self.request(FREEZE, int(seconds * 1000)), encode([FROZEN, []]))
 
     def __exit__(self, *_) -> None:
         self.connection.close()
@@ -253,8 +253,10 @@ def many_files_backups(host: Host) -> None:
 @check
 def direct_writer(host: Host) -> None:
     """The server can't hold back a launch that bypasses it, so both programs have to be paused."""
-    writers = MixedWriter(host, 5), MixedWriter(host, 6, is_served=False)
-    results = back_up_repeatedly(host, 1, *writers, may_pause=True)
+    # The direct launch comes first, because a later launch would join the server that already has the volume.
+    direct = MixedWriter(host, 6, is_served=False)
+    direct.await_operations(1)
+    results = back_up_repeatedly(host, 1, MixedWriter(host, 5), direct, may_pause=True)
     expect("whether each program was paused", [result["stops"] > 0 for result in results], [True, True])
 
 
