@@ -91,7 +91,7 @@ struct InstanceDirectory {
         return result
     }
 
-    /// Locks the parent of all instance directories. The lock is held while creating a directory or removing abandoned ones.
+    /// Locks the parent of all instance directories. The lock is held while creating a directory.
     private static func lockInstancesDirectory(_ paths: MeshPaths) throws(LaunchFailure) -> Int32 {
         let gate = try checked(
             open(paths.instancesDirectory, O_RDONLY | O_DIRECTORY | O_CLOEXEC),
@@ -120,16 +120,4 @@ struct InstanceDirectory {
     func markDraining() { try? FileBytes.overwrite(path + "/" + MeshPaths.drainingName, with: []) }
 
     func remove() { _ = try? removeTree(path) }
-
-    /// Removes the directories of killed launchers.
-    static func removeAbandonedDirectories(in paths: MeshPaths) {
-        guard let gate = try? lockInstancesDirectory(paths) else { return }
-        defer { close(gate) }
-        for name in FileBytes.entryNames(inDirectory: paths.instancesDirectory) {
-            let directory = paths.instancesDirectory + "/" + name
-            let launch = open(directory + "/" + launchName, O_RDONLY | O_CLOEXEC)
-            defer { if launch >= 0 { close(launch) } }
-            if launch < 0 || flock(launch, LOCK_EX | LOCK_NB) == 0 { _ = try? removeTree(directory) }
-        }
-    }
 }

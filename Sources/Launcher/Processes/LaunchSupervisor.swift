@@ -378,7 +378,7 @@ final class LaunchSupervisor {
     func runPostStartupCleanup(isExiting: Bool = false) {
         guard cleanupAt != nil else { return }
         cleanupAt = nil
-        InstanceDirectory.removeAbandonedDirectories(in: plan.paths)
+        removeAbandonedDirectories(in: plan.paths.instancesDirectory, lockName: InstanceDirectory.launchName)
         RunViewBackingDirectory.removeAbandonedViews()
         guard !isExiting else { return }
         recreateInstanceFilesIfMissing()

@@ -112,6 +112,7 @@ package final class Runner {
         carriedVolumes.discoverVolumesOfPreviousRunner(supervisor)
         var tokens = [UInt64](repeating: 0, count: 64)
         var due: MonotonicTime?
+        defer { launchWatcher.removeAbandonedDirectoriesIfDue(at: MonotonicTime.current(), isExiting: true) }
         while true {
             if !sendHeartbeatIfNoReconcileNeeded(nextDeadline: due, at: MonotonicTime.current()) {
                 guard runReconcilePass() else { return }
@@ -156,6 +157,7 @@ package final class Runner {
         programStops.killOverduePrograms(at: MonotonicTime.current())
         launchWatcher.enforceDrainTimeouts(
             supervisor, isShuttingDown: shutdown.isActive, at: MonotonicTime.current())
+        launchWatcher.removeAbandonedDirectoriesIfDue(at: MonotonicTime.current())
         updateHistoryAndAlerts(at: MonotonicTime.current())
         if dismissal.current == nil {
             hostAgent.reapAndStartAgentIfNeeded(

@@ -20,15 +20,19 @@ final class LauncherWatcher {
     /// For each workload whose launcher may have been killed, the time until which the orphaned sidecar may still be closing
     /// connections and holding the workload's name.
     private var orphanedUntil: [WorkloadName: MonotonicTime] = [:]
+    /// When the instance directories of killed launchers are removed.
+    private var cleanupAt: MonotonicTime?
 
     private static let orphanDuration: MonotonicTime.Duration = .seconds(10)
+    /// The cleanup is repeated for `orphanDuration`, because a killed launcher's children share its lock until they exit.
+    private static let cleanupInterval: MonotonicTime.Duration = .seconds(1)
 
     init(files: ManagedInstanceFiles, poller: EventPoller) {
         self.files = files
         self.poller = poller
     }
 
-    var nextDeadline: MonotonicTime? { draining.values.compactMap(\.nextDeadline).min() }
+    var nextDeadline: MonotonicTime? { .earlier(draining.values.compactMap(\.nextDeadline).min(), cleanupAt) }
 
     /// Creates a new FIFO for the exit notice, because the instance's previous launcher may still have the old one open.
     ///
@@ -50,6 +54,15 @@ final class LauncherWatcher {
     func noteKilledLauncher(of name: WorkloadName, at now: MonotonicTime) {
         orphanedUntil = orphanedUntil.filter { now < $0.value }
         orphanedUntil[name] = now + LauncherWatcher.orphanDuration
+        cleanupAt = now + LauncherWatcher.cleanupInterval
+    }
+
+    /// Removes the instance directories of killed launchers. The sidecar or the node usually does so, but neither does if the
+    /// launcher was killed during its startup.
+    func removeAbandonedDirectoriesIfDue(at now: MonotonicTime, isExiting: Bool = false) {
+        guard let due = cleanupAt, due <= now || isExiting else { return }
+        cleanupAt = orphanedUntil.values.contains { now < $0 } ? now + LauncherWatcher.cleanupInterval : nil
+        removeAbandonedDirectories(in: files.paths.instancesDirectory, lockName: "launch")
     }
 
     func mayOrphanedSidecarStillRun(of name: WorkloadName, at now: MonotonicTime) -> Bool {

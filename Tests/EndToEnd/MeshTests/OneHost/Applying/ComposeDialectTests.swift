@@ -73,6 +73,21 @@ struct ComposeDialectTests {
         }
     }
 
+    @Test(
+        "the runner removes the directory of a launcher that was killed during its startup",
+        arguments: Setting.one)
+    func killedLauncher(_ setting: Setting) async throws {
+        try await ProjectShell.with(setting) { shell in
+            try shell.write("services: {w: {\(ProjectShell.idle)}}")
+            // Neither a sidecar nor the node knows this directory. The pause lets the launcher finish its own cleanup.
+            let directory = "\(shell.mesh.runtime)/instances/0123456789abcdef"
+            _ = try await shell.type(
+                "mesh compose up -d; sleep 2; mkdir \(directory); : >\(directory)/launch; mesh compose down -t 0"
+            )
+            try await eventually("no instance directory") { shell.mesh.instanceDirectories.isEmpty }
+        }
+    }
+
     @Test("down -v removes every kind of data on every host, and a run finds its volume on another host")
     func removesData() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
