@@ -10,6 +10,7 @@ package struct JobSchedule<Key: Hashable> {
         let retry: MonotonicTime.Duration
         let startedAt: MonotonicTime
         let pause: MonotonicTime.Duration
+        let isContinuous: Bool
     }
 
     private var entries: [Key: Entry] = [:]
@@ -20,7 +21,8 @@ package struct JobSchedule<Key: Hashable> {
     ///
     /// - Parameters:
     ///   - retry: the delay after a failure.
-    ///   - interval: the shortest time between two starts, after a success.
+    ///   - interval: the shortest time between two starts, after a success. Zero for a job that should run all the time; `retry`
+    ///     then separates its starts.
     ///   - pause: how long the job may pause a service. The job isn't repeated until ten times the pause has passed, or ten times
     ///     the job's duration if that is shorter.
     /// - Returns: whether the job should be started now.
@@ -34,7 +36,7 @@ package struct JobSchedule<Key: Hashable> {
         guard entries[key] == nil else { return false }
         entries[key] = Entry(
             isRunning: true, due: now + interval, retry: retry, startedAt: now,
-            pause: pause)
+            pause: pause, isContinuous: interval == .seconds(0))
         return true
     }
 
@@ -50,7 +52,8 @@ package struct JobSchedule<Key: Hashable> {
         // Delay the next run, so that a job with a short interval is running at most 5% of the time. The delay is counted from
         // the job's last start, and is at most `renewalInterval`.
         let earliestRepeat: MonotonicTime =
-            entry.startedAt + min(duration * 20, VolumeController.renewalInterval)
+            entry.startedAt
+            + (entry.isContinuous ? entry.retry : min(duration * 20, VolumeController.renewalInterval))
         entry.due = max(
             hasSucceeded ? max(entry.due, earliestRepeat) : now + entry.retry,
             now + min(duration, entry.pause) * 10)

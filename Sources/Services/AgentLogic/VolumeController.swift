@@ -69,7 +69,7 @@ package struct VolumeJob: Hashable, Sendable {
     package var interval: MonotonicTime.Duration {
         switch kind {
         case .renewCopies: .seconds(9)
-        case .streamJournal: .seconds(2)
+        case .streamJournal: .seconds(0)
         default: VolumeController.renewalInterval
         }
     }

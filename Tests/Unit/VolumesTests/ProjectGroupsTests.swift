@@ -116,6 +116,21 @@ struct ProjectGroupsTests {
         #expect(schedule.nextDueTime(after: first) == first + .seconds(next))
     }
 
+    @Test("a job that should run all the time isn't delayed by the duration of its last run")
+    func continuousJob() {
+        var schedule = JobSchedule<Int>()
+        let first = MonotonicTime.current()
+        func starts(at seconds: UInt64) -> Bool {
+            schedule.markRunningIfDue(
+                1, retryDelay: .seconds(2), interval: .seconds(0), at: first + .seconds(seconds))
+        }
+        #expect(starts(at: 0) && !starts(at: 3))
+        schedule.recordCompletion(1, hasSucceeded: true, at: first + .seconds(3))
+        #expect(starts(at: 3))
+        schedule.recordCompletion(1, hasSucceeded: true, at: first + .seconds(3))
+        #expect(!starts(at: 4) && starts(at: 5))
+    }
+
     @Test("databases, uploads and large files look like data, and caches, logs and packages don't")
     func ownFiles() {
         let files: [(path: String, bytes: Int)] = [
