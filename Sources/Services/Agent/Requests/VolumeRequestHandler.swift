@@ -26,6 +26,8 @@ final class VolumeRequestHandler {
     private let move = VolumeMoveSnapshotter()
     /// Signed orders to restart services that were stopped temporarily; see `TemporaryServiceStop`.
     private var resumptions: [[UInt8]] = []
+    /// The lock file of the group that the peer is moving. The lock is held until the connection ends.
+    private var moveLock: OpenSnapshotFile?
 
     init(_ link: AuthenticatedHostConnection, _ paths: MeshPaths) throws {
         guard let hosts = DomainHosts.connectIfDomainStateReceived(paths),
@@ -45,8 +47,19 @@ final class VolumeRequestHandler {
     }
 
     /// Stores signed deployment orders that restart the volume's services. `resumePausedServices` submits them later.
+    ///
+    /// Throws if another command is moving the volume. The later move would replace the data under the restarted services.
     func storeOrdersToResumeServices(_ orders: [[UInt8]], for volume: String) throws {
-        _ = try authorizePeerForVolumeGroup(containing: volume)
+        let group: VolumeGroup = try authorizePeerForVolumeGroup(containing: volume)
+        // A lock file that can't be created must not keep the data on this host.
+        moveLock = nil
+        moveLock = try? OpenSnapshotFile(
+            "\(paths.runtime)/move-\(VolumeRecord.shortHash(of: group.volumes)).lock", O_RDWR | O_CREAT)
+        if let moveLock, flock(moveLock.descriptor, LOCK_EX | LOCK_NB) != 0, errno == EWOULDBLOCK {
+            throw CommandError(
+                "another command is moving \(group.title)",
+                fix: "wait for that command, then see mesh ps --wide")
+        }
         resumptions = orders
     }
 
