@@ -57,7 +57,8 @@ package struct VolumeDataWarnings {
         losses + Set(workloads.flatMap(notesForVolumesEmptiedByRename)).sorted() + largeBindWarnings
     }
 
-    /// Returns a note for each volume that will start empty because the volume or the project's directory was renamed.
+    /// Returns a note for each volume that will start empty because the volume or the project's directory was renamed, or because
+    /// the volume replaces a bind mount.
     private func notesForVolumesEmptiedByRename(of workload: WorkloadToApply) -> [String] {
         let name: WorkloadName = workload.spec.workload
         let former: WorkloadSpec? =
@@ -69,8 +70,16 @@ package struct VolumeDataWarnings {
             }
         guard let former, let before = former.configurationWithoutPeers?.image.volumes else { return [] }
         return workload.configuration.image.volumes.compactMap { volume in
-            guard case .named(let new) = volume.source,
-                case .named(let old)? = before.first(where: { $0.target == volume.target })?.source,
+            let bind: Mount? = former.mounts.first {
+                $0.target == volume.target && $0.role == .data && $0.path != nil
+            }
+            var old: String? = bind?.volume
+            if bind == nil,
+                case .named(let name)? = before.first(where: { $0.target == volume.target })?.source
+            {
+                old = name
+            }
+            guard case .named(let new) = volume.source, let old,
                 case (let title, let formerTitle) = (
                     workload.spec.qualifiedName(ofVolume: new), former.qualifiedName(ofVolume: old)
                 ),
@@ -78,7 +87,7 @@ package struct VolumeDataWarnings {
             else { return nil }
             return
                 "note: \(title) starts empty; the data that \(former.workload) had at \(volume.target) "
-                + "stays in \(formerTitle)"
+                + "stays in \(bind?.path ?? formerTitle)"
         }
     }
 

@@ -104,7 +104,7 @@ package struct SyncPlanner {
         return ConfigurationError(
             "\(spec.workload) has sync, which covers only named volumes, but keeps data in the bind mount \(path)",
             fix:
-                "to convert it, stop the service and run mesh volume backup \(path) \(volume).tar; change its line in volumes: to "
+                "to convert it on the host that has the data, stop the service and run mesh volume backup \(path) \(volume).tar; change its line in volumes: to "
                 + "\(volume):\(mount.target), declare that volume, and run mesh volume restore \(spec.workload.namespace)/\(volume) \(volume).tar; "
                 + "a single file has to be moved into a directory first; or list the mount in scratch:, or give the service independent: true and sync: false"
         )

@@ -201,6 +201,12 @@ struct BindTests {
             #expect(
                 second.contains("p/new starts empty; the data that p/db had at /db stays in p/old"),
                 "\(second)")
+            let third = try await site.apply(
+                project.replacingOccurrences(of: "'/srv/films:", with: "'films:").replacingOccurrences(
+                    of: "new: {}", with: "films: {}"), on: a)
+            #expect(
+                third.contains("p/films starts empty; the data that p/db had at /films stays in /srv/films"),
+                "\(third)")
             await a.stopHard()
         }
     }
