@@ -107,7 +107,7 @@ final class CopyScene {
     /// - Returns: how many blocks were sent.
     @discardableResult
     func send(cutAfter limit: Int = .max, isDamaged: Bool = false) throws -> Int {
-        try transfer(cutAfter: limit, isDamaged: isDamaged, sender().sendSnapshot)
+        try transfer(cutAfter: limit, isDamaged: isDamaged, sender().transferStep)
     }
 
     /// Runs a sender in a thread of its own. The receiver's failure is thrown before the sender's.
@@ -158,5 +158,11 @@ final class CopyScene {
             )
         }
         return Dictionary(uniqueKeysWithValues: files)
+    }
+}
+
+extension SnapshotSender {
+    func transferStep(_ offer: HostMessage, over link: CopyScene.Link) throws {
+        try sendSnapshot(offer: offer, over: link)
     }
 }

@@ -16,7 +16,7 @@ struct HeldCopyCrashTests {
         record.source = "a"
         try StoredVolumeCopy(of: record.volumes, scene.paths).stageOfferedRecord(
             record, digest: sender.digest)
-        if isCommitted { try scene.transfer(sender.sendSnapshot) }
+        if isCommitted { try scene.transfer(sender.transferStep) }
 
         #expect(StoredVolumeCopy.hasUnfinishedTransferCommit(record, scene.paths))
         #expect(try StoredVolumeCopy(of: record.volumes, scene.paths).record == (isCommitted ? record : nil))

@@ -160,9 +160,9 @@ struct HeldCopyTests {
         let draft = try scene.liveSender(isDraft: true)
         try scene.write("new", blocks: [4, 7])
         // The receiver throws, so that its caller records nothing.
-        #expect(throws: CommandError.self) { try scene.transfer(draft.sendSnapshot) }
+        #expect(throws: CommandError.self) { try scene.transfer(draft.transferStep) }
         #expect(try scene.copied() == before)
-        #expect(try scene.transfer(scene.liveSender(isDraft: false).sendSnapshot) == 1)
+        #expect(try scene.transfer(scene.liveSender(isDraft: false).transferStep) == 1)
         #expect(try scene.copied() == scene.original())
         // An ordinary snapshot of the same files has the same digest.
         #expect(try scene.send() == 0 && scene.sentBytes == 0)
@@ -170,7 +170,7 @@ struct HeldCopyTests {
         try scene.write("table", blocks: [1, 8])
         let last = try scene.liveSender(isDraft: false)
         try scene.write("table", blocks: [1, 9])
-        #expect(throws: CommandError.self) { try scene.transfer(last.sendSnapshot) }
+        #expect(throws: CommandError.self) { try scene.transfer(last.transferStep) }
     }
 
     @Test("a copy of 0.2.0 opens, its interrupted update is finished, and only later changes travel")

@@ -85,9 +85,7 @@ package final class VolumeCopySender {
         of volumes: [String], in group: VolumeGroup, at time: WallTime, _ paths: MeshPaths
     ) -> VolumeRecord? {
         guard !volumes.isEmpty else { return nil }
-        let own: [VolumeRecord] = VolumeRecordStore(paths: paths).all.filter {
-            !$0.isCopy && $0.volumes.count == 1 && volumes.contains($0.volumes[0])
-        }
+        let own: [VolumeRecord] = volumes.compactMap(VolumeRecordStore(paths: paths).record(of:))
         var record = VolumeRecord(volumes: volumes, epoch: max(group.epoch, own.map(\.epoch).max() ?? 0))
         record.source = group.home
         record.workloads = group.workloads
@@ -122,7 +120,8 @@ package final class VolumeCopySender {
         let offer = HostMessage.offer(
             record, digest: content.digest, processor: VolumeCopySender.cpuArchitecture)
         try content.sendSnapshot(offer: offer, over: link) {
-            recordAudit(of: link.peer.host, hasDiffered: !$0)
+            auditedHosts.insert(link.peer.host)
+            FailedAuditRecord(of: group, paths).recordAudit(of: link.peer.host, isEqual: $0)
         }
         points.recordContentReceived(by: link.peer.host)
         guard !isDraft else { return }
@@ -153,37 +152,6 @@ package final class VolumeCopySender {
         record.sourceClock = VolumeRecordStore.currentMilliseconds
         if same != nil, try link.request(.unchanged(record, digest: content.digest)) == .done { return }
         try offerAndSendSnapshot(over: link)
-    }
-
-    // MARK: Audits
-
-    private static func auditFailurePath(_ group: VolumeGroup, _ paths: MeshPaths) -> String {
-        SnapshotStore.directoryPath(for: .own, volumes: group.volumes, in: paths) + "/differed"
-    }
-
-    /// A failed audit is reported until the same host passes another.
-    private func recordAudit(of host: String, hasDiffered: Bool) {
-        auditedHosts.insert(host)
-        let path: String = VolumeCopySender.auditFailurePath(group, paths)
-        guard hasDiffered else {
-            if FileBytes.readText(path) == host { unlink(path) }
-            return
-        }
-        try? FileBytes.replace(path, with: Array(host.utf8))
-        guard let failure = VolumeCopySender.lastAuditFailure(of: group, paths) else { return }
-        AgentLog.write("\(group.title): \(failure)")
-        VolumeCopySender.recordCopyProblem(failure.description, group, paths)
-    }
-
-    static func lastAuditFailure(of group: VolumeGroup, _ paths: MeshPaths) -> CommandError? {
-        guard group.sync.isEnabled, let host = FileBytes.readText(auditFailurePath(group, paths)) else {
-            return nil
-        }
-        return CommandError(
-            "an audit found that the copy on \(host) differed from the volumes, which then replaced it",
-            fix:
-                "change these volumes only through their services, then check again with mesh volume copy \(group.volumes[0])"
-        )
     }
 
     // MARK: Copies
@@ -238,7 +206,7 @@ package final class VolumeCopySender {
                 lack + (reasons.isEmpty ? "no other reachable host is eligible for a copy" : reasons),
                 fix: failures.first?.fix ?? (isPinned ? VolumeGroup.placementAdvice : "see mesh hosts"))
         }
-        if !streamed.isEmpty, let failure = lastAuditFailure(of: group, paths) { throw failure }
+        if !streamed.isEmpty, let failure = FailedAuditRecord(of: group, paths).failure { throw failure }
         if let host = served.first(where: { streamed.contains($0) && !sender.auditedHosts.contains($0) }) {
             throw CommandError("the copy on \(host) couldn't be compared with the volumes", fix: "try again")
         }

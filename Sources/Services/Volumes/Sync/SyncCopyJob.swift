@@ -81,7 +81,7 @@ package struct SyncCopyJob {
             != nil
         {
             VolumeCopySender.recordCopyProblem(
-                VolumeCopySender.lastAuditFailure(of: group, paths)?.description ?? "", group, paths)
+                FailedAuditRecord(of: group, paths).failure?.description ?? "", group, paths)
         }
         VolumeCopySender.dropSurplusCopies(group, except: Array(drivers.keys), view, paths)
     }

@@ -37,14 +37,11 @@ struct SnapshotSender {
 
     /// Offers the snapshot, and returns once the other host has it on disk. A draft (an inconsistent snapshot of volumes that are
     /// being written) isn't sent to a host on release 0.2.0. The connection can't be reused after offering a draft.
-    func sendSnapshot(offer: HostMessage, over link: some SnapshotTransferConnection) throws {
-        try sendSnapshot(offer: offer, over: link, whenCompared: { _ in })
-    }
-
+    ///
     /// - Parameter whenCompared: called with the result if the other host compares its synchronous copy with the snapshot.
     func sendSnapshot(
         offer: HostMessage, over link: some SnapshotTransferConnection,
-        whenCompared: (_ isEqual: Bool) -> Void
+        whenCompared: (_ isEqual: Bool) -> Void = { _ in }
     ) throws {
         try link.send(offer.encoded())
         var response: HostMessage = try link.awaitResponse()
