@@ -84,7 +84,8 @@ extension StoredVolumeCopy {
         while true {
             let isFolded: Bool = (try? foldJournal(upTo: position)) != nil
             if !isFolded || record?.journalPosition == position {
-                try link.send(HostMessage.compared(isEqual: isFolded && matchesDigest(digest)).encoded())
+                let isIntact: Bool = try isFolded && receiver.verifyStoredFiles()
+                try link.send(HostMessage.compared(isEqual: isIntact && matchesDigest(digest)).encoded())
                 return true
             }
             // If the journal doesn't arrive, the snapshot replaces the copy without a comparison.

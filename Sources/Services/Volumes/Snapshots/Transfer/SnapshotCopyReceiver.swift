@@ -33,7 +33,7 @@ struct SnapshotCopyReceiver {
     private let store: SnapshotStore
     private let volumes: [String]
 
-    private var indexFile: String { store.directory + "/index" }
+    var indexFile: String { store.directory + "/index" }
     private var nextFile: String { store.directory + "/next" }
     private var journalFile: String { store.directory + "/journal" }
     private var unfinishedFile: String { store.directory + "/unfinished" }
@@ -107,7 +107,7 @@ struct SnapshotCopyReceiver {
 
     /// Loads the snapshot index at `path`. An index that release 0.2.0 wrote in one piece is split into pages. Returns an empty
     /// index if the file is missing or damaged.
-    private func loadIndex(at path: String) throws -> PagedIndex {
+    func loadIndex(at path: String) throws -> PagedIndex {
         guard FileStatus(path) != nil else { return emptyIndex }
         let bytes = try FileContent.read(path, atMost: HostMessage.bytesMaximum)
         if SnapshotIndexRoot.isEncodedRoot(bytes) {
