@@ -222,7 +222,8 @@ let productTargets: [Target] = [
         [
             "AgentLogic", "Applications", "CLinuxShims", "ConfigFiles", "HostSupport", "Identity", "Orders",
             "Placement", "Primitives", "SidecarProtocol", "SystemIO", "Workloads",
-        ], unoptimized),
+            // Each sync of a synchronous copy waits for this module's connection, so only test builds skip its optimization.
+        ], isOptimizedTestBuild ? unoptimized : []),
     command("Images", serviceImports, unoptimized),
     command("Sites", serviceImports, unoptimized),
     command(

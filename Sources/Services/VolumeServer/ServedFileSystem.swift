@@ -24,6 +24,7 @@ final class ServedFileSystem {
     var barrier: SyncBarrier?
     /// The number of bytes that the last successful write has stored.
     private(set) var writtenBytes: Int = 0
+    var lastWrite: LastWrite?
     /// Whether the last request has changed its file's mode although the reply can't report that.
     var hasUnreportedStatus: Bool = false
     /// The files whose next write must clear their set-ID bits. A stale entry costs only a needless check.
@@ -36,6 +37,7 @@ final class ServedFileSystem {
     init(root: Int32) throws(SystemError) {
         nodes = try NodeDescriptors(root: root)
         journals = VolumeJournals(directory: root)
+        journals.appendDeferredRecords = { [unowned self] in recordTimeOfRewrite() }
     }
 
     deinit { entries.deallocate() }
@@ -95,7 +97,9 @@ final class ServedFileSystem {
         case .open(let access, let isDirectory):
             try nodes.open(node, for: access)
             reply.appendOpenedFile(isDirectory: isDirectory)
-        case .release(let access): nodes.release(node, for: access)
+        case .release(let access):
+            if lastWrite?.node == node { endRewrites() }
+            nodes.release(node, for: access)
         case .read(let offset, let size):
             return .blocking(.read(try nodes.openDescriptor(of: node), offset: offset, size: size))
         case .readDirectory(let offset, let size): try readDirectory(node, at: offset, size: size, &reply)

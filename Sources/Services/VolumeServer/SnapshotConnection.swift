@@ -56,6 +56,7 @@ struct SnapshotConnection {
             session.withObservers { $0.freeze(socket) }
             reply = .frozen(
                 session.withJournals { [volumes] in
+                    $0.appendDeferredRecords()
                     $0.flush()
                     return $0.coordinator.progress(ofSessionsWith: volumes)
                 })

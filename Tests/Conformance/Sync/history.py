@@ -6,6 +6,7 @@ history.py describe           prints /data/history as JSON
 
 import json
 import os
+import random
 import sys
 
 sys.path.insert(1, "/share/files")
@@ -16,6 +17,22 @@ from calls import Side
 from draws import Draw
 
 ROOT = "/data/history"
+PAGE = 8192
+
+
+def rewrite_log(path: str, draw: random.Random) -> None:
+    """Rewrites the last pages of a log for each record, as a database does. The journal has only the part that differs."""
+    with open(path, "wb", buffering=0) as file:
+        file.write(draw.randbytes(draw.choice((0, 100_000))))
+        log = b""
+        for _ in range(60):
+            start = len(log) // PAGE * PAGE
+            log += draw.choice((draw.randbytes, bytes))(draw.choice((1, 100, 9000)))
+            if draw.random() < 0.2:
+                file.truncate(start + draw.randrange(PAGE))
+            os.pwrite(file.fileno(), log[start:] + bytes(-len(log) % PAGE), start)
+            if draw.random() < 0.5:
+                os.fdatasync(file.fileno())
 
 
 def play(seed: int, steps: int) -> None:
@@ -26,6 +43,7 @@ def play(seed: int, steps: int) -> None:
     for _ in range(steps):
         seeds.perform(side, *draw.step())
     os.chdir("/")
+    rewrite_log(f"{ROOT}/{seed}.log", random.Random(seed))
     # The promise doesn't cover stores into a mapping without msync.
     for mapping, _, _ in side.mappings.values():
         trees.attempt(mapping.flush)

@@ -63,7 +63,7 @@ def histories_while_sessions_start(project: Project) -> None:
     for number in range(3):
         seed = project.seed * 100 + 10 + number
         holder.kill()
-        project.shell("head -c 70M /dev/zero >/data/filler; sync /data/filler; rm /data/filler")
+        project.shell("head -c 70M /dev/urandom >/data/filler; sync /data/filler; rm /data/filler")
         beside(lambda: history(project, home, "play", seed, 4000), holder.boot)  # noqa: B023
         project.await_sync(takeover=True)
         if number < 2:

@@ -32,7 +32,7 @@ private final class JournalScene {
 
     func copy() throws -> StoredVolumeCopy { try StoredVolumeCopy(of: ["shop/data"], scene.paths) }
 
-    private func status(_ path: String) -> (inode: UInt64, status: JournalRecord.Status)? {
+    func status(_ path: String) -> (inode: UInt64, status: JournalRecord.Status)? {
         var found = stat()
         guard lstat(path, &found) == 0 else { return nil }
         return (
@@ -58,9 +58,17 @@ private final class JournalScene {
             let count = [1, 32_768, 1 + numbers.below(70_000)][numbers.below(3)]
             switch descriptor < 0 ? 5 + numbers.below(3) : numbers.below(8) {
             case 0...2:
-                let bytes = [UInt8](repeating: UInt8(numbers.below(3)), count: count)
+                var former = [UInt8](repeating: 0, count: numbers.below(count + 1))
+                let known = pread(descriptor, &former, former.count, offset)
+                former.removeLast(former.count - known)
+                let start =
+                    former.prefix(numbers.below(count))
+                    + [UInt8](repeating: UInt8(numbers.below(3)), count: numbers.below(2 * count))
+                let bytes = Array((start + [UInt8](repeating: 0, count: count)).prefix(count))
                 try #require(pwrite(descriptor, bytes, count, offset) == count)
-                records = [.write(file.inode, offset: offset, bytes: bytes)]
+                records = bytes.withUnsafeBytes {
+                    JournalRecord.describingWrite(of: $0, to: file.inode, at: offset, replacing: former)
+                }
             case 3: try #require(ftruncate(descriptor, offset) == 0)
             case 4:
                 let length = max(0, min(count, file.status.size - offset))
@@ -127,6 +135,65 @@ struct JournalFoldTests {
             #expect(copy.record?.journalPosition == end && copy.matchesDigest(digest))
             #expect(try test.scene.copied().allSatisfy { $0.value == nil || files[$0.key] == $0.value })
         }
+    }
+
+    @Test(
+        "a changed, shortened or missing file of the copy is found, and the next transfer repairs it",
+        arguments: 0...2)
+    func damagedCopy(kind: Int) throws {
+        let test = try JournalScene(seed: 1)
+        let scene = test.scene
+        let path = SnapshotStore.contentFilePath(
+            ofNode: try #require(test.status(scene.volume + "/0")).inode, in: scene.copy)
+        func verify(for milliseconds: Int) throws -> Bool {
+            try StoredVolumeCopy(of: ["shop/data"], scene.paths).receiver.verifyStoredFiles(for: milliseconds)
+        }
+        #expect(try verify(for: .max / 2))
+        switch kind {
+        case 0: try OpenSnapshotFile(path, O_WRONLY).write([9], at: 70_000)
+        case 1: try #require(truncate(path, 70_000) == 0)
+        default: try #require(unlink(path) == 0)
+        }
+        // Without time, each check reads one block.
+        #expect(try (0..<6).map { _ in try verify(for: 0) }.contains(false))
+        try scene.send()
+        let files = try scene.original()
+        #expect(try scene.copied().allSatisfy { $0.value == nil || files[$0.key] == $0.value })
+        for _ in 0..<2 { #expect(try verify(for: .max / 2)) }
+    }
+
+    @Test("the entries of a reused segment don't continue the journal")
+    func reusedSegment() throws {
+        let paths = MeshPaths(
+            runtime: "/", state: "/tmp/mesh-journal-\(UUID().uuidString)", config: "/", cache: "/")
+        defer { try? FileManager.default.removeItem(atPath: paths.state) }
+        let (journal, receiver) = (
+            StoredJournal(session: 7, paths), try VolumeJournalReceiver(session: 7, paths)
+        )
+        // Each entry fills a sixteenth of a segment, so a former entry starts exactly where the journal ends.
+        let entry = JournalEntry(body: [UInt8](repeating: 1, count: (1 << 20) - JournalEntry.headerBytes))
+        for number in 0..<17 {
+            if number == 16 { journal.removeSegments(before: receiver.position) }
+            try receiver.append(entry.header(session: 7, position: receiver.position) + entry.body)
+        }
+        #expect(FileBytes.entryNames(inDirectory: journal.directory) == ["1"])
+        let hasRoom = try #require(DiskSpace.availableBytes(at: journal.directory)) > 2 << 30
+        #expect(!hasRoom || FileStatus(journal.directory + "/1")?.size == StoredJournal.segmentBytes)
+        #expect(try journal.end(from: 16 << 20) == 17 << 20)
+    }
+
+    @Test("a rewritten page of a log is recorded without its unchanged start, and with a range for its zeros")
+    func rewrittenPage() {
+        let zeros = [UInt8](repeating: 0, count: 100)
+        func records(_ bytes: [UInt8], replacing former: [UInt8]) -> [JournalRecord] {
+            bytes.withUnsafeBytes { JournalRecord.describingWrite(of: $0, to: 1, at: 10, replacing: former) }
+        }
+        #expect(
+            records([1, 2, 3] + zeros, replacing: [1, 2, 0]) == [
+                .write(1, offset: 12, bytes: [3]), .zero(1, 13..<113),
+            ])
+        #expect(records([1, 0], replacing: []) == [.write(1, offset: 10, bytes: [1, 0])])
+        #expect(records([1] + zeros, replacing: [1] + zeros).isEmpty)
     }
 
     @Test("a damaged entry ends the journal, and so does an entry of another session or position")

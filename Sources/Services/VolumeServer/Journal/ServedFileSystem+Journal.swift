@@ -21,6 +21,8 @@ extension ServedFileSystem {
     func applyAndRecord(_ request: FUSERequest, in volume: SyncedVolumeRoot, reply: inout FUSEReply)
         throws(SystemError) -> Remainder
     {
+        if let remainder = try applyIfRewrite(request, reply: &reply) { return remainder }
+        endRewrites()
         let before: NamedFiles = try namedFiles(of: request)
         var remainder: Remainder
         do {
@@ -92,9 +94,15 @@ extension ServedFileSystem {
         let status: JournalRecord = .status(file.inode, file.recorded)
         switch request.operation {
         case .write(let write):
-            let bytes = [UInt8](write.bytes.prefix(failure == 0 ? writtenBytes : 0))
+            let bytes = UnsafeRawBufferPointer(rebasing: write.bytes.prefix(failure == 0 ? writtenBytes : 0))
+            if file.inode != volume.status?.inode {
+                lastWrite = LastWrite(
+                    node: request.node, volume: volume.name, file: file,
+                    range: write.offset..<write.offset + bytes.count)
+            }
             // The kernel removes a file's capabilities by a request of its own, except before a direct write.
-            return [status, .write(file.inode, offset: write.offset, bytes: bytes)]
+            return [status]
+                + JournalRecord.describingWrite(of: bytes, to: file.inode, at: write.offset, replacing: [])
                 + (write.openFlags & mesh_open_direct != 0 ? try attributes(of: request.node, file) : [])
         case .allocate(_, _, let mode):
             let (punchHole, zeroRange): (Int32, Int32) = (0x02, 0x10)
@@ -200,7 +208,7 @@ extension FUSEFileStatus {
     }
 
     /// The status as a snapshot stores it.
-    fileprivate var recorded: JournalRecord.Status {
+    var recorded: JournalRecord.Status {
         let seconds: Int = Swift.max(-(1 << 33), Swift.min(modified.seconds, 1 << 33))
         return JournalRecord.Status(
             mode: mode, user: user, group: group,

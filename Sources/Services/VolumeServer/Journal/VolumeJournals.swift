@@ -60,6 +60,8 @@ package final class VolumeJournals {
     /// The inodes that were synced in the current minute, and in the minute before.
     private var synced: (current: Set<UInt64>, former: Set<UInt64>, since: Int) = ([], [], 0)
     private var isBacklogged: Bool = false
+    /// Appends the records that no sync has to wait for. Called with each tick, and before a snapshot takes its position.
+    var appendDeferredRecords: () -> Void = {}
     private let directory: Int32
 
     private var now: Int { MonotonicTime.millisecondsExcludingSuspend() }
@@ -68,6 +70,7 @@ package final class VolumeJournals {
 
     /// Follows the coordinator's volumes, and closes the connections of the sessions that have ended.
     func reconcile() {
+        appendDeferredRecords()
         roots = Dictionary(
             uniqueKeysWithValues: coordinator.trackedVolumes.map { name in
                 let key = FUSEName(name.utf8CString)

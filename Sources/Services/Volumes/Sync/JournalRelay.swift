@@ -13,7 +13,6 @@ import Workloads
 struct JournalRelay {
     /// An idle host is asked for an acknowledgement at this interval, so that the server notices when the host is away.
     private static let pingMilliseconds: Int = 500
-    private static let silenceSeconds: Int = 15
 
     private let server: VolumeServerClient
     private let link: AuthenticatedHostConnection
@@ -41,7 +40,7 @@ struct JournalRelay {
     /// Relays until the server ends the session, or until the link fails.
     func run() throws {
         link.disablePeerHeartbeatCheck()
-        link.stream.setTimeout(seconds: JournalRelay.silenceSeconds)
+        link.stream.setTimeout(seconds: VolumeJournalReceiver.silenceSeconds)
         var sources: [Poll.Source] = [.input(server.socket), .input(link.stream.descriptor)]
         var heardAt: Int = MonotonicTime.millisecondsExcludingSuspend()
         while true {
@@ -64,11 +63,13 @@ struct JournalRelay {
                 else { return }
                 try link.send(bytes)
             }
-            guard MonotonicTime.millisecondsExcludingSuspend() - heardAt < JournalRelay.silenceSeconds * 1_000
+            guard
+                MonotonicTime.millisecondsExcludingSuspend() - heardAt < VolumeJournalReceiver.silenceSeconds
+                    * 1_000
             else {
                 throw CommandError(
                     "the host doesn't acknowledge the journal",
-                    fix: "see mesh hosts, and check that host's disk")
+                    fix: "see mesh hosts; if that host is reachable, check its disk")
             }
         }
     }

@@ -19,6 +19,10 @@ import Workloads
 package final class StoredJournal {
     static let segmentBytes: Int = 16 << 20
     private static let prefix: String = "journal-"
+    /// The names of folded segments that are kept for reuse. Overwriting a segment is faster than allocating a new one.
+    private static let spareNames: [String] = (0..<4).map { "spare-\($0)" }
+    /// No segment is kept for reuse on a disk with less free space than this.
+    private static let spareRoomBytes: Int = 1 << 30
 
     let session: UInt64
     let directory: String
@@ -94,12 +98,28 @@ package final class StoredJournal {
         }
     }
 
-    /// Removes the segments that have been folded into the copy.
+    /// Removes the segments that have been folded into the copy, or keeps them for reuse.
     func removeSegments(before position: Int) {
-        for name in FileBytes.entryNames(inDirectory: directory)
-        where Int(name) ?? .max < position / StoredJournal.segmentBytes {
+        let names: [String] = FileBytes.entryNames(inDirectory: directory)
+        let hasRoom: Bool = DiskSpace.availableBytes(at: directory) ?? 0 >= StoredJournal.spareRoomBytes
+        var unused: [String] = hasRoom ? StoredJournal.spareNames.filter { !names.contains($0) } : []
+        for name in names where Int(name) ?? .max < position / StoredJournal.segmentBytes {
+            if let spare = unused.popLast(), rename("\(directory)/\(name)", "\(directory)/\(spare)") == 0 {
+                continue
+            }
             unlink("\(directory)/\(name)")
         }
+    }
+
+    /// Opens a segment for writing. A reused segment's former entries aren't valid in their new position.
+    func openSegmentForWriting(_ number: Int) throws -> (file: OpenSnapshotFile, size: Int) {
+        let path: String = "\(directory)/\(number)"
+        if FileStatus(path) == nil {
+            for spare in StoredJournal.spareNames where rename("\(directory)/\(spare)", path) == 0 { break }
+        }
+        let file = try OpenSnapshotFile(path, O_WRONLY | O_CREAT)
+        try DiskSpace.syncFile(directory)
+        return (file, FileStatus(path)?.size ?? 0)
     }
 
     /// Removes a sealed journal. No copy's record may refer to the journal any more.

@@ -14,8 +14,10 @@ import Workloads
 package final class VolumeJournalReceiver {
     /// Segments are filled with zeros this far ahead. Syncing an overwrite is faster than syncing an append, which changes metadata.
     private static let preparedBytes: Int = 512 << 10
+    private static let pageBytes: Int = 4_096
     private static let batchBytesMaximum: Int = 2 << 20
-    private static let silenceSeconds: Int = 8
+    /// Either side closes a connection that has been silent for this long.
+    static let silenceSeconds: Int = 8
 
     private let journal: StoredJournal
     private let paths: MeshPaths
@@ -101,6 +103,9 @@ package final class VolumeJournalReceiver {
                 try DiskSpace.requireSpace(end - offset, at: paths.snapshotsDirectory)
                 part += [UInt8](repeating: 0, count: end - offset - count)
                 segment?.size = end
+            } else {
+                // A write that ends inside a page would first read that page, unless the page is cached.
+                part += repeatElement(0, count: -(offset + count) & (VolumeJournalReceiver.pageBytes - 1))
             }
             isSynced = false
             try file.write(part, at: offset)
@@ -111,9 +116,7 @@ package final class VolumeJournalReceiver {
     private func openSegment(_ number: Int) throws -> (file: OpenSnapshotFile, size: Int) {
         if let segment, segment.number == number { return (segment.file, segment.size) }
         try sync()
-        let path: String = "\(journal.directory)/\(number)"
-        let (file, size) = (try OpenSnapshotFile(path, O_WRONLY | O_CREAT), FileStatus(path)?.size ?? 0)
-        try DiskSpace.syncFile(journal.directory)
+        let (file, size) = try journal.openSegmentForWriting(number)
         segment = (number, file, size)
         return (file, size)
     }
