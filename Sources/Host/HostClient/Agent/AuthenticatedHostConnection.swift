@@ -172,6 +172,11 @@ package final class AuthenticatedHostConnection {
     /// expect the heartbeats to pause.
     package func disablePeerHeartbeatCheck() { stream.isPeerAlive = nil }
 
+    /// Makes a wait for a response end once `isPeerAlive` has returned false for three seconds.
+    package func replacePeerHeartbeatCheck(with isPeerAlive: @escaping () -> Bool) {
+        stream.isPeerAlive = isPeerAlive
+    }
+
     /// Returns the certificates in `proofs` that come with a valid signature of exactly `body`. Only the first two entries are
     /// examined.
     static func certificatesWithValidSignature(in proofs: [UInt8], over body: [UInt8]) -> [Certificate] {

@@ -21,15 +21,20 @@ struct OutgoingLineageUpdater {
 
     /// Records that the volumes' content is being offered to `host`.
     ///
-    /// - Parameter marks: whether to also write the new version to an extended attribute of each volume's directory. False when
-    ///   sending PostgreSQL's log, because its batches are too frequent for that.
+    /// - Parameters:
+    ///   - marks: whether to also write the new version to an extended attribute of each volume's directory. False when sending
+    ///     PostgreSQL's log, because its batches are too frequent for that.
+    ///   - isCurrent: returns whether a volume's latest version already describes the content, so that no new version is needed.
     /// - Returns: the volumes' version histories, to send to `host`.
-    mutating func recordContentOffered(to host: String, updatesMarker marks: Bool = true) throws -> [String:
+    mutating func recordContentOffered(
+        to host: String, updatesMarker marks: Bool = true,
+        isCurrent: (String, VolumeVersion) -> Bool = { _, _ in false }
+    ) throws -> [String:
         VolumeLineage]
     {
         var offered: [String: VolumeLineage] = [:]
         for volume in volumes {
-            let known: VolumeVersion? = points[volume]
+            let earlier: VolumeVersion? = points[volume]
             offered[volume] = try records.withLock(volume) { () throws -> VolumeLineage in
                 guard var record = records.record(of: volume), record.hold == nil,
                     var lineage = record.lineage
@@ -38,6 +43,8 @@ struct OutgoingLineageUpdater {
                         "cannot copy the volume \(volume): it was replaced in the meantime",
                         fix: "see mesh ps")
                 }
+                let known: VolumeVersion? =
+                    earlier ?? (isCurrent(volume, lineage.point) ? lineage.point : nil)
                 if known == nil {
                     lineage.advanceVersion(nonce: .random(in: 0 ... .max))
                     if marks,

@@ -37,6 +37,8 @@ final class SyncSessionDriver {
     private var link: AuthenticatedHostConnection?
     private var point: (position: Int, at: Int, backupTime: UInt64)?
     private var fold: (position: Int, at: Int) = (0, 0)
+    /// The version that each volume had a second ago.
+    private var versions: [String: VolumeVersion] = [:]
 
     private var now: Int { MonotonicTime.millisecondsExcludingSuspend() }
 
@@ -101,7 +103,7 @@ final class SyncSessionDriver {
                 {
                     startSnapshot(isAudit: true)
                 }
-                try CommandError.withHostPrefix(host) { try sendPointIfDue(progress) }
+                try CommandError.withHostPrefix(host) { try sendPointIfDue(progress, of: server) }
             } else if let snapshotAt {
                 // The other host reports the snapshot with its next acknowledgement.
                 guard now - snapshotAt < 10_000 else { return }
@@ -155,9 +157,11 @@ final class SyncSessionDriver {
         }
     }
 
-    private func sendPointIfDue(_ progress: JournalProgress) throws {
+    private func sendPointIfDue(_ progress: JournalProgress, of server: VolumeServerClient) throws {
         let hasWrites: Bool = progress.acknowledged != point?.position
         let isFoldDue: Bool = isFoldDue(at: progress.acknowledged)
+        let former: [String: VolumeVersion] = versions
+        versions = VolumeLineageStore(paths: paths).lineages(of: group.dataVolumes).mapValues(\.point)
         guard hasWrites || isFoldDue || now - (point?.at ?? 0) >= SyncSessionDriver.foldMilliseconds else {
             return
         }
@@ -170,9 +174,19 @@ final class SyncSessionDriver {
         else { return }
         record.session = progress.session
         record.sourceClock = record.time
-        record.lineages = try points.recordContentOffered(to: host, updatesMarker: false)
+        // The last pass of a move has just made a version, after the programs' exit. The new home would know no later version, and
+        // would set a copy with such a version aside.
+        record.lineages = try points.recordContentOffered(to: host, updatesMarker: false) { volume, version in
+            former[volume] ?? version != version
+                && VolumeWriterProcesses(of: volumes, in: paths).launches.isEmpty
+        }
+        versions.merge(record.lineages.mapValues(\.point)) { $1 }
         let link: AuthenticatedHostConnection = try link ?? AuthenticatedHostConnection(to: host, paths)
         self.link = link
+        // A fold may take long, so the request has no short timeout. The relay notices a broken link first, as after an address change.
+        link.replacePeerHeartbeatCheck { [host] in
+            server.journals?.contains { $0.host == host && $0.isConnected } == true
+        }
         let answer: HostMessage = try link.request(
             .journalPoint(record, foldLimit: isFoldDue ? UInt64(progress.acknowledged) : 0))
         points.recordContentReceived(by: host)
