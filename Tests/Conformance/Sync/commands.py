@@ -9,6 +9,7 @@ import subprocess
 import tarfile
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from domain import JSON, TIMEOUT, Domain, Host, execute, until
@@ -164,6 +165,32 @@ def move(project: Project) -> None:
         require("the volume isn't served", project.is_served())
 
 
+@event()
+def moves_set_no_copy_aside(project: Project) -> None:
+    """The copy stays on the third host, which must not get a later version than the move's last pass."""
+    home, holder = project.start(sync=True)
+    for _ in range(6):
+        (target,) = set(project.domain.hosts) - {home, holder}
+        home.mesh("volume", "move", project.volume, target.name)
+        former, (home, holder) = holder, project.settle()
+        expect(f"the versions that {former} has set aside", project.set_aside(former), [])
+
+
+@event()
+def two_moves_at_once(project: Project) -> None:
+    project.keys["restart"] = "no"
+    home, _ = project.start(sync="strict", takeover=True)
+    for _ in range(4):
+        others = [host for host in project.domain.hosts if host is not home]
+        words = ("mesh", "volume", "move", project.volume, others[0].name)
+        with ThreadPoolExecutor(2) as pool:
+            moves = [move.result() for move in [pool.submit(host.run, *words) for host in others]]
+        require(f"both moves have failed: {moves}", any(move.returncode == 0 for move in moves))
+        home = project.settle(takeover=True)[0]
+        expect("the home", home, others[0])
+        expect("the versions that the new home has set aside", project.set_aside(home), [])
+
+
 @event("ab")
 def move_strict(project: Project) -> None:
     home, holder = project.start(sync="strict")
@@ -206,6 +233,18 @@ def drain_only_holder_strict(project: Project) -> None:
     home, holder = project.start(sync="strict")
     expect_text(refused(home, "hosts", "drain", holder.name), "strict")
     expect("the home and the holder", project.settle(), (home, holder))
+
+
+@event("ab")
+def remove_only_holder_strict(project: Project) -> None:
+    home, holder = project.start(sync="strict")
+    removal = home.run("mesh", "hosts", "remove", holder.name)
+    expect("the exit code", removal.returncode, 0)
+    expect_text(removal.stdout + removal.stderr, "writes wait")
+    project.await_state(home, "writes-wait")
+    project.apply(sync=True)
+    project.await_commits()
+    project.verify()
 
 
 @event("ab")

@@ -134,6 +134,20 @@ def holder_reboots(project: Project) -> None:
     project.verify()
 
 
+@event()
+def addresses_change(project: Project) -> None:
+    project.start(sync="strict")
+    runs = project.runs()
+    for role in (0, 1):
+        host = project.await_sync()[role]
+        former, host.address = host.address, f"{project.domain.prefix}.{100 + role}"
+        commands = f"address del {former}/24 dev eth0\naddress add {host.address}/24 dev eth0\n"
+        commands += f"route add default via {project.domain.address}\n"
+        execute("nsenter", f"--target={host.init}", "--net", "ip", "-batch", "-", text=commands)
+        project.settle()
+    expect("the runs", project.runs(), runs)
+
+
 @event("ab")
 def holder_is_set_back(project: Project) -> None:
     """The holder returns with less than it has acknowledged, so a new session has to start."""
@@ -210,6 +224,29 @@ def home_is_set_back(project: Project) -> None:
     expect("the home", project.settle()[0], holder)
 
 
+@event("ab")
+def older_home_is_accepted(project: Project) -> None:
+    """The accepted data starts a new session, and the copy with the later writes is set aside."""
+    home, holder = project.start(sync=True)
+    project.shell("echo older | dd of=/data/word conv=fsync status=none")
+    saved_at = time.monotonic()
+    image = save_disk(home)
+    project.settle()
+    project.shell("echo newer | dd of=/data/word conv=fsync status=none")
+    project.await_commits(time.monotonic() + 3)
+    home.kill()
+    project.removed.update(ack.name for ack in project.acks() if ack.end > saved_at)
+    set_back(home, image)
+    home.boot()
+    until("the service to wait", lambda: "volume restore" in home.run("mesh", "ps").stdout, 60)
+    home.mesh("volume", "accept", project.volume)
+    expect("the home and the holder", project.settle(), (home, holder))
+    require("the holder has set nothing aside", project.set_aside(holder))
+    home.kill()
+    declare_off(home, holder)
+    expect("the file in the new copy", project.shell("cat /data/word"), "older")
+
+
 @event()
 def home_is_set_back_with_takeover(project: Project) -> None:
     home, _ = project.start(sync=True, takeover=True)
@@ -241,3 +278,18 @@ def audit_finds_a_change_below(project: Project) -> None:
     home.kill()
     declare_off(home, holder)
     expect("the file in the repaired copy", project.shell("cat /data/word"), "direct")
+
+
+@event("ab")
+def audit_finds_a_damaged_copy(project: Project) -> None:
+    home, holder = project.start(sync=True)
+    digest = project.shell("head -c 300k /dev/urandom >/data/large; sync /data/large; cksum /data/large")
+    project.audit()
+    (stored,) = holder.volumes.glob(f".snapshots/copy-*/files/{(project.below(home) / 'large').stat().st_ino}")
+    for damage in (lambda: stored.write_bytes(stored.read_bytes()[::-1]), stored.unlink):
+        damage()
+        expect_text(refused(home, "volume", "copy", project.volume), "audit|differ")
+        project.settle()
+    home.kill()
+    declare_off(home, holder)
+    expect("the file in the repaired copy", project.shell("cksum /data/large"), digest)

@@ -269,6 +269,19 @@ def home_disk_full(project: Project) -> None:
 
 
 @event("ab", prepare=small_disk("a"))
+def data_outgrows_the_room_for_a_snapshot(project: Project) -> None:
+    """The next session would need a snapshot, so `mesh check` reports the lack of room while the copy is still in sync."""
+    home, _ = project.start(sync=True)
+    project.shell("head -c 36M /dev/urandom >/data/large; sync /data/large")
+
+    def is_reported() -> bool:
+        return any(line["state"] == "bad" and "disk space" in str(line) for line in home.json("check")["findings"])
+
+    until("mesh check to report the lack of room", is_reported, 120, pause=2)
+    expect("the state", project.sync(home).get("state"), "in-sync")
+
+
+@event("ab", prepare=small_disk("a"))
 def home_disk_full_and_holder_away(project: Project) -> None:
     """Either the mark `alone` is stored and outlasts a reboot, or syncs wait."""
     home, holder = project.start(sync=True)
