@@ -51,8 +51,8 @@ final class VolumeRequestHandler {
     /// Throws if another command is moving the volume. The later move would replace the data under the restarted services.
     func storeOrdersToResumeServices(_ orders: [[UInt8]], for volume: String) throws {
         let group: VolumeGroup = try authorizePeerForVolumeGroup(containing: volume)
-        // A lock file that can't be created must not keep the data on this host.
         moveLock = nil
+        // A lock file that can't be created must not keep the data on this host.
         moveLock = try? OpenSnapshotFile(
             "\(paths.runtime)/move-\(VolumeRecord.shortHash(of: group.volumes)).lock", O_RDWR | O_CREAT)
         if let moveLock, flock(moveLock.descriptor, LOCK_EX | LOCK_NB) != 0, errno == EWOULDBLOCK {

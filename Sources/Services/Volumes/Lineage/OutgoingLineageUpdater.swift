@@ -29,9 +29,7 @@ struct OutgoingLineageUpdater {
     mutating func recordContentOffered(
         to host: String, updatesMarker marks: Bool = true,
         isCurrent: (String, VolumeVersion) -> Bool = { _, _ in false }
-    ) throws -> [String:
-        VolumeLineage]
-    {
+    ) throws -> [String: VolumeLineage] {
         var offered: [String: VolumeLineage] = [:]
         for volume in volumes {
             let earlier: VolumeVersion? = points[volume]

@@ -63,10 +63,8 @@ struct JournalRelay {
                 else { return }
                 try link.send(bytes)
             }
-            guard
-                MonotonicTime.millisecondsExcludingSuspend() - heardAt < VolumeJournalReceiver.silenceSeconds
-                    * 1_000
-            else {
+            let silence: Int = MonotonicTime.millisecondsExcludingSuspend() - heardAt
+            guard silence < VolumeJournalReceiver.silenceSeconds * 1_000 else {
                 throw CommandError(
                     "the host doesn't acknowledge the journal",
                     fix: "see mesh hosts; if that host is reachable, check its disk")

@@ -177,7 +177,7 @@ final class SyncSessionDriver {
         // The last pass of a move has just made a version, after the programs' exit. The new home would know no later version, and
         // would set a copy with such a version aside.
         record.lineages = try points.recordContentOffered(to: host, updatesMarker: false) { volume, version in
-            former[volume] ?? version != version
+            former[volume].map { $0 != version } == true
                 && VolumeWriterProcesses(of: volumes, in: paths).launches.isEmpty
         }
         versions.merge(record.lineages.mapValues(\.point)) { $1 }

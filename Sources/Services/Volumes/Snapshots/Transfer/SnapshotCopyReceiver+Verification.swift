@@ -32,7 +32,11 @@ extension SnapshotCopyReceiver {
                 guard named.node.isFile, id >= start.node, stop == nil else { return }
                 let path: String = SnapshotStore.contentFilePath(ofNode: id, in: old.directory)
                 let file = try OpenSnapshotFile(path, O_RDWR | O_CREAT)
-                if FileStatus(path)?.size != named.node.size { try file.resize(named.node.size) }
+                guard FileStatus(path)?.size == named.node.size else {
+                    // The whole file is requested, because this check may end before it has read all of the missing part.
+                    try file.resize(named.node.size)
+                    return try new.updateNode(id) { $0.node.content = $0.node.content.map { $0 &+ 1 } }
+                }
                 for block in 0..<named.node.blocks where (id, block) >= start && stop == nil {
                     let bytes: [UInt8]? = try? file.read(
                         named.node.length(of: block), at: block * SnapshotIndex.blockBytes)
