@@ -105,8 +105,17 @@ def pgbench_tables(_, scale):
     return {}
 
 
+def cache_tables():
+    """A machine that reclaims idle memory would otherwise penalize the way whose tables were created first."""
+    for path in glob.glob(f"{os.environ['PGDATA']}/base/*/*"):
+        with open(path, "rb", buffering=0) as file:
+            while file.read(MIB):
+                pass
+
+
 def pgbench(seconds, clients):
     words = ["pgbench", "--client", clients, "--jobs", str(min(int(clients), os.cpu_count())), "--time"]
+    cache_tables()
     with postgres():
         run(*words, str(max(1, round(seconds / 3))))
         report = run(*words, str(round(seconds)))
