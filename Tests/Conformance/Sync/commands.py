@@ -238,9 +238,7 @@ def drain_only_holder_strict(project: Project) -> None:
 @event("ab")
 def remove_only_holder_strict(project: Project) -> None:
     home, holder = project.start(sync="strict")
-    removal = home.run("mesh", "hosts", "remove", holder.name)
-    expect("the exit code", removal.returncode, 0)
-    expect_text(removal.stdout + removal.stderr, "writes wait")
+    expect_text(home.mesh("hosts", "remove", holder.name), "writes wait")
     project.await_state(home, "writes-wait")
     project.apply(sync=True)
     project.await_commits()

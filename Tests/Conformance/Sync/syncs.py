@@ -1,9 +1,9 @@
 """Runs in a service. Makes each kind of sync once /share/go exists, and then creates /share/returned/KIND."""
 
 import mmap
+import multiprocessing
 import os
 import sys
-import threading
 import time
 from pathlib import Path
 
@@ -33,7 +33,11 @@ def make(kind: str) -> None:
         case "fsync" | "fdatasync":
             os.pwrite(file, b"next", 0)
             getattr(os, kind)(file)
-        case "O_SYNC" | "O_DSYNC" | "unsynced":
+        case "O_SYNC" | "O_DSYNC":
+            os.pwrite(file, b"next", 0)
+        case "unsynced":
+            # The write has to return although the other calls are already waiting.
+            time.sleep(1)
             os.pwrite(file, b"next", 0)
         case "RWF_DSYNC":
             os.pwritev(file, [b"next"], 0, os.RWF_DSYNC)
@@ -50,5 +54,6 @@ def make(kind: str) -> None:
 
 if __name__ == "__main__":
     os.chdir("/data")
+    # Threads would not do, because Python holds its global lock during msync.
     for word in sys.argv[1:]:
-        threading.Thread(target=make, args=[word]).start()
+        multiprocessing.get_context("fork").Process(target=make, args=[word]).start()
