@@ -21,7 +21,7 @@ PAGE = 8192
 
 
 def rewrite_log(path: str, draw: random.Random) -> None:
-    """Rewrites the last pages of a log for each record, as a database does. The journal has only the part that differs."""
+    """Rewrites the last pages of a log for each record, as a database does."""
     with open(path, "wb", buffering=0) as file:
         file.write(draw.randbytes(draw.choice((0, 100_000))))
         log = b""

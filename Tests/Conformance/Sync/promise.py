@@ -270,7 +270,7 @@ def home_disk_full(project: Project) -> None:
 
 @event("ab", prepare=small_disk("a"))
 def data_outgrows_the_room_for_a_snapshot(project: Project) -> None:
-    """The next session would need a snapshot, so `mesh check` reports the lack of room while the copy is still in sync."""
+    """The next session would need a snapshot, so `mesh check` reports the lack of room in advance."""
     home, _ = project.start(sync=True)
     project.shell("head -c 36M /dev/urandom >/data/large; sync /data/large")
 
