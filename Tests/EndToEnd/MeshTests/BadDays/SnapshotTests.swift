@@ -128,10 +128,10 @@ struct SnapshotTests {
             let b = hosts[1]
             let disk = a.mesh.state + "/volumes"
             try await a.succeed(["mkdir", "-p", "-m", "700", a.mesh.state, disk])
-            try await a.succeed(["mount", "-t", "tmpfs", "-o", "size=64m,mode=700", "mesh-test", disk])
+            try await a.succeed(["mount", "-t", "tmpfs", "-o", "size=96m,mode=700", "mesh-test", disk])
             defer { umount2(disk, Int32(MNT_DETACH)) }
             let program =
-                "cd /data; [ -e large ] || busybox head -c 40000000 /dev/urandom >large; echo start >>rows; "
+                "cd /data; [ -e large ] || busybox head -c 64000000 /dev/urandom >large; echo start >>rows; "
                 + "trap 'echo last >>rows; exit 0' TERM; busybox sleep infinity & wait"
             try await start(program, copies: 1, on: hosts)
             let large = try #require(FileManager.default.contents(atPath: disk + "/p/data/large"))
@@ -139,14 +139,14 @@ struct SnapshotTests {
                 try FileManager.default.contentsOfDirectory(atPath: disk).contains(".records")
             }
             try await a.succeed(["sh", "-c", "! cat /dev/zero >\(disk)/.filler"])
-            // At this rate the part of the file that no buffer takes needs long enough for a line of progress.
+            // Socket buffers and the stream's window can take 40 MiB. At this rate the rest needs long enough for a line of progress.
             try await a.succeed([
                 "tc", "-n", a.network, "qdisc", "replace", "dev", "eth0", "root", "tbf", "burst", "256k",
                 "latency", "50ms", "rate", "50mbit",
             ])
 
             let notices = try await volume("move", "p/data", "b", on: a)
-            #expect(notices.contains(" of 40 MB") && notices.contains(" sent to b\n"), "\(notices)")
+            #expect(notices.contains(" of 64 MB") && notices.contains(" sent to b\n"), "\(notices)")
             try await eventually("the start on b") { text("rows", on: b) == "start\nlast\nstart\n" }
             #expect(FileManager.default.contents(atPath: b.mesh.state + "/volumes/p/data/large") == large)
             try await eventually("the volume to leave a") { text("rows", on: a) == nil }
