@@ -1,5 +1,6 @@
 import Identity
 import Primitives
+import SidecarLogic
 import Simulator
 import Testing
 import Workloads
@@ -50,6 +51,14 @@ import Workloads
             world.run(for: duration)
             return outcome.isConnected
         }
+
+        /// Starts another client, which connects to the server's address at once and without a DNS query.
+        func dialFromNewClient() -> (client: Int, outcome: Outcome) {
+            let outcome = Outcome()
+            let new = world.launch(world.sidecars[client].core.configuration)
+            world.dial(new, to: Endpoint(address, port.port)) { outcome.isConnected = $0 != nil }
+            return (new, outcome)
+        }
     }
 
     private final class Outcome { var isConnected: Bool? }
@@ -89,6 +98,32 @@ import Workloads
         #expect(pair.dial(for: .milliseconds(100)) == false)
         pair.world.open(port: Self.port, of: pair.server)
         #expect(pair.dial(for: .milliseconds(100)) == true)
+    }
+
+    @Test(
+        "a connection that is made before the sidecar has found the callee succeeds",
+        arguments: Seeds.through(20))
+    func beforeLookup(seed: UInt64) throws {
+        let pair = try Pair(seed: seed, callsPort: false)
+        pair.world.open(port: Self.port, of: pair.server)
+        let outcome = pair.dialFromNewClient().outcome
+        pair.world.run(for: .milliseconds(200))
+        #expect(outcome.isConnected == true)
+        #expect(pair.world.violations.isEmpty)
+    }
+
+    @Test("connections to an absent callee wait only during the first search for that callee")
+    func absent() throws {
+        let pair = try Pair(seed: 1, callsPort: false)
+        pair.world.kill(pair.server)
+        let (client, outcome) = pair.dialFromNewClient()
+        pair.world.run(for: .seconds(1))
+        #expect(outcome.isConnected == nil)
+        pair.world.run(for: .seconds(1))
+        #expect(outcome.isConnected == false)
+        let second = Outcome()
+        pair.world.dial(client, to: Endpoint(pair.address, Self.port.port)) { second.isConnected = $0 != nil }
+        #expect(second.isConnected == false)
     }
 
     @Test(

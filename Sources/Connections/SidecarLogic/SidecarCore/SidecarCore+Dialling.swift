@@ -10,7 +10,10 @@ extension SidecarCore {
     mutating func subscribeAndConnectToCallee(_ name: PeerName) {
         guard let wasWanted = callees[name]?.isWanted else { return }
         callees[name]?.isWanted = true
-        if !wasWanted { setSubscription(to: name, isWanted: true) }
+        if !wasWanted {
+            callees[name]?.lookupStart = now.monotonic
+            setSubscription(to: name, isWanted: true)
+        }
         subscribeToCallee(name)
         connectToCalleeInstances(of: name)
     }
@@ -26,6 +29,7 @@ extension SidecarCore {
 
     mutating func handleNodeConnected() {
         isNodeConnected = true
+        for (name, callee) in callees where callee.isWanted { callees[name]?.lookupStart = now.monotonic }
         registerWithNode()
         syncPolicyWithNode()
         resubscribeToAllTopics()

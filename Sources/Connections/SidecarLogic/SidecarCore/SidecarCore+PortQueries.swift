@@ -43,14 +43,27 @@ extension SidecarCore {
         }
         if pauseDialUntilInstanceConnects(id, at: address) { return }
         guard let name = addresses?.peer(at: address), let callee = callees[name],
-            callee.interest.includesPort(port),
-            !calleeSessionIDs(of: name, in: instanceSubset(forAddress: address)).isEmpty,
+            callee.interest.includesPort(port)
+        else { return effects.append(.releaseDial(id)) }
+        if !callee.isWanted { subscribeAndConnectToCallee(name) }
+        guard
+            !calleeSessionIDs(of: name, in: instanceSubset(forAddress: address)).isEmpty
+                || lookupDeadline(ofCallee: name) != nil,
             !hasListener(port, of: callee, at: address),
             callee.held.asked.count + callee.held.next.count < Limits.heldDialsMaximum
         else { return effects.append(.releaseDial(id)) }
         callees[name]?.held.next.append(
             PausedConnectionAttempts.PausedAttempt(id: id, address: address, port: port))
         if callee.held.asked.isEmpty { startPortQuery(forCallee: name) }
+    }
+
+    /// Returns the time until which connection attempts wait for a first session with a callee, or nil if they don't wait. The
+    /// limit is that of a DNS answer, because a program that has saved the callee's address sends no DNS query.
+    private func lookupDeadline(ofCallee name: PeerName) -> MonotonicTime? {
+        guard let callee = callees[name], callee.sessions.isEmpty, let start = callee.lookupStart,
+            now.monotonic < start + Limits.queryHold
+        else { return nil }
+        return start + Limits.queryHold
     }
 
     /// Returns whether this sidecar listens on `port` at `address`, a virtual IP of the called workload.
@@ -67,8 +80,10 @@ extension SidecarCore {
         for link in callee.sessions {
             sendPortQuery(on: link, calledPorts: callee.interest, queryNumber: lastPortQuery)
         }
-        timers.set(.question(name), at: now.monotonic + Limits.portQueryTimeout)
-        if callee.sessions.isEmpty { finishPortQuery(forCallee: name) }
+        let deadline: MonotonicTime? =
+            callee.sessions.isEmpty ? lookupDeadline(ofCallee: name) : now.monotonic + Limits.portQueryTimeout
+        guard let deadline else { return finishPortQuery(forCallee: name) }
+        timers.set(.question(name), at: deadline)
     }
 
     /// Tells a newly connected instance which ports this workload wants to call (a CALLS frame). If a query for open ports is

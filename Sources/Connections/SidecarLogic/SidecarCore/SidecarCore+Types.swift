@@ -13,6 +13,8 @@ extension SidecarCore {
         /// Whether the sidecar should stay connected to this called workload. Becomes true on first use, or at startup if `calls`
         /// names the workload without ports, for example. The value then stays true.
         var isWanted = false
+        /// When the sidecar began to look for the callee's instances, or last connected to the node, which announces them.
+        var lookupStart: MonotonicTime?
         var topic: TopicID?
         var providers: [InstanceID: DiscoveredInstance] = [:]
         /// The usable sessions (encrypted connections between sidecars) to this callee, one for each connected instance. If no
