@@ -19,11 +19,15 @@ struct FakeClock {
     ///
     /// All processes below `faketime` share a semaphore, and a process that is killed while holding it would block the others.
     /// Plain offsets need no lock, so the semaphore's count, which is the start of its file, is raised. The files are named
-    /// after a process id, and `faketime` fails if a killed predecessor with the same id has left them behind.
+    /// after a process id, and `faketime` fails if a killed predecessor with the same id has left them behind. An ordinary
+    /// user can't remove root's files, so the script then runs again in a child, which has another id.
     static func wrapper(_ options: String...) -> [String] {
-        let clean = #"rm -f /dev/shm/sem.faketime_sem_$$ /dev/shm/faketime_shm_$$; exec faketime "$@""#
+        let clean = """
+            rm -f /dev/shm/sem.faketime_sem_$$ /dev/shm/faketime_shm_$$ 2>/dev/null && exec faketime "$@"
+            sh -c "$0" "$0" "$@"; exit
+            """
         let unlock = #"printf '\377\377' 1<>/dev/shm/sem.faketime_sem_$PPID && exec "$@""#
-        return ["sh", "-c", clean, "sh"] + options + ["sh", "-c", unlock, "sh"]
+        return ["sh", "-c", clean, clean] + options + ["sh", "-c", unlock, "sh"]
     }
 
     /// A clock that is right.
