@@ -88,13 +88,17 @@ extension Peer {
     /// Holds a thousand connections, and says how many of them ended by a reset once all have ended.
     static let holdsMany = """
         import socket, sys
-        peers = []
-        for _ in range(1000):
-            peer = socket.create_connection((sys.argv[1], 7000), 30)
-            peer.settimeout(60)
-            peer.sendall(b"x")
-            assert peer.recv(1) == b"x"
-            peers.append(peer)
+        peers, address = [], socket.gethostbyname(sys.argv[1])
+        # Each round trip waits for a processor several times on a busy machine, so twenty connections make theirs together.
+        for _ in range(50):
+            batch = [socket.socket() for _ in range(20)]
+            for peer in batch:
+                peer.setblocking(False)
+                peer.connect_ex((address, 7000))
+                peer.settimeout(60)
+            for peer in batch: peer.sendall(b"x")
+            for peer in batch: assert peer.recv(1) == b"x"
+            peers += batch
         print("open", len(peers), flush=True)
         resets = 0
         for peer in peers:
