@@ -74,11 +74,22 @@ def comparable(call, tree, counts_lag):
     return tree[0], parts
 
 
+class Skew:
+    """How far apart the two servers' times may be. Each server runs a command at some moment of the command's batch."""
+
+    milliseconds = 1000
+
+    @classmethod
+    def note_batch(cls, seconds):
+        # A remaining time depends on two commands: the one that set it, and the one that reads it.
+        cls.milliseconds = max(cls.milliseconds, 2000 * seconds)
+
+
 def near(a, b):
-    """The same but for numbers that are times, a second apart at most."""
+    """The same but for numbers that are times, and differ by the skew at most."""
     ours, theirs = a.split(b"\r\n"), b.split(b"\r\n")
     return len(ours) == len(theirs) and all(
-        x == y or is_close(x, y) or x[:1] == y[:1] == b":" and int(x[1:]) > 99 and abs(int(x[1:]) - int(y[1:])) <= 1000
+        x == y or is_close(x, y) or x[:1] == y[:1] == b":" and int(x[1:]) > 99 and abs(int(x[1:]) - int(y[1:])) <= Skew.milliseconds
         for x, y in zip(ours, theirs))
 
 
@@ -242,6 +253,7 @@ def run(options, seed, redis, probe):
         batch = [generator.call() for _ in range(options.batch)]
         batch = [call for call in batch if not is_left_out(call)]
         data = b"".join(encode(call) for call in batch)
+        batch_begun = time.monotonic()
         for server in (redis, probe):
             server.socket.sendall(data)
         for call in batch:
@@ -250,6 +262,7 @@ def run(options, seed, redis, probe):
                 ours, other = probe.reply()
             except TimeoutError:
                 sys.exit(f"seed {seed}, command {sent + 1}: no answer to {b' '.join(call)!r:.300}")
+            Skew.note_batch(time.monotonic() - batch_begun)
             sent += 1
             history.append(call)
             if call[0].lower() in (b"xinfo", b"xpending", b"exec"):

@@ -61,7 +61,8 @@ class Generator:
     def pairs(self, *make):
         return [part() for _ in range(self.r.randint(1, 3)) for part in make]
 
-    def future(self): return self.one(b"100", b"1000", b"5000", b"-1", b"0", b"x", b"9223372036854775807")
+    # The comparison takes only numbers from 100 as times, so every time to live is far above 100 s.
+    def future(self): return self.one(b"500", b"1000", b"5000", b"-1", b"0", b"x", b"9223372036854775807")
 
     def when(self):
         """A word that says a time, and the time: far away, so that both servers see the same."""
@@ -220,7 +221,7 @@ class Generator:
             lambda: [b"renamenx", k, other], lambda: [b"copy", k, other] + self.maybe(b"REPLACE") + self.maybe(b"DB", b"1"),
             lambda: [b"move", k, self.one(b"1", b"0", b"16", b"x")], lambda: [b"object", b"encoding", k],
             lambda: [b"object", b"refcount", b"nokey"], lambda: [b"object", b"freq", k],
-            lambda: [self.one(b"expire", b"pexpire"), k, self.one(b"100000", b"5000000", b"-1", b"0", b"x")]
+            lambda: [self.one(b"expire", b"pexpire"), k, self.one(b"700000", b"5000000", b"-1", b"0", b"x")]
             + self.maybe(self.one(b"NX", b"XX", b"GT", b"LT", b"xx", b"bad")),
             lambda: [self.one(b"expireat", b"pexpireat"), k, self.one(b"33177117420000", b"1", b"x")]
             + self.maybe(self.one(b"NX", b"XX", b"GT", b"LT")),
