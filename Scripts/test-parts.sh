@@ -3,7 +3,8 @@
 #   times      a line for each part, which ends with FAILED where it failed
 #   costs      a line for each measured test: its processor time, its elapsed time and its name
 #   counts     lines of "PASSED FAILED"
-#   failures   the names of failed tests; `reasons` has their first issues
+#   failures   the names of failed tests
+#   reasons    why each failed part failed
 #   skips      a line for each skip, with its reason
 #   finished   the names of the parts that have a result, which a resumed run skips
 #   PART.log   each part's output
@@ -34,21 +35,26 @@ part() {
     echo "$1" >>"$results/finished"
 }
 
-# step NAME FUNCTION ARGUMENT…: runs the function with $log set, and records its time and its skips.
+# step NAME FUNCTION ARGUMENT…: runs the function with $log set, and records its time and its skips. The function may write why it
+# failed to $log.reasons.
 step() {
     local name=$1 begun=$SECONDS code=0 log processor
     shift
     log=$results/$(printf %s "$name" | tr -cs 'A-Za-z0-9' -).log
     : >"$log"
     : >"$log.times"
+    : >"$log.reasons"
     printf '\n== %s\n' "$name"
     "$@" || code=$?
+    # The summary is all that a shortened log shows, so it has to say why the part failed.
+    [ $code = 0 ] || [ -s "$log.reasons" ] || tail -n 30 "$log" | cut -c 1-300 | awk -v name="$name" '{ print name ": " $0 }' >"$log.reasons"
+    cat "$log.reasons" >>"$results/reasons"
     # Tests and scripts print the first form. Swift Testing prints the second for `.enabled(if:)`.
     sed -nE 's/.*SKIPPED: //p; s/^[^[:alnum:]]*Test (".*"|[^ ]+) skipped(: "(.*)"|\.)$/\1: \3/p' "$log" >>"$results/skips"
     [ -z "$is_beside" ] || name+=" (beside)"
     sed -nE 's/.*TIME: ([0-9.]+) s processor, ([0-9.]+) s elapsed: /\1 \2 /p' "$log" "$log.times" >>"$results/costs"
     processor=$(awk '/^TOTAL: / { sum += $2 } END { if (sum) printf "%d s", sum }' "$log.times")
-    rm "$log.times"
+    rm "$log.times" "$log.reasons"
     printf '%6d s  %9s  %-46s %s\n' $((SECONDS - begun)) "$processor" "$name" "$([ $code = 0 ] || echo FAILED)" >>"$results/times"
     return "$code"
 }
@@ -92,11 +98,10 @@ counted() {
     shift
     logged "$@" || code=$?
     read -r passed failed < <(sed -nE "s/^$name: ([0-9]+) passed, ([0-9]+) failed.*/\1 \2/p" "$log") || {
-        echo "error: $name ended before its summary" | tee -a "$results/reasons"
+        echo "error: $name ended before its summary" | tee -a "$log"
         passed=0 failed=1 code=1
     }
-    # The summary is all that a shortened log shows, so it has to say why the part failed.
-    [ "$failed" = 0 ] || grep -aE -m 3 -A 14 '^ *FAIL' "$log" | cut -c 1-300 | sed "s/^/$name: /" >>"$results/reasons"
+    [ "$failed" = 0 ] || grep -aE -m 3 -A 14 '^ *FAIL' "$log" | cut -c 1-300 | sed "s/^/$name: /" >>"$log.reasons"
     count "$passed" "$failed"
     return "$code"
 }
@@ -117,7 +122,7 @@ swift_tests() {
     tee -a "$log" <"$log.out"
     rm "$log.out"
     test_names 'failed after ' >>"$results/failures"
-    grep -a -A 8 'recorded an issue' "$log" | cut -c 1-500 | head -n 60 >>"$results/reasons"
+    grep -a -A 8 'recorded an issue' "$log" | cut -c 1-500 | head -n 60 >>"$log.reasons"
     failed=$(test_names 'failed after ' | wc -l)
     skipped=$(test_names '(skipped[:.]|was cancelled after )' | wc -l)
     total=$(sed -nE 's/.*Test run with ([0-9]+) tests?.*/\1/p' "$log" | tail -n 1)
@@ -126,9 +131,9 @@ swift_tests() {
         69) echo "error: no test matches: $*" ;;
         124) echo "error: the test run took more than $MESH_TEST_MINUTES minutes" ;;
         *) echo "error: the test run ended before its summary, with the exit code $code" ;;
-        esac >>"$results/reasons"
+        esac >>"$log.reasons"
         test_names 'started\.' | grep -vxFf <(test_names '(passed|failed|was cancelled) after ') | head -n 20 |
-            sed 's/^/not finished: /' >>"$results/reasons"
+            sed 's/^/not finished: /' >>"$log.reasons"
         count "$(test_names 'passed after ' | wc -l)" $((failed + 1))
         return 1
     fi

@@ -26,6 +26,6 @@ class Expected:
     def compare(self, name, result):
         """What is neither as it should be nor known, a line each."""
         known = self.suites.get(name, {})
-        return [f"NEW FAILURE: {test}: {said}" for test, said in result.failed.items() if test not in known] + [
+        return [f"FAILED: {test}: {said}" for test, said in result.failed.items() if test not in known] + [
             f"PASSES NOW: {test}; take it out of Tests/Conformance/Suites/expected, where it says: {known[test]}"
             for test in result.passed if test in known and not known[test].endswith("(sometimes)")]
