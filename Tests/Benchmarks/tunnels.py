@@ -21,7 +21,7 @@ class Hosts:
     """Two namespaces that reach each other and nothing else. They end with their last process."""
 
     def __init__(self, topology: Topology, name: str):
-        needs("ip", "unshare", "nsenter")
+        needs("ip", "unshare", "nsenter", "sysctl")
         self.topology, self.name, self.tunnels = topology, name, []
         self.folder = f"{topology.folder}/{name}"
         os.mkdir(self.folder, 0o700)
@@ -30,6 +30,8 @@ class Hosts:
         for side in (0, 1):
             self.run(side, "ip", "link", "set", "lo", "up")
             self.configure(side, "wire", UNDERLAY[side])
+        # On a fast machine the client would run out of ports, because closed connections keep theirs for a minute.
+        self.run(0, "sysctl", "-qw", "net.ipv4.tcp_tw_reuse=1", "net.ipv4.ip_local_port_range=1024 65535")
 
     def connect(self) -> None:
         """Gives both a device `wire`."""
