@@ -58,6 +58,7 @@ build:
 bench: build
 	@Scripts/set-up bench
 	@Tests/Benchmarks/run
+	@Tests/Benchmarks/connection-cost
 	@Tests/Benchmarks/links
 
 fuzz:

@@ -7,6 +7,10 @@
 //   client busy HOST PORT CONNECTIONS SECONDS
 //       each connection asks again as soon as it has its answer. Counting begins once all have answered, since a
 //       path may take seconds to open them. Prints {"requests":…,"rate":…}.
+//   client short HOST PORT CONNECTIONS ROUNDS
+//       each round opens the connections, sends a request on each, and reads until the server has closed them all.
+//   client steady HOST PORT CONNECTIONS ROUNDS
+//       each round sends a request on each of the same connections, and reads all answers.
 //   client hold HOST PORT CONNECTIONS
 //       opens them, one request on each, prints "holding", and holds them until its input ends.
 //   client first HOST PORT SECONDS
@@ -180,6 +184,46 @@ static void busy(const char *host, const char *port, int connections, int second
     printf("{\"requests\":%zu,\"rate\":%.1f}\n", answers, answers * 1e9 / (now() - begin));
 }
 
+// MARK: short, steady
+
+static void short_connections(const char *host, const char *port, int connections, int rounds) {
+    int *descriptors = calloc(connections, sizeof *descriptors), probe = dial(host, port);
+    // The name is resolved only once, because the sidecar would also answer each lookup.
+    struct sockaddr_in server;
+    socklen_t size = sizeof server;
+    getpeername(probe, (struct sockaddr *)&server, &size);
+    close(probe);
+    request_length = snprintf(
+        request, sizeof request, "GET / HTTP/1.1\r\nHost: %.100s\r\nConnection: close\r\n\r\n", host);
+    for (int round = 0; round < rounds; round++) {
+        for (int index = 0; index < connections; index++) {
+            descriptors[index] = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+            if (connect(descriptors[index], (struct sockaddr *)&server, size) != 0) fail("connect");
+            if (write(descriptors[index], request, request_length) != request_length) fail("write");
+        }
+        for (int index = 0; index < connections; index++) {
+            char bytes[4096];
+            ssize_t got, total = 0;
+            while ((got = read(descriptors[index], bytes, sizeof bytes)) > 0) total += got;
+            if (got < 0 || total == 0) fail("read");
+            close(descriptors[index]);
+        }
+    }
+}
+
+static void steady(const char *host, const char *port, int connections, int rounds) {
+    int *descriptors = calloc(connections, sizeof *descriptors);
+    for (int index = 0; index < connections; index++) ask(descriptors[index] = dial(host, port));
+    for (int round = 1; round < rounds; round++) {
+        for (int index = 0; index < connections; index++)
+            if (write(descriptors[index], request, request_length) != request_length) fail("write");
+        for (int index = 0; index < connections; index++) {
+            char bytes[4096];
+            if (recv(descriptors[index], bytes, answer_length, MSG_WAITALL) != (ssize_t)answer_length) fail("read");
+        }
+    }
+}
+
 // MARK: hold, first
 
 static void hold(const char *host, const char *port, int connections) {
@@ -223,12 +267,16 @@ int main(int count, char **arguments) {
         rate(arguments[2], arguments[3], numbers[0], numbers[1], numbers[2]);
     else if (strcmp(mode, "busy") == 0 && numbers[0] > 0 && numbers[1] > 0)
         busy(arguments[2], arguments[3], numbers[0], numbers[1]);
+    else if (strcmp(mode, "short") == 0 && numbers[0] > 0 && numbers[1] > 0)
+        short_connections(arguments[2], arguments[3], numbers[0], numbers[1]);
+    else if (strcmp(mode, "steady") == 0 && numbers[0] > 0 && numbers[1] > 0)
+        steady(arguments[2], arguments[3], numbers[0], numbers[1]);
     else if (strcmp(mode, "hold") == 0 && numbers[0] > 0)
         hold(arguments[2], arguments[3], numbers[0]);
     else if (strcmp(mode, "first") == 0 && numbers[0] > 0)
         first(arguments[2], arguments[3], numbers[0]);
     else {
-        fprintf(stderr, "usage: client rate|busy|hold|first HOST PORT NUMBER…\n");
+        fprintf(stderr, "usage: client rate|busy|short|steady|hold|first HOST PORT NUMBER…\n");
         return 64;
     }
     return 0;
