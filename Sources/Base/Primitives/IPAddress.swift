@@ -42,25 +42,21 @@ package struct IPAddress: Hashable, Sendable, CustomStringConvertible {
     }
 
     package var description: String {
-        v4.map { IPAddress.text(ofIPv4: $0, port: nil) } ?? textOfIPv6
+        guard let v4 else { return textOfIPv6 }
+        return String(unsafeUninitializedCapacity: 15) { IPAddress.writeText(ofIPv4: v4, into: $0) }
     }
 
-    /// Formats an IPv4 address and optional port. Avoids string interpolation, which is slow for numbers, because every flow
-    /// record has two addresses.
-    fileprivate static func text(ofIPv4 number: UInt32, port: UInt16?) -> String {
-        String(unsafeUninitializedCapacity: port == nil ? 15 : 21) { text in
-            var count = 0
-            func appendDecimal(_ value: UInt32, behind mark: Unicode.Scalar) {
-                if count > 0 {
-                    text[count] = UInt8(ascii: mark)
-                    count = count + 1
-                }
-                count = UInt64(value).writeDecimalDigits(into: text, at: count)
-            }
-            for place: UInt32 in 0..<4 { appendDecimal(number >> (24 - 8 * place) & 0xFF, behind: ".") }
-            if let port { appendDecimal(UInt32(port), behind: ":") }
-            return count
+    /// Writes an IPv4 address, and returns the number of bytes. Avoids string interpolation, which is slow for numbers, because
+    /// every flow record has two addresses.
+    fileprivate static func writeText(ofIPv4 number: UInt32, into text: UnsafeMutableBufferPointer<UInt8>)
+        -> Int
+    {
+        var count: Int = UInt64(number >> 24).writeDecimalDigits(into: text)
+        for place: UInt32 in 1..<4 {
+            text[count] = UInt8(ascii: ".")
+            count = UInt64(number >> (24 - 8 * place) & 0xFF).writeDecimalDigits(into: text, at: count + 1)
         }
+        return count
     }
 
     /// The IPv6 address in RFC 5952 format, in which the longest run of at least two zero groups is written as `::`.
@@ -97,6 +93,20 @@ package struct Endpoint: Hashable, Sendable, CustomStringConvertible {
     }
 
     package var description: String {
-        address.v4.map { IPAddress.text(ofIPv4: $0, port: port) } ?? "[\(address)]:\(port)"
+        String(
+            unsafeUninitializedCapacity: address.isV6 ? Endpoint.textBytesMaximum : 21,
+            initializingUTF8With: writeText)
+    }
+
+    /// The length of the longest `description`.
+    package static var textBytesMaximum: Int { 47 }
+
+    /// Writes the bytes of `description`, and returns their number.
+    package func writeText(into text: UnsafeMutableBufferPointer<UInt8>) -> Int {
+        let count: Int =
+            address.v4.map { IPAddress.writeText(ofIPv4: $0, into: text) }
+            ?? text.initialize(fromContentsOf: "[\(address)]".utf8)
+        text[count] = UInt8(ascii: ":")
+        return UInt64(port).writeDecimalDigits(into: text, at: count + 1)
     }
 }

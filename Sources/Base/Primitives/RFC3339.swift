@@ -1,27 +1,32 @@
 extension WallTime {
     /// The time in the format `2026-03-01T12:34:56.789Z` (RFC 3339 §5.6). Times outside the years 0–9999 are clamped to that range.
     package var rfc3339: String {
+        String(unsafeUninitializedCapacity: WallTime.rfc3339ByteCount, initializingUTF8With: writeRFC3339)
+    }
+
+    package static var rfc3339ByteCount: Int { 24 }
+
+    /// Writes the bytes of `rfc3339`, and returns their number.
+    package func writeRFC3339(into text: UnsafeMutableBufferPointer<UInt8>) -> Int {
         let earliest: Int64 = -62_167_219_200_000
         let latest: Int64 = 253_402_300_799_999
         let clamped = min(max(milliseconds, earliest), latest)
         let (days, ofDay) = WallTime.floorDivide(clamped, 86_400_000)
         let (year, month, day) = WallTime.civilDate(daysSinceEpoch: days)
         let seconds = ofDay / 1000
-        return String(unsafeUninitializedCapacity: 24) { text in
-            var count = 0
-            func appendField(_ number: Int64, digits: Int, _ mark: Unicode.Scalar) {
-                count = number.magnitude.writeDecimalDigits(into: text, at: count, width: digits) + 1
-                text[count - 1] = UInt8(ascii: mark)
-            }
-            appendField(year, digits: 4, "-")
-            appendField(month, digits: 2, "-")
-            appendField(day, digits: 2, "T")
-            appendField(seconds / 3600, digits: 2, ":")
-            appendField(seconds / 60 % 60, digits: 2, ":")
-            appendField(seconds % 60, digits: 2, ".")
-            appendField(ofDay % 1000, digits: 3, "Z")
-            return count
+        var count = 0
+        func appendField(_ number: Int64, digits: Int, _ mark: UInt8) {
+            count = number.magnitude.writeDecimalDigits(into: text, at: count, width: digits) + 1
+            text[count - 1] = mark
         }
+        appendField(year, digits: 4, UInt8(ascii: "-"))
+        appendField(month, digits: 2, UInt8(ascii: "-"))
+        appendField(day, digits: 2, UInt8(ascii: "T"))
+        appendField(seconds / 3600, digits: 2, UInt8(ascii: ":"))
+        appendField(seconds / 60 % 60, digits: 2, UInt8(ascii: ":"))
+        appendField(seconds % 60, digits: 2, UInt8(ascii: "."))
+        appendField(ofDay % 1000, digits: 3, UInt8(ascii: "Z"))
+        return count
     }
 
     /// Returns the proleptic Gregorian date of a day counted from 1970-01-01. The algorithm starts years in March, so that the

@@ -37,7 +37,7 @@ package struct AdminResponse: Sendable {
         writer.writeObject(body)
         return AdminResponse(
             status: status, contentType: "application/json",
-            body: writer.bytes + [UInt8(ascii: "\n")])
+            body: Array(writer.bytes) + [UInt8(ascii: "\n")])
     }
 
     package static func text(_ status: Int, _ text: String) -> AdminResponse {

@@ -7,7 +7,7 @@ import Workloads
 extension FlowRecord {
     /// Writes the record's JSON members, as used in record files and by `GET /flows`.
     func write(to json: inout JSONWriter) {
-        json.member("time", time.rfc3339)
+        json.member("time", time)
         json.member("event", event.rawValue)
         json.member("flow_id", hex: flow?.bytes)
         json.member("direction", direction.rawValue)
@@ -43,7 +43,7 @@ extension FlowRecord.CallerOrCallee {
         json.member("identity", identity)
         if let pool { json.member("pool", pool.description) }
         json.member("version", version)
-        json.member("addr", endpoint?.description ?? name)
+        if let endpoint { json.member("addr", endpoint) } else { json.member("addr", name) }
     }
 }
 

@@ -23,7 +23,8 @@ struct FlowRecordBatch {
         lines = JSONWriter(capacity: capacity)
     }
 
-    var bytes: [UInt8] { lines.bytes }
+    var bytes: ArraySlice<UInt8> { lines.bytes }
+    var byteCount: Int { lines.count }
 
     mutating func add(_ record: FlowRecord) {
         signIfSignerRequests()
@@ -106,7 +107,7 @@ struct FlowRecordBatch {
 
     /// Appends a JSON line. The last member, `chain`, is the hash of the line's preceding bytes, keyed with the previous line's hash.
     private mutating func addLine(_ body: (inout JSONWriter) -> Void) {
-        let start = lines.bytes.count
+        let start = lines.count
         lines.writeObject { line in
             body(&line)
             chain = line.bytes.withUnsafeBytes {

@@ -78,7 +78,7 @@ struct FlowRecordFileAppender {
             capacity: (records.count + 1) * FlowRecordFileAppender.expectedLineBytes)
         var batch = WriteResult()
         for record in records {
-            guard size + lines.bytes.count < fileBytes else { break }
+            guard size + lines.byteCount < fileBytes else { break }
             lines.add(record)
             batch.written += 1
         }
@@ -88,7 +88,7 @@ struct FlowRecordFileAppender {
             batch.isGapWritten = true
         }
         if isAll { for removal in removals { lines.add(removal) } }
-        let isFull = size + lines.bytes.count >= fileBytes
+        let isFull = size + lines.byteCount >= fileBytes
         // Record the last hash of the oldest file, which rotation is about to delete, so that the lines after it can still be verified.
         if isFull,
             let end = FlowRecordFileAppender.lastChainHash(
@@ -113,7 +113,7 @@ struct FlowRecordFileAppender {
         }
     }
 
-    private mutating func append(_ bytes: [UInt8]) throws(SystemError) {
+    private mutating func append(_ bytes: ArraySlice<UInt8>) throws(SystemError) {
         let written = bytes.withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
         guard written == bytes.count else {
             let failure = SystemError("write(\(path))", code: written < 0 ? errno : ENOSPC)

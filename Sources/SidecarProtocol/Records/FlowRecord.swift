@@ -3,7 +3,9 @@ import Primitives
 import Workloads
 
 /// A flow record: one line of a sidecar's log of connections and refusals.
-package struct FlowRecord: Hashable, Sendable {
+///
+/// This is a class because a record passes through several queues, and each copy of a struct would retain a dozen fields.
+package final class FlowRecord: Sendable {
     package enum Event: String, Hashable, Sendable {
         case open, minute, close, denied, refused
         /// A summary of how often a refusal that is already in the log occurred. Written once, when the sidecar exits.
@@ -44,33 +46,33 @@ package struct FlowRecord: Hashable, Sendable {
         }
     }
 
-    package var time: WallTime
-    package var event: Event
-    package var flow: FlowID?
-    package var direction: FlowDirection
-    package var port: ServicePort
-    package var source: CallerOrCallee
-    package var destination: CallerOrCallee
-    package var isAllowed: Bool
+    package let time: WallTime
+    package let event: Event
+    package let flow: FlowID?
+    package let direction: FlowDirection
+    package let port: ServicePort
+    package let source: CallerOrCallee
+    package let destination: CallerOrCallee
+    package let isAllowed: Bool
     /// The deciding rule, such as `accepts[0] default/client`.
-    package var rule: String
-    package var head: PolicyEpochAndHash
-    package var decisionEpoch: UInt64
-    package var bytesSent: UInt64
-    package var bytesReceived: UInt64
-    package var durationMilliseconds: UInt64
-    package var reason: CloseReason?
+    package let rule: String
+    package let head: PolicyEpochAndHash
+    package let decisionEpoch: UInt64
+    package let bytesSent: UInt64
+    package let bytesReceived: UInt64
+    package let durationMilliseconds: UInt64
+    package let reason: CloseReason?
     /// The details of a refused attempt, or nil if the record is about a flow.
-    package var attempt: Attempt?
+    package let attempt: Attempt?
     /// The name of the recording sidecar's pool, if the other end is in another pool.
-    package var ownPool: PoolName?
+    package let ownPool: PoolName?
 
     package init(
         time: WallTime, event: Event, flow: FlowID?, direction: FlowDirection, port: ServicePort,
         source: CallerOrCallee, destination: CallerOrCallee, isAllowed: Bool, rule: String,
         head: PolicyEpochAndHash,
         decisionEpoch: UInt64, bytesSent: UInt64, bytesReceived: UInt64, durationMilliseconds: UInt64,
-        reason: CloseReason?, attempt: Attempt? = nil
+        reason: CloseReason?, attempt: Attempt? = nil, ownPool: PoolName? = nil
     ) {
         self.time = time
         self.event = event
@@ -88,5 +90,18 @@ package struct FlowRecord: Hashable, Sendable {
         self.durationMilliseconds = durationMilliseconds
         self.reason = reason
         self.attempt = attempt
+        self.ownPool = ownPool
+    }
+
+    /// Returns a copy with the given values.
+    package func with(
+        time: WallTime? = nil, event: Event? = nil, attempt: Attempt? = nil, ownPool: PoolName? = nil
+    ) -> FlowRecord {
+        FlowRecord(
+            time: time ?? self.time, event: event ?? self.event, flow: flow, direction: direction, port: port,
+            source: source, destination: destination, isAllowed: isAllowed, rule: rule, head: head,
+            decisionEpoch: decisionEpoch, bytesSent: bytesSent, bytesReceived: bytesReceived,
+            durationMilliseconds: durationMilliseconds, reason: reason, attempt: attempt ?? self.attempt,
+            ownPool: ownPool ?? self.ownPool)
     }
 }

@@ -63,7 +63,7 @@ package struct FlowRecordWriteQueue: Sendable {
     package mutating func takeBatch() -> (records: [FlowRecord], gap: FlowRecordGap?) {
         defer {
             takenCount += waiting.count
-            waiting.removeAll(keepingCapacity: waiting.capacity <= 64)
+            waiting = []
             gap = nil
         }
         return (waiting, gap)

@@ -5,8 +5,8 @@ import Primitives
 package struct RefusedAttemptCounter: Sendable {
     package struct RefusalTally: Sendable {
         /// The record of the first occurrence, with the count so far.
-        package fileprivate(set) var record: FlowRecord
-        package fileprivate(set) var last: WallTime
+        package let record: FlowRecord
+        package let last: WallTime
 
         package var count: UInt64 { record.attempt?.count ?? 1 }
     }
@@ -40,30 +40,28 @@ package struct RefusedAttemptCounter: Sendable {
     package mutating func countRefusal(_ record: FlowRecord, isCompanionQuery isSecondHalf: Bool = false)
         -> FlowRecord?
     {
-        guard let attempt = record.attempt else { return record }
-        var record = record
+        guard var attempt = record.attempt else { return record }
         var key = RefusedNameAndRule(name: attempt.name, rule: record.rule)
         if entries[key] == nil, entries.count >= room {
             key = RefusedNameAndRule(name: RefusedAttemptCounter.others, rule: "")
-            record.attempt?.name = RefusedAttemptCounter.others
+            attempt.name = RefusedAttemptCounter.others
         }
-        guard entries[key] == nil else {
-            if !isSecondHalf { entries[key]?.record.attempt?.count += 1 }
-            entries[key]?.last = record.time
-            return nil
+        guard let first = entries[key]?.record else {
+            let first: FlowRecord = record.with(attempt: attempt)
+            entries[key] = RefusalTally(record: first, last: record.time)
+            return first
         }
-        entries[key] = RefusalTally(record: record, last: record.time)
-        return record
+        var counted: FlowRecord.Attempt? = first.attempt
+        if !isSecondHalf { counted?.count += 1 }
+        entries[key] = RefusalTally(record: first.with(attempt: counted), last: record.time)
+        return nil
     }
 
     /// Returns a record with the total count for each refusal that occurred more than once, and empties the table.
     package mutating func takeRepeatedRefusalRecords() -> [FlowRecord] {
         defer { entries = [:] }
-        return sorted.reversed().filter { $0.count > 1 }.map { entry in
-            var record = entry.record
-            record.event = .repeated
-            record.time = entry.last
-            return record
+        return sorted.reversed().filter { $0.count > 1 }.map {
+            $0.record.with(time: $0.last, event: .repeated)
         }
     }
 }

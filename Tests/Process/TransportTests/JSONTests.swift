@@ -1,3 +1,4 @@
+import Primitives
 import Testing
 import Transport
 
@@ -25,6 +26,39 @@ struct JSONTests {
         var json = JSONWriter()
         json.value("a\"b\\c\nd\u{1}e\u{7F}é\t\r")
         #expect(json.text == #""a\"b\\c\nd\u0001e\u007fé\t\r""#)
+    }
+
+    @Test("each character is escaped alike at every position of a text", arguments: [1, 7, 8, 9, 16, 21])
+    func positions(length: Int) {
+        func written(_ text: String) -> String {
+            var json = JSONWriter()
+            json.value(text)
+            return String(json.text.unicodeScalars.dropFirst().dropLast())
+        }
+        for code in UInt8.min...UInt8.max {
+            let character = String(Unicode.Scalar(code))
+            let isEscaped = code < 0x20 || [0x22, 0x5C, 0x7F].contains(code)
+            #expect((written(character) != character) == isEscaped)
+            for position in 0..<length {
+                let before = String(repeating: "a", count: position)
+                let after = String(repeating: "~", count: length - position - 1)
+                #expect(written(before + character + after) == before + written(character) + after)
+            }
+        }
+    }
+
+    @Test("the longest endpoints and a time are written whole")
+    func endpointsAndTime() {
+        var json = JSONWriter()
+        json.writeObject { json in
+            json.member("a", Endpoint(IPAddress(v4: .max), .max))
+            json.member("b", Endpoint(IPAddress(high: .max, low: .max), .max))
+            json.member("c", WallTime(milliseconds: 1_772_368_496_789))
+        }
+        #expect(
+            json.text
+                == #"{"a":"255.255.255.255:65535","b":"[ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff]:65535","#
+                + #""c":"2026-03-01T12:34:56.789Z"}"#)
     }
 
     @Test("numbers of every width are exact")

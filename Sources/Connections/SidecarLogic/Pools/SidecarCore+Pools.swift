@@ -265,7 +265,7 @@ extension SidecarCore {
     {
         FlowRecord.CallerOrCallee(
             identity: certificate?.subjectText ?? expectedIdentity(of: name).description, pool: name.pool,
-            version: certificate?.workloadVersion ?? "", endpoint: endpoint)
+            version: certificate?.contents.workloadVersion ?? "", endpoint: endpoint)
     }
 
     /// Returns the identity that a peer of this name has. A pool that isn't linked has no known trust domain, and gets a placeholder.
@@ -281,9 +281,7 @@ extension SidecarCore {
 
     func namingOwnPool(_ record: FlowRecord) -> FlowRecord {
         guard record.source.pool != nil || record.destination.pool != nil else { return record }
-        var named: FlowRecord = record
-        named.ownPool = authorizer.ownPool
-        return named
+        return record.with(ownPool: authorizer.ownPool)
     }
 
     /// Returns the local name for a name that spells out this sidecar's own pool.

@@ -88,7 +88,7 @@ extension SidecarCore {
         case replicaDown(InstanceID)
         /// A message from another replica.
         case replicated([UInt8], from: InstanceID)
-        indirect case record(FlowRecord)
+        case record(FlowRecord)
         /// A line for the sidecar's log.
         case log(LogLevel, String)
         /// Everything is closed and recorded; the process may exit.

@@ -27,6 +27,27 @@ struct RecordFileTests {
         }
     }
 
+    @Test("a line has the members, the order and the spelling of the released format")
+    func format() throws {
+        try withDirectory { directory in
+            var file = FlowRecordFileAppender(path: directory + "/r.jsonl")
+            _ = write([record(12)], to: &file)
+            file.close()
+            let expected = """
+                {"time":"1970-01-01T00:00:00.000Z","event":"open","flow_id":"\(String(repeating: "07", count: 16))",\
+                "direction":"outbound","protocol":"tcp","port":80,\
+                "src":{"identity":"spiffe://a/ns/b/w/c","version":"1","addr":null},\
+                "dst":{"identity":"spiffe://a/ns/b/w/d","version":"2","addr":"198.18.1.1:80"},\
+                "verdict":"allow","rule":"calls[0] b/d",\
+                "policy":{"name":"config","head":{"epoch":0,"hash":"\(String(repeating: "01", count: 32))"}},\
+                "decision_epoch":3,"bytes_sent":12,"bytes_recv":0,"duration_ms":5,"reason":null
+                """
+            let chain = BLAKE2b.hash(Array(expected.utf8), key: [UInt8](repeating: 0, count: 32))
+            let written = try lines(of: directory + "/r.jsonl")
+            #expect(written == [expected + #","chain":"\#(chain.hex)"}"#])
+        }
+    }
+
     @Test("a later writer goes on with the chain of an earlier one")
     func chainGoesOn() throws {
         try withDirectory { directory in

@@ -6,11 +6,12 @@ import Workloads
 
 @Suite("Records of a workload's refusals")
 struct RefusalTests {
-    private func record(_ name: String, rule: String = "no rule in calls", at second: Int64 = 1) -> FlowRecord
-    {
+    private func record(
+        _ name: String, rule: String = "no rule in calls", at second: Int64 = 1, port: UInt16 = 0
+    ) -> FlowRecord {
         FlowRecord(
             time: WallTime(seconds: second), event: .denied, flow: nil, direction: .outbound,
-            port: ServicePort(0, .tcp),
+            port: ServicePort(port, .tcp),
             source: .init(identity: "spiffe://d/ns/default/w/client", version: "", endpoint: nil),
             destination: .init(identity: "spiffe://d/ns/default/w/web", version: "", endpoint: nil),
             isAllowed: false, rule: rule,
@@ -96,12 +97,10 @@ struct RefusalTests {
             ),
         ])
     func remedies(_ rule: String, _ port: UInt16, _ wanted: String) {
-        var refused = record("web.mesh", rule: rule)
-        refused.port = ServicePort(port, .tcp)
+        let refused = record("web.mesh", rule: rule, port: port)
         #expect(refused.remedy?.description == wanted)
         #expect(refused.refusalMessage == "refused web.mesh: \(rule); \(wanted)")
-        refused.event = .open
-        #expect(refused.remedy == nil)
+        #expect(refused.with(event: .open).remedy == nil)
     }
 
     @Test("a packet that the workload sent is read in both families")

@@ -154,8 +154,7 @@ struct FlowSpansTests {
         let denied = try spans([record(event: .denied, hasID: false, reason: .policy)])
         #expect(denied.first?.bytes(1)?.count == 16)
         #expect(denied.first?.bytes(1) != [UInt8](repeating: 0, count: 16))
-        var other = record(event: .denied, hasID: false)
-        other.time = WallTime(milliseconds: 1)
+        let other = record(event: .denied, hasID: false).with(time: WallTime(milliseconds: 1))
         #expect(FlowSpanEncoder.traceID(of: other, source: source) != denied.first?.bytes(1))
         // A duration before the clock's beginning.
         #expect(try spans([other]).first?.number(7) == 0)
