@@ -7,5 +7,8 @@ package struct InstanceID: Hashable, Sendable, CustomStringConvertible {
         self.bytes = bytes
     }
 
+    /// Hashes the bytes in one step. An array's own hash would add each byte separately.
+    package func hash(into hasher: inout Hasher) { bytes.withUnsafeBytes { hasher.combine(bytes: $0) } }
+
     package var description: String { bytes.hex }
 }

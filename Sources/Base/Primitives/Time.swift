@@ -1,8 +1,10 @@
 // Time types for the core logic, which receives the time as an argument and never reads a clock.
 
 /// A time in nanoseconds on a clock that never jumps: normally CLOCK_BOOTTIME in real processes, and virtual time in the simulator.
-package struct MonotonicTime: Hashable, Comparable, Sendable {
-    package var nanoseconds: UInt64
+///
+/// `@usableFromInline` lets generic code in other modules, such as `TimerQueue`, inline the comparisons.
+@usableFromInline package struct MonotonicTime: Hashable, Comparable, Sendable {
+    @usableFromInline package var nanoseconds: UInt64
 
     @inlinable package init(nanoseconds: UInt64) { self.nanoseconds = nanoseconds }
 
@@ -20,8 +22,8 @@ package struct MonotonicTime: Hashable, Comparable, Sendable {
     }
 
     /// A length of time, never negative.
-    package struct Duration: Hashable, Comparable, Sendable {
-        package var nanoseconds: UInt64
+    @usableFromInline package struct Duration: Hashable, Comparable, Sendable {
+        @usableFromInline package var nanoseconds: UInt64
         @inlinable package init(nanoseconds: UInt64) { self.nanoseconds = nanoseconds }
         @inlinable package static func milliseconds(_ count: UInt64) -> Duration {
             Duration(nanoseconds: count * 1_000_000)
@@ -50,7 +52,7 @@ package struct MonotonicTime: Hashable, Comparable, Sendable {
 
 extension MonotonicTime? {
     /// Returns the earlier of two times, treating nil as later than any time.
-    package static func earlier(_ one: MonotonicTime?, _ other: MonotonicTime?) -> MonotonicTime? {
+    @inlinable package static func earlier(_ one: MonotonicTime?, _ other: MonotonicTime?) -> MonotonicTime? {
         guard let one, let other else { return one ?? other }
         return min(one, other)
     }

@@ -18,7 +18,7 @@ public struct TimerQueue<Name: Hashable, Time: Comparable> {
     @inlinable public var next: Time? {
         mutating get {
             dropStaleEntries()
-            return heap.first?.time
+            return heap.isEmpty ? nil : heap[0].time
         }
     }
 
@@ -37,7 +37,8 @@ public struct TimerQueue<Name: Hashable, Time: Comparable> {
     /// Removes and returns the name with the earliest deadline, or returns nil if no deadline is at or before `now`.
     @inlinable public mutating func popDue(at now: Time) -> Name? {
         dropStaleEntries()
-        guard let first = heap.first, first.time <= now else { return nil }
+        guard !heap.isEmpty, heap[0].time <= now else { return nil }
+        let first = heap[0]
         removeFirst()
         deadlines[first.name] = nil
         mayBeStale = true

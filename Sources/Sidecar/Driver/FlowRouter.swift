@@ -102,6 +102,8 @@ final class FlowRouter: FlowHandlerOwner {
     func acceptOutboundConnection(
         _ socket: Int32, local: Endpoint, remote: Endpoint, stack: UserSpaceStackConnection? = nil
     ) {
+        // The listener doesn't get this option, because it outlives the sidecar. After a rollback, a sidecar of 0.3.0 would
+        // never clear the inherited option, and would reset every connection.
         if stack == nil { Socket.setResetOnClose(socket) }
         guard driver.stage != .stopping, socketCount + closingCount < flowsMaximum else {
             driver.counters.refusedConnections += 1
@@ -173,7 +175,7 @@ final class FlowRouter: FlowHandlerOwner {
         if port.protocol == .udp {
             return driver.datagrams.openInboundAssociation(id, opening.link, opening.stream, routes, permit)
         }
-        let isHTTP: Bool = driver.http?.ports != nil && driver.core.configuration.isHTTP(port)
+        let isHTTP: Bool = driver.http?.ports != nil && driver.core.isHTTP(port)
         let connector = WorkloadConnector(
             routes: routes, loop: driver.loop, sockets: driver.sockets,
             retryDeadline: portsSeenUp.contains(port) ? .now() : driver.program.startupDeadline

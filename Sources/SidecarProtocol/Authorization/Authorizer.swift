@@ -33,9 +33,9 @@ package struct Decision: Hashable, Sendable {
 /// increments the counter `gate`, which invalidates the permissions granted so far.
 package struct Authorizer {
     package let gate: DecisionEpochCounter
-    @Boxed package private(set) var configuration: WorkloadConfiguration
+    package var configuration: WorkloadConfiguration { rules.configuration }
     /// The configuration in which the local pool's name is replaced by local names. Decisions use this form.
-    @Boxed package private(set) var resolvedConfiguration: WorkloadConfiguration
+    package var resolvedConfiguration: WorkloadConfiguration { rules.resolved }
     package private(set) var ownPool: PoolName?
     /// The revocations and locks of each linked pool whose workloads are trusted. A workload of any other pool is denied.
     private var poolRestrictions: [PoolName: ActivePolicySet] = [:]
@@ -98,20 +98,12 @@ package struct Authorizer {
     }
 
     package init(configuration: WorkloadConfiguration, gate: DecisionEpochCounter) {
-        self.configuration = configuration
         self.gate = gate
-        _resolvedConfiguration = _configuration
-        rules = NamedAccessRules(configuration)
+        rules = NamedAccessRules(configuration, inPool: nil)
     }
 
     package mutating func setConfiguration(_ configuration: WorkloadConfiguration) {
-        self.configuration = configuration
-        if ownPool.map(configuration.namedPools.contains) == true {
-            resolvedConfiguration = configuration.resolved(inPool: ownPool)
-        } else {
-            _resolvedConfiguration = _configuration
-        }
-        rules = NamedAccessRules(resolvedConfiguration)
+        rules = NamedAccessRules(configuration, inPool: ownPool)
         gate.advanceEpoch()
     }
 
@@ -140,6 +132,13 @@ package struct Authorizer {
 
     package var servedPorts: [ServicePort] { rules.serves ?? found }
 
+    // Each flow needs these parts of the configuration. Reading them through `configuration` would copy all of its fields.
+    package var workload: WorkloadName { rules.configuration.workload }
+    package func isHTTP(_ port: ServicePort) -> Bool { rules.configuration.isHTTP(port) }
+    package func programListeningPort(forDialled port: ServicePort) -> ServicePort {
+        rules.configuration.programListeningPort(forDialled: port)
+    }
+
     package mutating func setOwnCertificateState(_ standing: OwnCertificateInfo) {
         guard standing != self.standing else { return }
         self.standing = standing
@@ -166,27 +165,40 @@ package struct Authorizer {
         return standing.map { [.initial(of: $0.domain)] } ?? []
     }
 
+    /// The first of `policyHeads`.
+    package var policyHead: PolicyEpochAndHash? {
+        if let policy { return policy.policies.first?.head }
+        return standing.map { .initial(of: $0.domain) }
+    }
+
     /// Whether this sidecar is still waiting for the policy version that its certificate requires.
     package var lacksRequiredPolicy: Bool {
         guard let standing else { return false }
         guard policy != nil else { return standing.head.epoch > 0 }
-        guard let held = policyHeads.first else { return false }
+        guard let held = policyHead else { return false }
         if standing.head.epoch == held.epoch { return held.epoch > 0 && !policyHeads.contains(standing.head) }
         return standing.head.epoch > held.epoch
     }
 }
 
-/// The parts of a config that each flow is checked against. Each rule is paired with its name as it appears in flow records.
-private struct NamedAccessRules {
+/// A config, and the parts of it that each flow is checked against. Each rule is paired with its name as it appears in flow
+/// records. This is an immutable class so that the config can be read in place.
+private final class NamedAccessRules {
+    let configuration: WorkloadConfiguration
+    let resolved: WorkloadConfiguration
     let calls: [(WorkloadConfiguration.OutboundAccessRule, name: String)]
     let accepts: [(WorkloadConfiguration.InboundAccessRule, name: String)]
     /// The configured served ports, or nil if they are discovered from the program's listening sockets.
     let serves: [ServicePort]?
 
-    init(_ configuration: WorkloadConfiguration) {
-        calls = configuration.calls.enumerated().map { ($1, "calls[\($0)] \($1.spelling)") }
-        accepts = configuration.accepts.enumerated().map { ($1, "accepts[\($0)] \($1.from)") }
-        serves = configuration.servesDetectedPorts ? nil : configuration.listedServedPorts
+    init(_ configuration: WorkloadConfiguration, inPool pool: PoolName?) {
+        self.configuration = configuration
+        resolved =
+            pool.map(configuration.namedPools.contains) == true
+            ? configuration.resolved(inPool: pool) : configuration
+        calls = resolved.calls.enumerated().map { ($1, "calls[\($0)] \($1.spelling)") }
+        accepts = resolved.accepts.enumerated().map { ($1, "accepts[\($0)] \($1.from)") }
+        serves = resolved.servesDetectedPorts ? nil : resolved.listedServedPorts
     }
 }
 
@@ -227,7 +239,7 @@ extension Authorizer {
         if let refusal = denialByPool(of: peer.subject, at: now) { return refusal }
         return restrictByPolicy(
             .forInMeshFlow(
-                from: peer.subject, to: standing.subject, port: port, isInspected: configuration.isHTTP(port)),
+                from: peer.subject, to: standing.subject, port: port, isInspected: isHTTP(port)),
             configDecision: named, at: now)
     }
 
@@ -243,16 +255,18 @@ extension Authorizer {
     /// Decides from the config alone, normally `serves` and `accepts`, whether `caller` may use `port`. An unnamed workload
     /// serves no callers.
     package func authorizeInboundByConfig(from caller: PeerName, port: ServicePort) -> Decision {
-        guard configuration.isNamed else { return .deny("workload has no name") }
-        guard servedPorts.contains(port) || caller == .gateway && configuration.gatewayPorts.contains(port)
+        guard rules.configuration.isNamed else { return .deny("workload has no name") }
+        guard
+            servedPorts.contains(port)
+                || caller == .gateway && rules.configuration.gatewayPorts.contains(port)
         else {
             return .deny("not in serves")
         }
         for (accept, name) in rules.accepts
-        where configuration.isCallerAllowed(caller, on: port, by: accept) {
+        where rules.configuration.isCallerAllowed(caller, on: port, by: accept) {
             return .allow(name)
         }
-        return caller == configuration.workload ? .allow("its own identity") : .deny("no rule in accepts")
+        return caller == workload ? .allow("its own identity") : .deny("no rule in accepts")
     }
 
     /// Returns a denial if the peer's pool isn't trusted, or has revoked or locked the peer. Returns nil for a local peer.

@@ -36,7 +36,8 @@ package struct PortProxyAdmissionRules: Hashable, Sendable {
     /// If this workload is a port relay (the helper that opens published ports in earlier releases), returns the workload and
     /// port to which clients of its `port` are forwarded. Ignores `publish` entries that name their callee.
     package func forwardingTarget(of port: ServicePort) -> PortForwardingTarget? {
-        entries.lazy.filter { $0.publication.callee == nil }.compactMap(\.way).first { $0.port == port }
+        entries.indices.first { entries[$0].way?.port == port && entries[$0].publication.callee == nil }
+            .flatMap { entries[$0].way }
     }
 
     /// Decides whether a client may use a `publish` entry that forwards to a callee. Searches `entries` for `line` instead of
@@ -51,12 +52,12 @@ package struct PortProxyAdmissionRules: Hashable, Sendable {
 
     /// Decides whether a client may connect through the `publish` entry at `index`.
     package func clientAdmissionDecision(entryIndex index: Int, client: IPAddress) -> Decision {
-        let entry = entries[index]
-        guard entry.decision.isAllowed, !entry.publication.from.isEmpty else { return entry.decision }
-        guard entry.publication.from.contains(where: { $0.contains(client) }) else {
-            return .deny("not in from of publish[\(index)] \(entry.publication.spelling)")
+        let (decision, networks) = (entries[index].decision, entries[index].publication.from)
+        guard decision.isAllowed, !networks.isEmpty else { return decision }
+        guard networks.contains(where: { $0.contains(client) }) else {
+            return .deny("not in from of publish[\(index)] \(entries[index].publication.spelling)")
         }
-        return entry.decision
+        return decision
     }
 }
 

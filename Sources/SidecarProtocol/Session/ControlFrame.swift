@@ -222,7 +222,9 @@ extension FlowOpenRequest {
     /// The body of an OPEN frame: protocol (1 byte), port (2), source port (2), a byte that is 1 if a socket follows, and the
     /// client's length-prefixed address and port. Trailing fields are omitted if unused.
     fileprivate var encoded: [UInt8] {
-        var out: [UInt8] = [port.protocol.rawValue]
+        var out: [UInt8] = []
+        out.reserveCapacity(25)
+        out.append(port.protocol.rawValue)
         out.appendBigEndian(port.port)
         out.appendBigEndian(sourcePort)
         if lendsSocket || client != nil { out.append(lendsSocket ? 1 : 0) }

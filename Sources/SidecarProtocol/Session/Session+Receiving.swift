@@ -141,7 +141,7 @@ extension Session {
                 ControlFrame.reset(id, .limit).encode(into: &pending)
                 return nil
             }
-            streams[id.number] = SessionStream(
+            streams[id] = SessionStream(
                 id: id, isDatagram: open.port.protocol == .udp, permit: nil)
             return .control(frame)
         case .port(let id, _): return try streamIfOpen(id) == nil ? nil : .control(frame)
@@ -172,7 +172,7 @@ extension Session {
     /// Returns the stream, or nil if it has already closed. Frames for a closed stream aren't an error, because they may have
     /// been in flight. Throws if the stream was never opened.
     private func streamIfOpen(_ id: StreamID) throws(SessionError) -> SessionStream? {
-        if let stream = streams[id.number] { return stream }
+        if let stream = streams[id] { return stream }
         let hasBeen = isLocallyInitiated(id) ? id.number < nextLocalStream : id.number <= lastRemoteStream
         guard hasBeen, id.number > 0 else { throw .unexpectedStream(id) }
         return nil

@@ -25,7 +25,7 @@ extension Session {
     package func send(
         _ payload: UnsafeRawBufferPointer, on id: StreamID, into out: UnsafeMutableRawBufferPointer
     ) throws(SessionError) -> SendOutcome {
-        guard isEstablished, let stream = streams[id.number], !stream.hasSentEnd, let permit = stream.permit
+        guard isEstablished, let stream = streams[id], !stream.hasSentEnd, let permit = stream.permit
         else { return .gone }
         let count = min(payload.count, stream.sendCredit)
         guard permit.authorizeAndCountSent(count) else { return resetStreamWithoutPermit(stream) }
@@ -42,7 +42,7 @@ extension Session {
         _ payload: UnsafeRawBufferPointer, on id: StreamID, into out: UnsafeMutableRawBufferPointer
     ) throws(SessionError) -> SendOutcome {
         guard isEstablished, payload.count <= Limits.datagramBytesMaximum,
-            let stream = streams[id.number], stream.isDatagram, let permit = stream.permit
+            let stream = streams[id], stream.isDatagram, let permit = stream.permit
         else { return .gone }
         guard permit.authorizeAndCountSent(payload.count) else { return resetStreamWithoutPermit(stream) }
         return .sent(
@@ -50,20 +50,20 @@ extension Session {
     }
 
     /// Returns the number of bytes that the stream's flow-control window still allows it to send.
-    package func availableSendCredit(on id: StreamID) -> Int { streams[id.number]?.sendCredit ?? 0 }
+    package func availableSendCredit(on id: StreamID) -> Int { streams[id]?.sendCredit ?? 0 }
 
     /// Queues a control frame. Streams are opened with `openStream` and half-closed with `finishStream` instead.
     package func send(_ frame: ControlFrame) {
         switch frame {
         case .reset(let stream, let reason): resetStream(stream, reason)
         case .accepted(let stream):
-            guard streams[stream.number] != nil else { return }
+            guard streams[stream] != nil else { return }
             frame.encode(into: &pending)
         case .port(let stream, _):
-            guard streams[stream.number]?.isDatagram == true else { return }
+            guard streams[stream]?.isDatagram == true else { return }
             frame.encode(into: &pending)
         case .socket(let stream), .account(let stream, _):
-            guard streams[stream.number] != nil else { return }
+            guard streams[stream] != nil else { return }
             frame.encode(into: &pending)
         case .head:
             clocks.hasSentHead = true

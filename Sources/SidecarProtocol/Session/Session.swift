@@ -64,7 +64,7 @@ package final class Session {
     var rekeyRecordsMaximum = Limits.rekeyRecordsMaximum
     var rekeyBlocksMaximum = Limits.rekeyBlocksMaximum
 
-    var streams: [UInt32: SessionStream] = [:]
+    var streams: [StreamID: SessionStream] = [:]
     var nextLocalStream: UInt32
     var lastRemoteStream: UInt32 = 0
     var heldByteCount = 0
@@ -135,7 +135,7 @@ package final class Session {
     package var streamCount: Int { streams.count }
 
     /// Returns whether the stream carries datagrams, or nil if it doesn't exist or has closed.
-    package func isDatagramStream(_ id: StreamID) -> Bool? { streams[id.number]?.isDatagram }
+    package func isDatagramStream(_ id: StreamID) -> Bool? { streams[id]?.isDatagram }
 
     /// The most recently measured round-trip time, or nil before the first measurement.
     package var roundTrip: MonotonicTime.Duration? { clocks.roundTrip }
@@ -149,7 +149,7 @@ package final class Session {
         else { return nil }
         let id = StreamID(number: nextLocalStream)
         nextLocalStream += 2
-        streams[id.number] = SessionStream(
+        streams[id] = SessionStream(
             id: id, isDatagram: open.port.protocol == .udp, permit: permit)
         ControlFrame.open(id, open).encode(into: &pending)
         return id
@@ -158,7 +158,7 @@ package final class Session {
     /// Gives an inbound stream its permit (authorization), and returns the data buffered so far. Returns nil if the stream has
     /// closed or already has a permit. If the permit is no longer valid, resets the stream and returns nil.
     package func authorizeInboundStream(_ id: StreamID, permit: FlowPermit) -> DataAwaitingAuthorization? {
-        guard let stream = streams[id.number], stream.permit == nil else { return nil }
+        guard let stream = streams[id], stream.permit == nil else { return nil }
         let held = stream.held ?? DataAwaitingAuthorization()
         discardPreAuthorizationPayload(of: stream)
         guard permit.authorizeAndCountReceived(held.byteCount) else {
@@ -172,7 +172,7 @@ package final class Session {
 
     /// Closes the stream's sending direction, after all data sent so far.
     package func finishStream(_ id: StreamID) {
-        guard let stream = streams[id.number], !stream.hasSentEnd else { return }
+        guard let stream = streams[id], !stream.hasSentEnd else { return }
         stream.hasSentEnd = true
         pending.append(.end, id)
         if stream.hasEnded, stream.held == nil { remove(stream) }
@@ -180,14 +180,14 @@ package final class Session {
 
     /// Closes the stream immediately, and sends the peer the reason. Does nothing if the stream is already closed.
     package func resetStream(_ id: StreamID, _ reason: CloseReason) {
-        guard let stream = streams[id.number] else { return }
+        guard let stream = streams[id] else { return }
         remove(stream)
         ControlFrame.reset(id, reason).encode(into: &pending)
     }
 
     /// Records that the workload has consumed `count` of the stream's bytes, and returns flow-control credit to the peer when due.
     package func recordConsumedBytes(_ count: Int, on id: StreamID, at now: MonotonicTime) {
-        guard let stream = streams[id.number], !stream.isDatagram, !stream.hasReceivedEnd else { return }
+        guard let stream = streams[id], !stream.isDatagram, !stream.hasReceivedEnd else { return }
         let growth = stream.window.growth
         let grant = stream.window.consumeAndGrantCredit(
             count, at: now, roundTrip: clocks.shortestRoundTrip,
@@ -202,7 +202,7 @@ package final class Session {
 
     /// Returns the number of the stream's received bytes that the workload hasn't consumed yet.
     package func unconsumedReceivedByteCount(on id: StreamID) -> Int {
-        streams[id.number]?.window.waitingByteCount ?? 0
+        streams[id]?.window.waitingByteCount ?? 0
     }
 
     func isLocallyInitiated(_ id: StreamID) -> Bool { (id.number & 1 == 1) == isInitiator }
@@ -210,7 +210,7 @@ package final class Session {
     func remove(_ stream: SessionStream) {
         discardPreAuthorizationPayload(of: stream)
         windowGrowth -= stream.window.growth
-        streams[stream.id.number] = nil
+        streams[stream.id] = nil
     }
 
     private func discardPreAuthorizationPayload(of stream: SessionStream) {

@@ -24,6 +24,10 @@ package struct PeerName: Hashable, Sendable, Comparable, CustomStringConvertible
     /// The workload's name if it belongs to the local domain; otherwise nil.
     package var local: WorkloadName? { pool == nil ? nameInPool : nil }
 
+    package func _rawHashValue(seed: Int) -> Int {
+        nameInPool._rawHashValue(seed: pool?._rawHashValue(seed: seed) ?? seed)
+    }
+
     package var isForeign: Bool { pool != nil }
 
     package var description: String { pool.map { "\($0)/\(nameInPool)" } ?? nameInPool.description }

@@ -20,6 +20,12 @@ package struct WorkloadName: Hashable, Sendable, Comparable, CustomStringConvert
 
     package var description: String { "\(namespace)/\(name)" }
 
+    /// The hash that `Dictionary` uses. Each flow needs a dozen lookups by name, and a string hashes itself much faster than
+    /// through a `Hasher`.
+    package func _rawHashValue(seed: Int) -> Int {
+        name._rawHashValue(seed: namespace._rawHashValue(seed: seed))
+    }
+
     package static func < (left: WorkloadName, right: WorkloadName) -> Bool {
         (left.namespace, left.name) < (right.namespace, right.name)
     }

@@ -43,14 +43,13 @@ extension SidecarCore {
 
     /// Returns whether this sidecar has finished discovering the instances of the callee `name`, and has at least as many
     /// sessions with the callee as there are announced instances.
-    private func isConnectedToAllInstances(of name: PeerName) -> Bool {
-        guard let callee = callees[name] else { return false }
-        return callee.isWanted && callee.isSettled && callee.providers.count <= callee.sessions.count
+    private mutating func isConnectedToAllInstances(of name: PeerName) -> Bool {
+        callees.readValue(name) { $0.isWanted && $0.isSettled && $0.providers.count <= $0.sessions.count }
+            == true
     }
 
     /// Authorizes an outbound flow, and asks an instance of the callee to accept it. `link` is the connection to that instance.
-    mutating func startOutboundFlow(_ id: FlowHandle, on link: LinkID) {
-        guard let flow = flows[id] else { return }
+    mutating func startOutboundFlow(_ id: FlowHandle, _ flow: Flow, on link: LinkID) {
         let decision: Decision =
             denialOfForwardedOutsideClient(flow, on: link)
             ?? authorizeFlow(flow.direction, flow.workload, flow.port, on: link)
@@ -60,7 +59,7 @@ extension SidecarCore {
             return cutFlow(id, reason: decision.reason, notifyPeer: false)
         }
         flows.modifyValue(id) { [now] in ($0.permit, $0.phase, $0.since) = (permit, .opening, now.monotonic) }
-        attributeFlowToInstance(id, session: link)
+        attributeFlowToInstance(id, flow, session: link)
         startFlowAcceptTimeout(for: id, port: flow.port)
         // Set a timeout for the callee's answer even if the callee has only one instance. If the timeout expires, that instance
         // is marked as unresponsive, so any instance that appears later is preferred immediately.
@@ -84,20 +83,20 @@ extension SidecarCore {
     }
 
     mutating func handleStreamOpened(_ id: FlowHandle, _ stream: StreamID) {
-        guard let link = flows[id]?.link else { return }
+        guard let link = flows.readValue(id, { $0.link }) else { return }
         let name = flowID(of: stream, on: link)
         flows.modifyValue(id) { ($0.stream, $0.id) = (stream, name) }
         links.modifyValue(link) { $0.flows[stream] = id }
     }
 
     mutating func handleStreamAccepted(_ stream: StreamID, on link: LinkID) {
-        guard let id = links[link]?.flows[stream], flows[id]?.direction == .outbound else { return }
+        guard let id = links.readValue(link, { $0.flows[stream] }),
+            let (direction, isOffered) = flows.readValue(id, { ($0.direction, $0.isOffered) }),
+            direction == .outbound
+        else { return }
         timers.remove(.answer(id))
-        flows.modifyValue(id) { [now] in $0.route.acceptedAt = now.monotonic }
-        if flows[id]?.isOffered == true {
-            flows[id]?.isOffered = false
-            effects.append(.joinStream(id))
-        }
+        flows.modifyValue(id) { [now] in ($0.route.acceptedAt, $0.isOffered) = (now.monotonic, false) }
+        if isOffered { effects.append(.joinStream(id)) }
         markFlowOpen(id)
     }
 
@@ -114,11 +113,11 @@ extension SidecarCore {
     mutating func handleInboundOpen(
         _ id: FlowHandle, _ link: LinkID, _ stream: StreamID, _ open: FlowOpenRequest
     ) {
-        guard !isStopping, let peer = links[link]?.peer else {
+        guard !isStopping, let caller = links.readValue(link, { $0.peer?.workload }) else {
             return effects.append(.send(link, .reset(stream, .shutdown)))
         }
         // Channels and the forwarding of outside clients end at the pool.
-        guard !peer.workload.isForeign || open.port != .channels && open.client == nil else {
+        guard !caller.isForeign || open.port != .channels && open.client == nil else {
             return effects.append(.send(link, .reset(stream, .policy)))
         }
         if open.port == .channels { return handlePublisherFlowRequest(id, on: link, stream: stream) }
@@ -131,19 +130,18 @@ extension SidecarCore {
         guard !isBlockedByRecordQueue else {
             return effects.append(.send(link, .reset(stream, .unrecorded)))
         }
-        let decision = authorizeFlow(.inbound, peer.workload, open.port, on: link)
+        let decision = authorizeFlow(.inbound, caller, open.port, on: link)
         guard let permit = authorizer.makeFlowPermit(for: decision), let own = ownAddress,
-            let shared = assignAndPersistAddress(toPeer: peer.workload)
+            let shared = assignAndPersistAddress(toPeer: caller)
         else { return denyInboundFlow(stream, open, decision, on: link) }
-        if callers[peer.workload] == nil { callers[peer.workload] = shared }
-        let address: UInt32 =
-            assignVIPToPeerInstance(tag: links[link]?.route.statement?.tag, workload: peer.workload)
-            ?? shared
-        let client = peer.workload == .gateway ? open.client : nil
+        if callers[caller] == nil { callers[caller] = shared }
+        let tag: InstanceAddressHashInput? = links.readValue(link) { $0.route.statement?.tag }
+        let address: UInt32 = assignVIPToPeerInstance(tag: tag, workload: caller) ?? shared
+        let client = caller == .gateway ? open.client : nil
         let source = client ?? Endpoint(IPAddress(v4: address), open.sourcePort)
         closeStaleUDPAssociation(source, open.port)
         var flow = Flow(
-            direction: .inbound, workload: peer.workload, port: open.port, source: source,
+            direction: .inbound, workload: caller, port: open.port, source: source,
             destination: Endpoint(own, open.port.port), phase: .opening, link: link, stream: stream,
             permit: permit, since: now.monotonic)
         (flow.rule, flow.isMarkedOutside) = (decision.rule, open.client != nil)
@@ -179,12 +177,14 @@ extension SidecarCore {
     }
 
     mutating func acceptDeliveredInboundFlow(_ id: FlowHandle) {
-        guard let flow = flows[id], flow.phase == .opening, let link = flow.link, let stream = flow.stream
+        guard
+            case (.opening, let link?, let stream?, let port)? = flows.readValue(
+                id, { ($0.phase, $0.link, $0.stream, $0.port) })
         else { return }
         effects.append(.send(link, .accepted(stream)))
         markFlowOpen(id)
         reportLoad(on: link)
-        markPortUp(flow.port)
+        markPortUp(port)
     }
 
     mutating func handleDeliveryFailure(_ id: FlowHandle, _ reason: CloseReason) {
@@ -241,7 +241,7 @@ extension SidecarCore {
     // MARK: Lifecycle
 
     private mutating func markFlowOpen(_ id: FlowHandle) {
-        guard flows[id]?.phase == .opening else { return }
+        guard flows.readValue(id, { $0.phase }) == .opening else { return }
         flows.modifyValue(id) { $0.phase = .open }
         timers.remove(.wait(id))
         timers.set(.minute(id), at: now.monotonic + Limits.recordInterval)
@@ -249,9 +249,9 @@ extension SidecarCore {
     }
 
     mutating func emitPeriodicFlowRecord(_ id: FlowHandle) {
-        guard flows[id] != nil else { return }
-        recordLatency(id)
-        emitFlowRecord(.minute, flow: id, reason: nil)
+        guard let flow = flows[id] else { return }
+        recordLatency(id, flow)
+        emitFlowRecord(.minute, of: flow, reason: nil)
         timers.set(.minute(id), at: now.monotonic + Limits.recordInterval)
     }
 
@@ -266,7 +266,7 @@ extension SidecarCore {
         if flow.isOffered, let link = flow.link, let stream = flow.stream {
             effects.append(.send(link, .reset(stream, reason)))
         }
-        removeFlowAndEmitFinalRecord(id, reason: reason)
+        removeFlowAndEmitFinalRecord(id, flow, reason: reason)
     }
 
     /// Aborts a flow. Both workloads normally see a reset. Bytes that are already buffered may still be delivered if
@@ -281,7 +281,7 @@ extension SidecarCore {
         if notifyPeer, let link = flow.link, let stream = flow.stream {
             effects.append(.send(link, .reset(stream, reason)))
         }
-        removeFlowAndEmitFinalRecord(id, reason: reason)
+        removeFlowAndEmitFinalRecord(id, flow, reason: reason)
         effects.append(.cut(id, reason))
     }
 
@@ -292,20 +292,19 @@ extension SidecarCore {
         for id in open.keys.sorted() { cutFlow(id, reason: .policy, notifyPeer: true) }
     }
 
-    private mutating func removeFlowAndEmitFinalRecord(_ id: FlowHandle, reason: CloseReason) {
-        guard let flow = flows[id] else { return }
+    private mutating func removeFlowAndEmitFinalRecord(_ id: FlowHandle, _ flow: Flow, reason: CloseReason) {
         switch flow.phase {
-        case .open: emitFlowRecord(.close, flow: id, reason: reason)
-        case .opening: emitFlowRecord(.refused, flow: id, reason: reason)
+        case .open: emitFlowRecord(.close, of: flow, reason: reason)
+        case .opening: emitFlowRecord(.refused, of: flow, reason: reason)
         case .waiting:
-            emitFlowRecord(.refused, flow: id, reason: reason)
+            emitFlowRecord(.refused, of: flow, reason: reason)
             callees[flow.workload]?.waiting.removeAll { $0 == id }
         }
         if flow.port == .channels { retrySubscriberAfterFlowClosed(id, reason: reason) }
         timers.remove(.wait(id))
         timers.remove(.answer(id))
         timers.remove(.minute(id))
-        if flow.direction == .outbound { recordFlowEndInStatistics(id, reason: reason) }
+        if flow.direction == .outbound { recordFlowEndInStatistics(id, flow, reason: reason) }
         if let connection = flow.route.connection {
             cutConnectionIfUpstreamUnauthorized(connection, closeReason: reason)
         }

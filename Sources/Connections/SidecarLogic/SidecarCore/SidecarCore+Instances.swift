@@ -192,7 +192,8 @@ extension SidecarCore {
             if divertFlowToHTTPBalancer(id, flow, on: best.link) { return }
             let hasChoice =
                 best.availability == .open && callee.sessions.count > 1 && subset?.isInstance != true
-            return startOutboundFlow(id, on: hasChoice ? chooseInstance(for: id) ?? best.link : best.link)
+            return startOutboundFlow(
+                id, flow, on: hasChoice ? chooseInstance(for: id) ?? best.link : best.link)
         }
         if best == nil, let refusal = flow.refusal, !isAwaitingPortVerdicts(from: callee),
             !callee.sessions.isEmpty || callee.providers.isEmpty
@@ -216,7 +217,7 @@ extension SidecarCore {
     /// until an instance accepts it.
     mutating func retryOnAnotherInstance(_ id: FlowHandle, _ reason: CloseReason, notifyPeer: Bool) {
         guard let flow = flows[id], flow.isOffered, let link = flow.link else { return }
-        recordFlowEndInStatistics(id, reason: reason)
+        recordFlowEndInStatistics(id, flow, reason: reason)
         flow.permit?.revoke()
         if let stream = flow.stream {
             if notifyPeer { effects.append(.send(link, .reset(stream, reason))) }

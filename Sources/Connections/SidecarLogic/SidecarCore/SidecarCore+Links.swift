@@ -291,9 +291,11 @@ extension SidecarCore {
     // MARK: Frames
 
     mutating func handleFrame(_ frame: ControlFrame, on id: LinkID) {
-        guard links[id]?.peer != nil else { return }
+        guard links.readValue(id, { $0.peer != nil }) == true else { return }
         recordPeerActivity(on: id)
-        guard let pool = links[id]?.session?.pool else { return handleAdmittedFrame(frame, on: id) }
+        guard let pool = links.readValue(id, { $0.session?.pool }) else {
+            return handleAdmittedFrame(frame, on: id)
+        }
         if let admitted = admit(frame, fromPool: pool, on: id) { handleAdmittedFrame(admitted, on: id) }
     }
 
@@ -361,7 +363,7 @@ extension SidecarCore {
             stated.balancesByConnection = stated.http != nil && configuration.balancesByConnection(port)
             return stated
         }
-        let load = currentLoadReport(for: link)
+        let load = currentLoadReport(caller: link.route.number)
         let question = link.question.flatMap { $0.isSeen ? $0.number : nil }
         guard
             question != nil || link.sentVerdicts?.ports != ports || link.sentVerdicts?.head != head

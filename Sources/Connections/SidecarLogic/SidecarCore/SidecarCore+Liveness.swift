@@ -59,7 +59,7 @@ extension SidecarCore {
 
     /// Starts waiting for a reply, for example because a flow is opening on the session.
     mutating func startPeerReplyTimeout(on id: LinkID) {
-        guard links[id]?.liveness.awaitedSince == nil else { return }
+        guard links.readValue(id, { $0.liveness.awaitedSince }) == nil else { return }
         if isSessionIdle(id) { return sendLivenessProbe(on: id) }
         links.modifyValue(id) { [now] in $0.liveness.awaitedSince = now.monotonic }
         timers.set(.livenessProbe(id), at: now.monotonic + Limits.livenessProbeDelay)

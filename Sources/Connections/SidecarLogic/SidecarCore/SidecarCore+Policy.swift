@@ -33,7 +33,7 @@ extension SidecarCore {
     var policyHeads: [PolicyEpochAndHash] { authorizer.policyHeads }
 
     /// The policy version (epoch and hash) that this sidecar names in its flow records and authorization decisions.
-    var policyHead: PolicyEpochAndHash? { authorizer.policyHeads.first }
+    var policyHead: PolicyEpochAndHash? { authorizer.policyHead }
 
     // MARK: Inputs
 

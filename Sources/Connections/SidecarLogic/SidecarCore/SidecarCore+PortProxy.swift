@@ -58,8 +58,9 @@ extension SidecarCore {
     /// Returns the flow record for a port proxy report. Returns nil before the first certificate arrives, when no client is
     /// admitted anyway.
     package func flowRecord(for report: OutsideClientEventReport, at now: Now) -> FlowRecord? {
-        guard let credential else { return nil }
-        let own = credential.certificate
+        guard let own = credential?.certificate, let head = policyHead ?? credential?.policyHead else {
+            return nil
+        }
         let way: PortForwardingTarget? =
             report.callee == nil ? portProxyRules.forwardingTarget(of: report.port) : nil
         let callee: PeerName? = report.callee.map(resolved) ?? way.map { PeerName($0.callee) }
@@ -76,9 +77,9 @@ extension SidecarCore {
             source: FlowRecord.CallerOrCallee(identity: "", version: "", endpoint: report.client),
             destination: callee.map { recordEnd(of: $0, certificate: nil, endpoint: endpoint) }
                 ?? FlowRecord.CallerOrCallee(
-                    identity: own.subjectText, version: own.workloadVersion, endpoint: endpoint),
+                    identity: own.subjectText, version: own.contents.workloadVersion, endpoint: endpoint),
             isAllowed: event != .denied, rule: report.rule,
-            head: policyHead ?? credential.policyHead, decisionEpoch: decisionEpoch.number,
+            head: head, decisionEpoch: decisionEpoch.number,
             bytesSent: report.sent, bytesReceived: report.received,
             durationMilliseconds: report.milliseconds, reason: reason)
     }

@@ -12,7 +12,12 @@ extension SidecarCore {
     mutating func emitFlowRecord(
         _ event: FlowRecord.Event, flow id: FlowHandle, reason: CloseReason?, isCounted: Bool = true
     ) {
-        guard let flow = flows[id] else { return }
+        if let flow = flows[id] { emitFlowRecord(event, of: flow, reason: reason, isCounted: isCounted) }
+    }
+
+    mutating func emitFlowRecord(
+        _ event: FlowRecord.Event, of flow: borrowing Flow, reason: CloseReason?, isCounted: Bool = true
+    ) {
         // A flow that never reached an instance of the callee matched no rule. In place of a rule, record why the callee was
         // unreachable.
         let rule =
@@ -42,8 +47,8 @@ extension SidecarCore {
     }
 
     /// Returns the flow ID of a stream, or nil if the session has closed.
-    func flowID(of stream: StreamID, on link: LinkID) -> FlowID? {
-        links[link]?.session.map { FlowID(handshakeHash: $0.handshakeHash, stream: stream) }
+    mutating func flowID(of stream: StreamID, on link: LinkID) -> FlowID? {
+        links.readValue(link) { $0.session?.handshakeHash }.map { FlowID(handshakeHash: $0, stream: stream) }
     }
 
     mutating func emitFlowRecord(
@@ -56,10 +61,11 @@ extension SidecarCore {
         }
         let isOutbound: Bool = direction == .outbound
         let ownEnd = FlowRecord.CallerOrCallee(
-            identity: own.subjectText, version: own.workloadVersion,
+            identity: own.subjectText, version: own.contents.workloadVersion,
             endpoint: isOutbound ? source : destination)
+        let certificate: Certificate? = link.flatMap { links.readValue($0) { $0.session?.certificate } }
         let peerEnd: FlowRecord.CallerOrCallee = recordEnd(
-            of: workload, certificate: link.flatMap { links[$0]?.session?.certificate },
+            of: workload, certificate: certificate,
             endpoint: isOutbound ? destination : source)
         emit(
             FlowRecord(

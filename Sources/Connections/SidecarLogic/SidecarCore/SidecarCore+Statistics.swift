@@ -15,12 +15,12 @@ extension SidecarCore {
     }
 
     /// Attributes an outbound flow to the instance at the other end of `link`.
-    mutating func attributeFlowToInstance(_ id: FlowHandle, session link: LinkID) {
-        guard let flow = flows[id], flow.direction == .outbound,
-            let instance = links[link]?.session?.certificate.instance
+    mutating func attributeFlowToInstance(_ id: FlowHandle, _ flow: Flow, session link: LinkID) {
+        guard flow.direction == .outbound,
+            let instance = links.readValue(link, { $0.session?.certificate.contents.instance })
         else { return }
         let target = InstancePort(instance: instance, port: flow.port)
-        if callees[flow.workload]?.routes.statistics[target] == nil {
+        if callees.readValue(flow.workload, { $0.routes.statistics.index(forKey: target) }) == nil {
             pruneInstanceStatistics(ofCallee: flow.workload)
         }
         flows.modifyValue(id) {
@@ -43,9 +43,9 @@ extension SidecarCore {
     }
 
     /// Updates the instance's statistics when a flow closes or moves to another instance.
-    mutating func recordFlowEndInStatistics(_ id: FlowHandle, reason: CloseReason) {
-        recordLatency(id)
-        guard let flow = flows[id], let target = flow.route.target else { return }
+    mutating func recordFlowEndInStatistics(_ id: FlowHandle, _ flow: Flow, reason: CloseReason) {
+        recordLatency(id, flow)
+        guard let target = flow.route.target else { return }
         if let failure = reasonToBlameInstance(for: flow, closeReason: reason) {
             var isOut = false
             updateInstanceStatistics(of: target, callee: flow.workload) {
@@ -96,8 +96,8 @@ extension SidecarCore {
     }
 
     /// Records the flow's latency once the first response has arrived.
-    mutating func recordLatency(_ id: FlowHandle) {
-        guard let flow = flows[id], let permit = flow.permit, permit.bytesReceived > 0, !flow.route.isMeasured
+    mutating func recordLatency(_ id: FlowHandle, _ flow: Flow) {
+        guard let permit = flow.permit, permit.bytesReceived > 0, !flow.route.isMeasured
         else { return }
         flows.modifyValue(id) { $0.route.isMeasured = true }
         guard let acceptedAt = flow.route.acceptedAt, let target = flow.route.target else { return }
@@ -124,14 +124,14 @@ extension SidecarCore {
         callerCount &+= 1
     }
 
-    func currentLoadReport(for link: PeerConnectionState) -> InstanceLoad {
-        InstanceLoad(flows: UInt32(clamping: flows.count), caller: link.route.number ?? 0)
+    func currentLoadReport(caller number: UInt32?) -> InstanceLoad {
+        InstanceLoad(flows: UInt32(clamping: flows.count), caller: number ?? 0)
     }
 
     /// Reports this instance's load to a caller if it differs significantly from the last report.
     mutating func reportLoad(on id: LinkID) {
-        guard let link = links[id], link.sentVerdicts != nil,
-            currentLoadReport(for: link).differsSignificantly(from: link.sentVerdicts?.load)
+        guard let reported: InstanceLoad? = links.readValue(id, { $0.sentVerdicts.map(\.load) }),
+            currentLoadReport(caller: nil).differsSignificantly(from: reported)
         else { return }
         sendPortVerdicts(on: id)
     }

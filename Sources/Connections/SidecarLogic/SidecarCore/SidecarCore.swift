@@ -92,7 +92,7 @@ package struct SidecarCore {
     package var searchDomains: [String] = []
     /// Whether egress is blocked because this sidecar's certificate is revoked.
     var isEgressRevoked = false
-    var timers = TimerQueue<Timer, MonotonicTime>()
+    var timers = Timers()
     var lastLink: UInt64 = 0
     var isStopping = false
     /// The policy's traffic splits: for each workload, the weights of its versions. `chances`, below, is the random source for
@@ -145,53 +145,6 @@ package struct SidecarCore {
     var now: Now
     var effects: [Effect] = []
 
-    enum Timer: Hashable {
-        case query(DNSQueryID)
-        case wait(FlowHandle)
-        case minute(FlowHandle)
-        case redial(PeerName, InstanceID)
-        case discoveryGrace(PeerName)
-        case answer(FlowHandle)
-        case redialReplica(InstanceID)
-        case subscriberRetry(InstanceID)
-        case call(PeerName, InstanceID)
-        case callbackTimeout(LinkID)
-        case directPathRetry(LinkID)
-        case headDue(LinkID)
-        case lease(LinkID)
-        case peerExpiry(LinkID)
-        case retirement(LinkID)
-        case probe(ServicePort)
-        case ownExpiry
-        case renewal
-        case renewalAlarm
-        case announcement
-        case policyAnswer
-        case policyChange
-        case policyFloor
-        case egressName(String)
-        case ports
-        case question(PeerName)
-        case livenessProbe(LinkID)
-        case replicaProbe(LinkID)
-        indirect case successor(PeerName, InstanceSubset?)
-        case instanceDial(HeldConnectionAttemptID)
-
-        /// A fast hash for the three timers that flows set and remove; see `SequentialIdentifier`.
-        func _rawHashValue(seed: Int) -> Int {
-            switch self {
-            case .wait(let flow): return flow._rawHashValue(seed: seed)
-            case .minute(let flow): return flow._rawHashValue(seed: seed ^ 1 << 30)
-            case .answer(let flow): return flow._rawHashValue(seed: seed ^ 1 << 29)
-            default:
-                var hasher = Hasher()
-                hasher.combine(seed)
-                hash(into: &hasher)
-                return hasher.finalize()
-            }
-        }
-    }
-
     /// Creates the core for one sidecar process.
     ///
     /// - Parameters:
@@ -215,14 +168,16 @@ package struct SidecarCore {
     package var configuration: WorkloadConfiguration { authorizer.configuration }
     package var decisionEpoch: DecisionEpoch { authorizer.gate.epoch }
     package var ownAddress: IPAddress? {
-        (ownInstanceAddress ?? addresses?.address(of: configuration.workload)).map { IPAddress(v4: $0) }
+        (ownInstanceAddress ?? addresses?.address(of: authorizer.workload)).map { IPAddress(v4: $0) }
     }
 
     /// Returns the local address and port to which an inbound flow is delivered. Like some other methods called for each flow,
     /// this one is `mutating` because a non-mutating call would copy the whole `SidecarCore`.
     package mutating func localDestination(of port: ServicePort) -> (address: IPAddress?, port: UInt16) {
-        (ownAddress, authorizer.configuration.programListeningPort(forDialled: port).port)
+        (ownAddress, authorizer.programListeningPort(forDialled: port).port)
     }
+
+    package mutating func isHTTP(_ port: ServicePort) -> Bool { authorizer.isHTTP(port) }
 
     /// The time at which the I/O layer must pass the input `.deadline` to the core, unless another input arrives first.
     package var nextDeadline: MonotonicTime? {
@@ -315,43 +270,6 @@ package struct SidecarCore {
         case .readiness(let isReady): setReadiness(isReady)
         case .deadline: break
         case .stop: stop()
-        }
-    }
-
-    private mutating func fireTimers() {
-        while let timer = timers.popDue(at: now.monotonic) {
-            switch timer {
-            case .query(let query): handleNameQueryTimeout(query)
-            case .wait(let flow): cutFlow(flow, reason: .unreachable, notifyPeer: true)
-            case .minute(let flow): emitPeriodicFlowRecord(flow)
-            case .redial(let callee, _): connectToCalleeInstances(of: callee)
-            case .discoveryGrace(let callee): handleDiscoveryTimeout(callee)
-            case .answer(let flow): handleAcceptTimeout(flow)
-            case .redialReplica(let instance): dialReplicaOrQueue(instance)
-            case .subscriberRetry(let instance): handleSubscriberRetryTimer(instance)
-            case .call(let name, let instance): handleCallbackRequestTimer(name, instance)
-            case .callbackTimeout(let link): handleCallbackTimeout(link)
-            case .directPathRetry(let link): retryDirectPathForRelayedSession(link)
-            case .headDue(let link): sendPolicyVersions(on: link)
-            case .lease(let link): handleSessionLeaseExpiry(link)
-            case .peerExpiry(let link): checkPeerCertificateExpiry(link)
-            case .ownExpiry: checkOwnCertificateExpiry()
-            case .retirement(let link): closeRetiredSessionIfNoFlows(link)
-            case .probe(let port): handleProbeTimer(port)
-            case .renewal: requestCertificateRenewal()
-            case .renewalAlarm: warnIfRenewalIsOverdue()
-            case .announcement: registerWithNode()
-            case .policyAnswer: handlePolicyFetchTimeout()
-            case .policyChange: handlePolicyChangeTimer()
-            case .policyFloor: enforceCertificateMinimumPolicy()
-            case .egressName(let host): refreshEgressName(host)
-            case .ports: requestPortScan()
-            case .question(let callee): finishPortQuery(forCallee: callee)
-            case .livenessProbe(let link): handleLivenessTimer(link)
-            case .replicaProbe(let link): handleReplicaProbeTimer(link)
-            case .successor(let callee, let subset): stopWaitingForReplacement(of: callee, in: subset)
-            case .instanceDial(let dial): resumePausedInstanceDial(dial)
-            }
         }
     }
 

@@ -111,7 +111,7 @@ enum SessionProperties {
             configuration: WorkloadConfiguration(workload: workload), gate: DecisionEpochCounter()
         ).makeFlowPermit(for: .allow("a property"))
         for (number, isDatagram, permit) in [(1, false, permit), (3, true, permit), (5, false, nil)] {
-            session.streams[UInt32(number)] = SessionStream(
+            session.streams[StreamID(number: UInt32(number))] = SessionStream(
                 id: StreamID(number: UInt32(number)), isDatagram: isDatagram, permit: permit)
         }
         session.lastRemoteStream = 5

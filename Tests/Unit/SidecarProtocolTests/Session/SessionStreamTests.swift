@@ -110,7 +110,7 @@ struct SessionStreamTests {
         pair.send([UInt8](repeating: 1, count: window), on: id, from: 0)
         pair.pump()
         #expect(pair.ends[1].error == nil)
-        pair.ends[0].session.streams[id.number]?.sendCredit = 1
+        pair.ends[0].session.streams[id]?.sendCredit = 1
         pair.send([1], on: id, from: 0)
         pair.pump()
         #expect(pair.ends[1].error == .creditExceeded(id))
@@ -128,7 +128,7 @@ struct SessionStreamTests {
         let id = pair.openStream()
         for _ in 0..<40 { send(large, on: id, from: 0, in: pair) }
         #expect(
-            pair.ends[1].session.streams[id.number]?.window.byteCount == Limits.streamWindowMaximumBytes)
+            pair.ends[1].session.streams[id]?.window.byteCount == Limits.streamWindowMaximumBytes)
         #expect(pair.ends[0].session.availableSendCredit(on: id) <= Limits.streamWindowMaximumBytes)
     }
 
@@ -141,7 +141,7 @@ struct SessionStreamTests {
             pair.advance(.milliseconds(50))
         }
         #expect(
-            pair.ends[1].session.streams[id.number]?.window.byteCount == Limits.streamWindowInitialBytes)
+            pair.ends[1].session.streams[id]?.window.byteCount == Limits.streamWindowInitialBytes)
     }
 
     @Test("a window grows where it is emptied within two round trips, and not a moment later")
@@ -177,7 +177,7 @@ struct SessionStreamTests {
                 send(Array(large[..<100_000]), on: bulk, from: 0, in: pair)
                 total += 100_000
             }
-            return receiver.streams[bulk.number]?.window.byteCount
+            return receiver.streams[bulk]?.window.byteCount
         }
         #expect(run(besideOther: false) == Limits.streamWindowInitialBytes)
         pair.advance(.milliseconds(100))
@@ -373,7 +373,7 @@ struct SessionStreamTests {
         pair.pump()
         #expect(pair.ends[1].session.streamCount == Limits.sessionStreamsMaximum)
         // A peer that counts otherwise is refused, not believed.
-        pair.ends[0].session.remove(pair.ends[0].session.streams[1]!)
+        pair.ends[0].session.remove(pair.ends[0].session.streams[StreamID(number: 1)]!)
         let next = pair.ends[0].session.openStream(webOpen, permit: allowed())
         let id = try #require(next)
         pair.pump()
