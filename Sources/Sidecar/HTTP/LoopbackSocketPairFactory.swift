@@ -28,7 +28,7 @@ final class LoopbackSocketPairFactory: @unchecked Sendable {
         // Accepted sockets inherit these options. SO_REUSEPORT is off because with `slirp` the program shares this namespace, and
         // must not bind the port.
         Self.configureSocket(listener)
-        Socket.set(.socketLevel(SO_REUSEPORT), to: 0, on: listener)
+        Socket.set(.reusePort, to: 0, on: listener)
         guard Socket.bind(listener, to: Endpoint(IPAddress(v4: 0x7F00_0050), 0)) == 0,
             Socket.listen(listener, backlog: 128) == 0,
             let endpoint = Socket.localEndpoint(of: listener)

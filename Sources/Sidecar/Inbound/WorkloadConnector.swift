@@ -128,12 +128,7 @@ final class WorkloadConnector {
         -> AttemptResult?
     {
         let socket = try sockets.takePooledSocket(route.kind)
-        Socket.setResetOnClose(socket)
-        var code = Socket.bind(socket, to: source)
-        if code == 0 {
-            code = Socket.connect(socket, to: route.destination)
-            if code == EINPROGRESS { code = Socket.connect(socket, to: route.destination) }
-        }
+        let code: Int32 = route.connect(socket, from: source)
         switch code {
         case 0, EISCONN: return .connected(socket)
         case EALREADY, EINPROGRESS: return .pending(socket)

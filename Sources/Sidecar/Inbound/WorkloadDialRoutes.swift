@@ -1,7 +1,9 @@
 // The routes by which the sidecar can reach a port of the workload, in the order in which they are tried.
 
+import Glibc
 import Identity
 import Primitives
+import SystemIO
 import Workloads
 
 /// A way to reach the workload: a network namespace, the source address that the workload will see, and an address that it may
@@ -17,6 +19,25 @@ struct WorkloadDialRoute {
     /// or the program couldn't bind that port.
     var datagramSource: Endpoint {
         kind.location == .workload && source.port == destination.port ? Endpoint(source.address, 0) : source
+    }
+
+    /// Binds a pooled TCP socket to `source`, and connects it to `destination`. The socket then resets on close.
+    ///
+    /// - Returns: 0 or EISCONN if the socket is connected, EINPROGRESS or EALREADY if it is still connecting, or another errno.
+    func connect(_ socket: Int32, from source: Endpoint) -> Int32 {
+        Socket.setResetOnClose(socket)
+        // Let connect(2) choose the port, because bind(2) would need a port that no other connection uses.
+        if source.port == 0 { Socket.set(.bindAddressNoPort, on: socket) }
+        var code: Int32 = Socket.bind(socket, to: source)
+        // The sidecar has a listener at the source if the calling peer serves the same port.
+        if code == EADDRINUSE, kind.location == .mesh {
+            Socket.set(.reusePort, on: socket)
+            code = Socket.bind(socket, to: source)
+        }
+        if code == 0 { code = Socket.connect(socket, to: destination) }
+        // A local handshake normally ends during the first call, and the second call returns its result. A send would report the
+        // same result, but the caller's bytes may not have arrived yet, and a refusal must still select the next route.
+        return code == EINPROGRESS ? Socket.connect(socket, to: destination) : code
     }
 
     /// Returns a route that starts in the network namespace at mesh's end of the veth pair. For a peer, the route leads to the

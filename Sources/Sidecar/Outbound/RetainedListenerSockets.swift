@@ -46,6 +46,8 @@ final class RetainedListenerSockets {
         } else {
             socket = try sockets.takePooledSocket(
                 SocketKind(location: .mesh, use: use, isIPv6: endpoint.address.isV6))
+            // Allow port reuse, because an inbound connection from this peer may have the same port as its source.
+            if use == .streams { Socket.set(.reusePort, on: socket) }
             var code = Socket.bind(socket, to: endpoint)
             if code == 0, use == .streams {
                 code = Socket.listen(socket, backlog: RetainedListenerSockets.backlog)

@@ -43,7 +43,7 @@ extension PortProxy {
     }
 
     private func hasRoom(onListenerAt index: Int) -> Bool {
-        let all = listeners.filter { $0.isOpen && $0.isStream }.map { $0.load.count }
+        let all = listeners.compactMap { $0.isOpen && $0.isStream ? $0.load.count : nil }
         return PortConnectionQuota(maximum: connectionsMaximum).canAcceptClient(
             portClientCount: listeners[index].load.count, clientCountsPerPort: all)
     }
@@ -183,14 +183,9 @@ extension PortProxy {
             close(socket)
             return EMFILE
         }
-        Socket.setResetOnClose(socket)
-        var code = Socket.bind(socket, to: way.source)
-        if code == EADDRINUSE { code = Socket.bind(socket, to: Endpoint(way.source.address, 0)) }
-        if code == 0 {
-            code = Socket.connect(socket, to: way.destination)
-            if code == EINPROGRESS { code = Socket.connect(socket, to: way.destination) }
-        }
-        guard [0, EISCONN, EINPROGRESS, EALREADY].contains(code) else {
+        var code: Int32 = way.connect(socket, from: way.source)
+        if code == EADDRINUSE { code = way.connect(socket, from: Endpoint(way.source.address, 0)) }
+        guard code == 0 || code == EISCONN || code == EINPROGRESS || code == EALREADY else {
             close(socket)
             return code
         }
@@ -204,7 +199,7 @@ extension PortProxy {
     }
 
     func targetPort(of connection: UnsafeMutablePointer<PortProxyConnection>) -> UInt16 {
-        publishedPortEntry(of: connection)?.target ?? 0
+        listeners[connection.pointee.listener].entry.map { rules.entries[$0].publication.target } ?? 0
     }
 
     var clientSources: OutsideClientRouteBuilder {

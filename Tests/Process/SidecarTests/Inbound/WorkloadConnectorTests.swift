@@ -27,6 +27,21 @@ struct WorkloadConnectorTests {
         for socket in [first, second] { Socket.abort(socket) }
     }
 
+    @Test("the caller's port is kept although the sidecar listens there, from before or after the connection")
+    func sharedPort() async throws {
+        let (first, second) = (try LoopbackServer(), try LoopbackServer())
+        let caller = loopback(9, try LoopbackServer.freePort())
+        let earlier = try #require(try await connect([(caller, first.endpoint)]).socket)
+        let listener = try #require(
+            Socket.makeListening(at: caller, backlog: 1, isBlocking: false) {
+                Socket.set(.reuseAddress, on: $0)
+                Socket.set(.reusePort, on: $0)
+            })
+        let later = try #require(try await connect([(caller, second.endpoint)]).socket)
+        #expect([earlier, later].map(Socket.localEndpoint) == [caller, caller])
+        for socket in [earlier, listener, later] { Socket.abort(socket) }
+    }
+
     @Test("a refused route is followed by the next, and the last one's refusal is the answer")
     func routes() async throws {
         let server = try LoopbackServer()
