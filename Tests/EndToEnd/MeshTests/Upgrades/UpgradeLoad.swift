@@ -11,6 +11,8 @@ struct UpgradeLoad {
     let script: String
     private let share: String
     private let isFull: Bool
+    /// The number of programs that report counters: the caller, the three writers, and any guests' callers.
+    private var reporters: Int = 4
 
     /// - Parameter isFull: 1,000 requests and 100 writes a second, in place of 20 and 10.
     init(isFull: Bool) throws {
@@ -31,7 +33,7 @@ struct UpgradeLoad {
         let serve = "command: [python3, \(script), serve]"
         return [
             try host.config(
-                "web", serve, "instances: each-host", "serves: [7000]", "accepts: [client]"),
+                "web", serve, "instances: each-host", "serves: [7000]", "accepts: [client, edge]"),
             try host.config("public", serve, "hosts: [c]", "publish: [\"80:7000\"]"),
             try host.config(
                 "client", "hosts: [b]", "calls: [\"web:7000\"]",
@@ -42,7 +44,19 @@ struct UpgradeLoad {
         ]
     }
 
-    /// The counters of the caller and the three writers, by their files.
+    /// The sidecar of a guest that calls `web`.
+    static let guestOptions = [
+        "--beside", "--name", "edge", "--call", "web:7000", "--publish", "127.0.0.2:7000:web:7000",
+    ]
+
+    /// Starts a further caller beside that sidecar.
+    mutating func addCaller(onGuest guest: Host) throws {
+        reporters += 1
+        _ = try guest.start(
+            ["python3", script, "call", share, isFull ? "100" : "10", "127.0.0.2"], as: "caller")
+    }
+
+    /// The counters of the callers and the three writers, by their files.
     private func counts() -> [String: JSON] {
         var found: [String: JSON] = [:]
         for name in (try? FileManager.default.contentsOfDirectory(atPath: share)) ?? []
@@ -57,7 +71,7 @@ struct UpgradeLoad {
         let before = counts()
         try await eventually("further answers: \(counts())", within: .seconds(120)) {
             let now = counts()
-            return now.count == 4
+            return now.count == reporters
                 && now.allSatisfy { $1["answered"].number ?? 0 > (before[$0]?["answered"].number ?? 0) + 2 }
         }
     }
@@ -65,7 +79,7 @@ struct UpgradeLoad {
     func check(upgrades: Int) async throws {
         try Data().write(to: URL(filePath: share + "/stop"))
         try await eventually("the final counts: \(counts())", within: .seconds(120)) {
-            counts().values.count { $0["missing"].number != nil } == 4
+            counts().values.count { $0["missing"].number != nil } == reporters
         }
         for (name, counts) in counts() {
             if isFull { print(name, counts) }
@@ -96,8 +110,8 @@ struct UpgradeLoad {
             socketserver.ThreadingTCPServer.daemon_threads = True
             socketserver.ThreadingTCPServer(("0.0.0.0", 7000), Echo).serve_forever()
 
-        def once():
-            echo(socket.create_connection(("web", 7000), 60))
+        def once(host="web"):
+            echo(socket.create_connection((host, 7000), 60))
 
         # Failures before the first answer are those of a start.
         def hold(host, port, say=lambda *words: print(*words, flush=True)):
@@ -146,11 +160,11 @@ struct UpgradeLoad {
             thread.start()
             return thread
 
-        def call(folder, rate):
+        def call(folder, rate, host="web"):
             def step():
-                with socket.create_connection(("web", 7000), 60) as connection:
+                with socket.create_connection((host, 7000), 60) as connection:
                     echo(connection)
-            start(hold, "web", 7000, lambda *words: None)
+            start(hold, host, 7000, lambda *words: None)
             reporter, threads = start(report, folder), 1 + int(rate) // 100
             for thread in [start(repeat, step, int(rate) / threads, folder) for _ in range(threads)]:
                 thread.join()

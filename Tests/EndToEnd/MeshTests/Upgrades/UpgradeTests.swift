@@ -144,15 +144,20 @@ struct UpgradeTests {
     ///   In CI, `ShopUpgradeTests` upgrades three hosts from the previous release.
     @Test(
         "three hosts under load refuse no connection, lose no write and restart no program",
+        // Each case's full load needs both processors.
+        .serialized,
         arguments: Effort.cases(FormerRelease?.none, long: .previous, .version3))
     func domain(from release: FormerRelease?) async throws {
-        try await LocalNetwork.with("a", "b", "c") { hosts in
+        try await LocalNetwork.with("a", "b", "c", "pod") { machines in
+            let hosts = Array(machines.prefix(3))
+            // Release 0.3.0 has no guests.
+            let guest: Host? = release == .previous ? machines[3] : nil
             if let release {
-                for host in hosts { try await host.install(try await host.mesh.unpack(release)) }
+                for host in machines { try await host.install(try await host.mesh.unpack(release)) }
             }
             let a = hosts[0]
             // A long run has ten upgrades under the full load, in place of one under a light one.
-            let load = try UpgradeLoad(isFull: Effort.isLong)
+            var load = try UpgradeLoad(isFull: Effort.isLong)
             // Hosts hear each other from the first order on.
             try await a.type("apply", try a.sleeper("idle"))
             for (host, names) in zip(hosts.dropFirst(), ["*/*", "*"]) {
@@ -163,6 +168,13 @@ struct UpgradeTests {
             }
             try await a.does(["apply"] + load.configs(on: a))
             try await load.goesOn()
+            var guestSidecar: Running?
+            if let guest {
+                try guest.mesh.write(try await a.invite("--guests", "--may-run", "edge"), to: "token")
+                guestSidecar = try await startSidecar(onGuest: guest)
+                try load.addCaller(onGuest: guest)
+                try await load.goesOn()
+            }
             let before = try await programs(hosts)
             let current = try await a.receive(Executables.directory.get())
             var builds = [current]
@@ -186,8 +198,31 @@ struct UpgradeTests {
             }
             #expect(try await programs(hosts) == before)
             try await load.check(upgrades: builds.count)
+            if let guest, let guestSidecar {
+                // A guest is upgraded by a new container, which has the same token.
+                _ = try await guestSidecar.end()
+                try await guest.install(try await guest.receive(Executables.directory.get()))
+                let sidecar = try await startSidecar(onGuest: guest)
+                #expect(
+                    UpgradeLoad.runs(
+                        try await sidecar.status()["sidecar_pid"].number, current + "/mesh-sidecar"))
+                let call = try await guest.start(["python3", load.script, "once", "127.0.0.2"], as: "once")
+                    .outcome()
+                #expect(call.isSuccess, "\(call)")
+                _ = try await sidecar.end()
+            }
             for host in hosts { await host.stopHard() }
         }
+    }
+
+    private func startSidecar(onGuest guest: Host) async throws -> Running {
+        let sidecar = try guest.start(
+            ["mesh-launch"] + UpgradeLoad.guestOptions, as: "edge",
+            environment: ["MESH_JOIN_FILE": guest.mesh.work + "/token"])
+        try await eventually("the guest to be ready: \(sidecar.error)") {
+            try await guest.start(["mesh-launch", "--ready"], as: "ready").outcome().isSuccess
+        }
+        return sidecar
     }
 
     /// A connection through b's gateway to a program on c outlives b's upgrade, and the old gateway ends with it.
