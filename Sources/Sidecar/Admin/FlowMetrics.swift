@@ -56,15 +56,6 @@ struct FlowMetrics {
             destinationVersion = ""
         }
 
-        /// Returns whether this is the record's key, without copying the record's strings.
-        func matches(_ record: FlowRecord) -> Bool {
-            direction == record.direction && flowProtocol == record.port.protocol
-                && source == record.source.identity && sourceVersion == record.source.version
-                && destination == record.destination.identity
-                && destinationVersion == record.destination.version
-                && sourcePool == record.source.pool && destinationPool == record.destination.pool
-        }
-
         var peer: String { direction == .outbound ? destination : source }
     }
 
@@ -125,8 +116,8 @@ struct FlowMetrics {
     }
 
     private mutating func updateTotals(for record: FlowRecord, _ change: (inout FlowAndByteCounts) -> Void) {
-        if let last, last.key.matches(record) { return change(&totals.values[last.index]) }
         var key = Key(record)
+        if let last, last.key == key { return change(&totals.values[last.index]) }
         if totals[key] == nil, totals.count >= Limits.metricSeriesMaximum {
             key = Key(overflow: record.direction, record.port.protocol)
         }

@@ -199,7 +199,7 @@ extension PortProxy {
     }
 
     func targetPort(of connection: UnsafeMutablePointer<PortProxyConnection>) -> UInt16 {
-        listeners[connection.pointee.listener].entry.map { rules.entries[$0].publication.target } ?? 0
+        publishedPortEntry(of: connection)?.target ?? 0
     }
 
     var clientSources: OutsideClientRouteBuilder {

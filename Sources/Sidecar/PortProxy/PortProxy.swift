@@ -399,9 +399,7 @@ final class PortProxy: @unchecked Sendable {
             rule: rule ?? accessDecision(for: connection).rule, sent: connection.pointee.sent,
             received: connection.pointee.received,
             milliseconds: now.map { ($0 - connection.pointee.since).milliseconds } ?? 0,
-            callee: listeners[connection.pointee.listener].entry.flatMap {
-                rules.entries[$0].publication.callee
-            })
+            callee: publishedPortEntry(of: connection)?.callee)
     }
 }
 

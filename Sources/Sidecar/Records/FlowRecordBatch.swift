@@ -36,12 +36,12 @@ struct FlowRecordBatch {
         signIfSignerRequests()
         let time = now.wall
         addLine { line in
-            line.member("time", time.rfc3339)
+            line.member("time", time)
             line.member("event", "gap")
             line.member("cause", gap.cause.rawValue)
             line.member("lost", gap.lost)
-            line.member("from", gap.from.rfc3339)
-            line.member("until", gap.until.rfc3339)
+            line.member("from", gap.from)
+            line.member("until", gap.until)
         }
         signer.recordLineWritten(at: now.monotonic)
     }
@@ -51,12 +51,12 @@ struct FlowRecordBatch {
         signIfSignerRequests()
         let time = now.wall
         addLine { line in
-            line.member("time", time.rfc3339)
+            line.member("time", time)
             line.member("event", "removed")
             line.member("workload", removal.workload)
             line.member("instances", UInt64(removal.instances))
             line.member("bytes", removal.bytes)
-            line.member("until", removal.until.rfc3339)
+            line.member("until", removal.until)
         }
         signer.recordLineWritten(at: now.monotonic)
     }
@@ -68,7 +68,7 @@ struct FlowRecordBatch {
         signIfSignerRequests()
         let time = now.wall
         addLine { line in
-            line.member("time", time.rfc3339)
+            line.member("time", time)
             line.member("event", "cut")
             line.member("after", hex: end)
         }
@@ -94,7 +94,7 @@ struct FlowRecordBatch {
             return
         }
         addLine { line in
-            line.member("time", statement.time.rfc3339)
+            line.member("time", statement.time)
             line.member("event", "signature")
             line.member("mark", statement.mark.rawValue)
             line.member("instance", hex: statement.instance.bytes)

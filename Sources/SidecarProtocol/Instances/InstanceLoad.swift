@@ -23,9 +23,10 @@ package struct InstanceLoad: Hashable, Sendable {
             caller: UInt32(truncatingIfNeeded: fields.unsigned(1)))
     }
 
-    /// Returns whether the load has changed enough since `other` to be reported again: by more than a quarter, and by more than 8
-    /// flows.
-    package func differsSignificantly(from other: InstanceLoad?) -> Bool {
+    /// Returns whether the number of flows has changed enough since `other` to be reported again: by more than a quarter, and by
+    /// more than 8 flows.
+    package static func differsSignificantly(flows count: Int, from other: InstanceLoad?) -> Bool {
+        let flows = UInt32(clamping: count)
         guard let other else { return true }
         let difference = flows > other.flows ? flows - other.flows : other.flows - flows
         return difference > max(8, other.flows / 4)

@@ -4,11 +4,10 @@ import Primitives
 
 package struct RefusedAttemptCounter: Sendable {
     package struct RefusalTally: Sendable {
-        /// The record of the first occurrence, with the count so far.
+        /// The record of the first occurrence.
         package let record: FlowRecord
-        package let last: WallTime
-
-        package var count: UInt64 { record.attempt?.count ?? 1 }
+        package var last: WallTime
+        package var count: UInt64
     }
 
     private struct RefusedNameAndRule: Hashable {
@@ -46,22 +45,23 @@ package struct RefusedAttemptCounter: Sendable {
             key = RefusedNameAndRule(name: RefusedAttemptCounter.others, rule: "")
             attempt.name = RefusedAttemptCounter.others
         }
-        guard let first = entries[key]?.record else {
+        guard let index = entries.index(forKey: key) else {
             let first: FlowRecord = record.with(attempt: attempt)
-            entries[key] = RefusalTally(record: first, last: record.time)
+            entries[key] = RefusalTally(record: first, last: record.time, count: attempt.count)
             return first
         }
-        var counted: FlowRecord.Attempt? = first.attempt
-        if !isSecondHalf { counted?.count += 1 }
-        entries[key] = RefusalTally(record: first.with(attempt: counted), last: record.time)
+        if !isSecondHalf { entries.values[index].count += 1 }
+        entries.values[index].last = record.time
         return nil
     }
 
     /// Returns a record with the total count for each refusal that occurred more than once, and empties the table.
     package mutating func takeRepeatedRefusalRecords() -> [FlowRecord] {
         defer { entries = [:] }
-        return sorted.reversed().filter { $0.count > 1 }.map {
-            $0.record.with(time: $0.last, event: .repeated)
+        return sorted.reversed().filter { $0.count > 1 }.map { tally in
+            var attempt: FlowRecord.Attempt? = tally.record.attempt
+            attempt?.count = tally.count
+            return tally.record.with(time: tally.last, event: .repeated, attempt: attempt)
         }
     }
 }

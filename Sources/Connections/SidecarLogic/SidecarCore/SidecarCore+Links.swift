@@ -363,11 +363,11 @@ extension SidecarCore {
             stated.balancesByConnection = stated.http != nil && configuration.balancesByConnection(port)
             return stated
         }
-        let load = currentLoadReport(caller: link.route.number)
+        let load = InstanceLoad(flows: UInt32(clamping: flows.count), caller: link.route.number ?? 0)
         let question = link.question.flatMap { $0.isSeen ? $0.number : nil }
         guard
             question != nil || link.sentVerdicts?.ports != ports || link.sentVerdicts?.head != head
-                || load.differsSignificantly(from: link.sentVerdicts?.load)
+                || InstanceLoad.differsSignificantly(flows: flows.count, from: link.sentVerdicts?.load)
         else { return }
         let verdicts = PortAccessDecisions(
             head: head, decisionEpoch: decisionEpoch.number, ports: ports, load: load, question: question)

@@ -124,14 +124,10 @@ extension SidecarCore {
         callerCount &+= 1
     }
 
-    func currentLoadReport(caller number: UInt32?) -> InstanceLoad {
-        InstanceLoad(flows: UInt32(clamping: flows.count), caller: number ?? 0)
-    }
-
     /// Reports this instance's load to a caller if it differs significantly from the last report.
     mutating func reportLoad(on id: LinkID) {
         guard let reported: InstanceLoad? = links.readValue(id, { $0.sentVerdicts.map(\.load) }),
-            currentLoadReport(caller: nil).differsSignificantly(from: reported)
+            InstanceLoad.differsSignificantly(flows: flows.count, from: reported)
         else { return }
         sendPortVerdicts(on: id)
     }
