@@ -71,9 +71,6 @@ def install(site, package):
 def pages(site, login):
     """Types the pages after the installation. The machine is the host that three-hosts.md switches off."""
     program, application = site.reader("first-program", login), site.reader("first-app", login)
-    program.block("python3 -m http.server")
-    # Emulated Python starts slowly, and an early call would add a refusal to the page's `mesh why`.
-    login.until("mesh exec web -- busybox netstat -ltn", ":8080")
     for reader, follow in ((program, start_pages.first_program), (application, start_pages.first_app)):
         follow(site, reader)
         reader.finish()

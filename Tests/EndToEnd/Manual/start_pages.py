@@ -32,6 +32,10 @@ def readme(hosts):
 
 
 def first_program(hosts, reader):
+    reader.block("python3 -m http.server")
+    # Python starts slowly on a busy or emulated machine, and an early call would add a refusal to the page's `mesh why`.
+    sockets = "mesh exec web -- cat /proc/net/tcp /proc/net/tcp6"
+    wait_for("the server to listen", lambda: re.search(rf":{8080:X} 0+:0+ 0A ", reader.terminal("a").type(sockets)[1]))
     reader.section(fails="--name other")
 
 
