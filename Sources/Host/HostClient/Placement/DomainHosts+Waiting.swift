@@ -21,6 +21,9 @@ extension DomainHosts {
     private static let answerMilliseconds = 1_500
     /// How long the host that stores a volume gets to examine the volume again and report the result.
     private static let examinationMilliseconds = 5_000
+    /// How long a host may be silent before a command gives up on its workloads. A busy host can miss several heartbeats, and
+    /// then still carry out the order.
+    private static let toleratedSilenceSeconds: UInt64 = 15
 
     /// Waits until the instances of a deployment are running, and the instances that they replace have exited.
     ///
@@ -69,7 +72,8 @@ extension DomainHosts {
             if scope == .host || duration > DomainHosts.answerMilliseconds,
                 let failure = try deploymentFailure(
                     of: name, progress, waitReason, view,
-                    hasSettled: duration > DomainHosts.examinationMilliseconds)
+                    hasSettled: duration > DomainHosts.examinationMilliseconds),
+                try !dependsOnBrieflySilentHost(name, home: view.specs[name]?.placement.home)
             {
                 return failure
             }
@@ -88,15 +92,19 @@ extension DomainHosts {
             }
             if duration > DomainHosts.silentMilliseconds, !isTold, waitReason != nil || scope == .domain {
                 isTold = true
-                let says = try waitReason.map { (waitReason) throws(CommandError) in
-                    "is waiting " + (try waitDescription(for: waitReason, isProgress: true))
-                }
-                UserNotices.send("mesh: \(name) \(Table.sanitized(says ?? "is starting"))\n")
-                for note in SyncReport.notesOnGroupsNotInSync(of: name, self) {
-                    UserNotices.send(Table.sanitized("mesh: \(note)") + "\n")
-                }
+                try announceWait(for: name, because: waitReason)
             }
             return nil
+        }
+    }
+
+    private func announceWait(for name: WorkloadName, because waitReason: WaitReason?) throws(CommandError) {
+        let says = try waitReason.map { (waitReason) throws(CommandError) in
+            "is waiting " + (try waitDescription(for: waitReason, isProgress: true))
+        }
+        UserNotices.send("mesh: \(name) \(Table.sanitized(says ?? "is starting"))\n")
+        for note in SyncReport.notesOnGroupsNotInSync(of: name, self) {
+            UserNotices.send(Table.sanitized("mesh: \(note)") + "\n")
         }
     }
 
@@ -209,6 +217,14 @@ extension DomainHosts {
     package func unresponsiveHosts(running name: WorkloadName) throws(CommandError) -> [String] {
         try allHosts().filter { !$0.isAlive && $0.hostStatus.hasActiveInstance(name) }.map(\.hostStatus.host)
             .sorted()
+    }
+
+    private func dependsOnBrieflySilentHost(_ name: WorkloadName, home: String?) throws(CommandError) -> Bool
+    {
+        try allHosts().contains { host in
+            (host.silence ?? .max) < DomainHosts.toleratedSilenceSeconds
+                && (host.hostStatus.host == home || host.hostStatus.hasActiveInstance(name))
+        }
     }
 
     /// Returns a failure if the deployment can't succeed, or nil to keep waiting.

@@ -1,3 +1,4 @@
+import Glibc
 import Testing
 
 @testable import Harness
@@ -23,6 +24,22 @@ struct OneHomeTests {
             try await site.apply(Self.file(two: "b"), on: a)
             try await site.inside("one", "echo row >/data/rows", from: a)
             #expect(try await site.inside("two", "busybox cat /data/rows || true", from: a) == "row")
+        }
+    }
+
+    @Test("a command waits for a home that stalls for some seconds")
+    func stalledHome() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, b) = (hosts[0], hosts[1])
+            try await b.does(["join", "--host", "b", try await a.invite("--managers")])
+            try await a.type("apply", try a.sleeper("only", "exclusive: true", "hosts: [b]"))
+            let stalled = await b.processes()
+            for process in stalled { kill(process, SIGSTOP) }
+            let restart = try a.start(["mesh", "restart", "only"], as: "restart")
+            try await Task.sleep(for: .seconds(5))
+            for process in stalled { kill(process, SIGCONT) }
+            let outcome = try await restart.outcome()
+            #expect(outcome.isSuccess && outcome.output.contains("running on b"), "\(outcome)")
         }
     }
 
