@@ -87,6 +87,8 @@ class Session:
         result["out of order"] = out_of_order(services, command, events)
         if not self.is_plain:
             result["containers"] = self.listed(expected)
+        elif command.verb == "crash":
+            self.await_listed_end(command.names[0])
         return result
 
     def outcome(self, command: Command) -> Result:
@@ -120,11 +122,18 @@ class Session:
 
     def listed(self, expected: Result | None) -> list[str]:
         """Another host reports the end of a program a moment after the program's own event."""
-        deadline = time.monotonic() + SETTLING_TIMEOUT / 4
+        deadline = time.monotonic() + SETTLING_TIMEOUT
         while True:
             found = sorted(map(self.summary, self.containers()))
             if expected is None or found == expected["containers"] or time.monotonic() > deadline:
                 return found
+            time.sleep(0.2)
+
+    def await_listed_end(self, service: str) -> None:
+        """`start` skips a service whose end hasn't been reported yet."""
+        deadline = time.monotonic() + SETTLING_TIMEOUT
+        while time.monotonic() < deadline and any(
+                row["Service"] == service and row["State"] == "running" for row in self.containers()):
             time.sleep(0.2)
 
     def settle(self, expected: Result | None) -> None:
