@@ -33,9 +33,9 @@ struct PublishTests {
         try await Mesh.with(setting) { mesh in
             let port = try FreePort.next()
             try mesh.write("the page\n", to: "www/index.html")
-            let web = try mesh.launch(
-                options: ["--publish", "\(port)"],
-                command: ["python3", "-m", "http.server", "\(port)", "-d", mesh.work + "/www"])
+            // The client arrives before the server listens, and waits for 5 s at most. On a busy machine Python takes longer.
+            let server = "sleep 0.3; exec busybox httpd -f -p \(port) -h \(mesh.work)/www"
+            let web = try mesh.launch(options: ["--publish", "\(port)"], command: ["sh", "-c", server])
             try await web.isReady()
             let page = try await mesh.start(page(port), as: "curl").outcome()
             #expect(page.line == "the page", "\(page)")
