@@ -67,7 +67,7 @@ extension GuestTests {
             let removal = try await a.mesh("hosts", "remove", last.name)
             #expect(removal.isSuccess && removal.error.contains(name), "\(removal)")
             #expect(try await client.outcome().output == "open\nreset\n")
-            try await eventually("the guest to be unready") { try await !isReady(pod) }
+            try await eventually("the guest to be unready") { try await !pod.isReadyGuest() }
             #expect(try await !pod.mesh("check").isSuccess)
             try await wipe(pod)
             let refused = try await launch(on: pod, token: ended).outcome()
@@ -123,9 +123,9 @@ extension GuestTests {
             try await eventually("the takeover", within: .seconds(90)) {
                 try await b.mesh("hosts", "remove", first, "--take-over").output.contains("tokens have ended")
             }
-            try await eventually("the guest to be unready") { try await !isReady(pod) }
+            try await eventually("the guest to be unready") { try await !pod.isReadyGuest() }
             try pod.mesh.write(try await b.invite("--guests", "--may-run", "web"), to: "token")
-            try await eventually("the guest to return") { try await isReady(pod) }
+            try await eventually("the guest to return") { try await pod.isReadyGuest() }
             try await call(from: b).end()
         }
     }
@@ -165,7 +165,7 @@ extension GuestTests {
             await a.stopHard()
             try await a.address("10.79.0.9/24")
             try await a.boot()
-            try await eventually("the guest to be unready") { try await !isReady(pod) }
+            try await eventually("the guest to be unready") { try await !pod.isReadyGuest() }
             #expect(try await !pod.mesh("check").isSuccess)
             try await eventually("the check and the alert") {
                 let (check, alerts) = (try await findings(at: a), try await a.mesh("alerts").output)
@@ -173,7 +173,7 @@ extension GuestTests {
                     && alerts.contains("needs replacing")
             }
             try pod.mesh.write(try await a.invite("--guests", "--may-run", "web"), to: "token")
-            try await eventually("the guest to return") { try await isReady(pod) }
+            try await eventually("the guest to return") { try await pod.isReadyGuest() }
         }
     }
 
@@ -228,7 +228,7 @@ extension GuestTests {
 
             let (client, drained) = (try await call(from: a), try get("/drained"))
             try await pod.succeed(pod.entry + ["mesh-launch", "--withdraw"])
-            #expect(try await !isReady(pod) && drained.output.isEmpty)
+            #expect(try await !pod.isReadyGuest() && drained.output.isEmpty)
             client.process.signal(SIGUSR1)
             #expect(try await client.outcome().output == "open\nended 1000000\n")
             #expect(try await drained.outcome().output == "drained")

@@ -50,20 +50,12 @@ struct GuestTests {
     ]
 
     func launch(on pod: Host, token: String) throws -> Running {
-        try pod.start(
-            ["mesh-launch", "--beside"] + Self.options, as: "web",
-            environment: ["MESH_JOIN_FILE": try pod.mesh.write(token, to: "token")])
+        try pod.launchGuest(Self.options, as: "web", token: token)
     }
 
     @discardableResult
     func start(on pod: Host, tokens: String...) async throws -> Running {
-        let sidecar = try launch(on: pod, token: tokens.joined(separator: "\n"))
-        try await eventually("the guest to be ready: \(sidecar.error)") { try await isReady(pod) }
-        return sidecar
-    }
-
-    func isReady(_ pod: Host) async throws -> Bool {
-        try await pod.start(["mesh-launch", "--ready"], as: "ready").outcome().isSuccess
+        try await pod.startGuest(Self.options, as: "web", token: tokens.joined(separator: "\n"))
     }
 
     @discardableResult
@@ -137,19 +129,19 @@ struct GuestTests {
             #expect(try await inbound.outcome(within: .seconds(15)).output == "open\nreset\n")
             kill(process, SIGCONT)
             #expect(try await outbound.outcome().output == "open\nreset\n")
-            try await eventually("the guest to be unready") { try await !isReady(pod) }
+            try await eventually("the guest to be unready") { try await !pod.isReadyGuest() }
             #expect(try await !pod.mesh("check").isSuccess)
 
             try pod.mesh.write(
                 token + "\n" + (try await a.invite("--guests", "--may-run", "web")), to: "token")
-            try await eventually("the guest to return: \(sidecar.error)") { try await isReady(pod) }
+            try await eventually("the guest to return: \(sidecar.error)") { try await pod.isReadyGuest() }
             let last = try await call(from: a)
             let datagram =
                 "import socket; s = socket.socket(type=2); s.sendto(b'udp', ('web.mesh', 7000)); print(s.recv(9))"
             try await a.launch("client", ["--call", "web", "--join"], ["python3", "-c", datagram]).says("udp")
 
             sidecar.process.signal(SIGTERM)
-            try await eventually("the drain to start") { try await !isReady(pod) }
+            try await eventually("the drain to start") { try await !pod.isReadyGuest() }
             last.process.signal(SIGUSR1)
             #expect(try await last.outcome().output == "open\nended 1000000\n")
             #expect(try await sidecar.outcome().isSuccess)
@@ -170,13 +162,13 @@ struct GuestTests {
             let client = try await call(from: b)
             await a.stopHard()
             try await eventually("a renewal at b: \(sidecar.error)", within: .seconds(90)) {
-                try await isReady(pod) && b.nodeLog.contains("joined from")
+                try await pod.isReadyGuest() && b.nodeLog.contains("joined from")
             }
             #expect(client.output == "open\n")
 
             // The second signal ends the drain, and the open connection must not seem complete.
             sidecar.process.signal(SIGTERM)
-            try await eventually("the drain to start") { try await !isReady(pod) }
+            try await eventually("the drain to start") { try await !pod.isReadyGuest() }
             try await sidecar.end()
             #expect(try await client.outcome().output == "open\nreset\n")
         }

@@ -46,7 +46,7 @@ struct UpgradeLoad {
 
     /// The sidecar of a guest that calls `web`.
     static let guestOptions = [
-        "--beside", "--name", "edge", "--call", "web:7000", "--publish", "127.0.0.2:7000:web:7000",
+        "--name", "edge", "--call", "web:7000", "--publish", "127.0.0.2:7000:web:7000",
     ]
 
     /// Starts a further caller beside that sidecar.

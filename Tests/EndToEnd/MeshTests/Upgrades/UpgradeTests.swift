@@ -148,10 +148,9 @@ struct UpgradeTests {
         .serialized,
         arguments: Effort.cases(FormerRelease?.none, long: .previous, .version3))
     func domain(from release: FormerRelease?) async throws {
-        try await LocalNetwork.with("a", "b", "c", "pod") { machines in
-            let hosts = Array(machines.prefix(3))
-            // Release 0.3.0 has no guests.
-            let guest: Host? = release == .previous ? machines[3] : nil
+        // Release 0.3.0 has no guests.
+        try await LocalNetwork.with(["a", "b", "c"] + (release == .previous ? ["pod"] : [])) { machines in
+            let (hosts, guest) = (Array(machines.prefix(3)), machines.dropFirst(3).first)
             if let release {
                 for host in machines { try await host.install(try await host.mesh.unpack(release)) }
             }
@@ -169,9 +168,10 @@ struct UpgradeTests {
             try await a.does(["apply"] + load.configs(on: a))
             try await load.goesOn()
             var guestSidecar: Running?
+            var token = ""
             if let guest {
-                try guest.mesh.write(try await a.invite("--guests", "--may-run", "edge"), to: "token")
-                guestSidecar = try await startSidecar(onGuest: guest)
+                token = try await a.invite("--guests", "--may-run", "edge")
+                guestSidecar = try await guest.startGuest(UpgradeLoad.guestOptions, as: "edge", token: token)
                 try load.addCaller(onGuest: guest)
                 try await load.goesOn()
             }
@@ -202,7 +202,7 @@ struct UpgradeTests {
                 // A guest is upgraded by a new container, which has the same token.
                 _ = try await guestSidecar.end()
                 try await guest.install(try await guest.receive(Executables.directory.get()))
-                let sidecar = try await startSidecar(onGuest: guest)
+                let sidecar = try await guest.startGuest(UpgradeLoad.guestOptions, as: "edge", token: token)
                 #expect(
                     UpgradeLoad.runs(
                         try await sidecar.status()["sidecar_pid"].number, current + "/mesh-sidecar"))
@@ -213,16 +213,6 @@ struct UpgradeTests {
             }
             for host in hosts { await host.stopHard() }
         }
-    }
-
-    private func startSidecar(onGuest guest: Host) async throws -> Running {
-        let sidecar = try guest.start(
-            ["mesh-launch"] + UpgradeLoad.guestOptions, as: "edge",
-            environment: ["MESH_JOIN_FILE": guest.mesh.work + "/token"])
-        try await eventually("the guest to be ready: \(sidecar.error)") {
-            try await guest.start(["mesh-launch", "--ready"], as: "ready").outcome().isSuccess
-        }
-        return sidecar
     }
 
     /// A connection through b's gateway to a program on c outlives b's upgrade, and the old gateway ends with it.
