@@ -128,7 +128,7 @@ class TCPSteps(ProcessSteps):
         end = "open"
         try:
             while to_end or count < size:
-                data = connection.recv(16384 if to_end else size - count)
+                data = connection.recv(16384 if to_end else min(65536, size - count))
                 if not data:
                     end = "error" if has_failed else "clean"
                     break
