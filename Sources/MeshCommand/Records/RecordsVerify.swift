@@ -101,22 +101,30 @@ struct SidecarRecordLineCounts {
 
     init(in paths: MeshPaths) {
         let directories = FileBytes.entryNames(inDirectory: paths.instancesDirectory)
-        let answers = AdminClient.send(
-            directories.map {
-                ("\(paths.instancesDirectory)/\($0)/\(MeshPaths.adminSocketName)", .get("/metrics"))
-            })
-        for (directory, answer) in zip(directories, answers) {
-            let name = "mesh_records_lines_total "
-            let line = (try? answer.get())?.text.split(separator: "\n").first { $0.hasPrefix(name) }
-            if (try? answer.get()) != nil { running.insert(directory) }
-            counts[directory] = line.flatMap { Int($0.dropFirst(name.count)) }
+        func answers(to route: String) -> [SidecarAdminResponse?] {
+            AdminClient.send(
+                directories.map {
+                    ("\(paths.instancesDirectory)/\($0)/\(MeshPaths.adminSocketName)", .get(route))
+                }
+            ).map { try? $0.get() }
+        }
+        let name = "mesh_records_lines_total "
+        for (directory, (metrics, status)) in zip(
+            directories, zip(answers(to: "/metrics"), answers(to: "/status")))
+        {
+            guard let metrics else { continue }
+            running.insert(directory)
+            // The successive gateways of a host share a directory, so only the whole id tells their records apart.
+            guard let instance = status?.json?["instance"].text else { continue }
+            let line = metrics.text.split(separator: "\n").first { $0.hasPrefix(name) }
+            counts[instance] = line.flatMap { Int($0.dropFirst(name.count)) }
         }
     }
 
     /// Returns the number of lines that the sidecar has written to the log files in `series`, or nil if no running sidecar
     /// reports the number.
     func linesWritten(to series: RotatedFlowRecordFiles) -> Int? {
-        counts[String(series.instance.prefix(16))]
+        counts[series.instance]
     }
 
     func isSidecarRunning(for series: RotatedFlowRecordFiles) -> Bool {

@@ -229,5 +229,8 @@ struct UpgradeTests {
         #expect(!held.output.contains("reset") && kill(pid_t(old), 0) == 0, "\(held.output)")
         for client in [held, new] { _ = try await client.end() }
         try await eventually("the old gateway's end") { kill(pid_t(old), 0) != 0 }
+        // The new gateway then has written more records than the old one.
+        for _ in 0..<40 { try await b.succeed(["nc", "-z", "10.79.0.2", "80"]) }
+        #expect(try await b.type("records", "verify", "mesh/gateway").contains("intact"))
     }
 }
