@@ -110,6 +110,12 @@ struct GuestTokenChecks {
                 "\(subject) leads only to unreachable hosts (\(names)), so guests can't start without state",
                 fix: "start one of these hosts, or " + fix)
         }
+        if entrances.isEmpty {
+            return .note(
+                "guests",
+                "\(subject) leads only to \(unchecked.joined(separator: ", ")), which no host announces as its address",
+                fix: "if guests can't reach a host there, " + fix)
+        }
         let managers: [KnownHost] = hosts.filter { host in
             host.sharesGuestTokens && bundle.roster.managers.contains { $0.hostKeyID == host.issuerKeyID }
         }

@@ -280,6 +280,11 @@ extension GuestTests {
             try await eventually("the earlier guest's end to be announced") {
                 try await findings(at: a).contains("only b can renew")
             }
+            // A token whose address was lost before the upgrade looks the same as this token.
+            try await a.does(["invite", "--guests", "--may-run", "web", "--address", "10.79.0.9"])
+            try await eventually("the unknown address to be named") {
+                try await findings(at: a).contains("10.79.0.9:7400, which no host announces")
+            }
         }
     }
 }
