@@ -70,6 +70,12 @@ final class DomainUpgrade {
                 notes.append(
                     "\(host) was skipped, because its runner is not responding; repeat this command "
                         + "once it is back")
+            } else if known == nil, let domain = DomainHosts.connectIfRunning(paths),
+                try HostStatusLookup.isDeclaredPermanentlyOff(host, domain)
+            {
+                notes.append(
+                    "\(host) was skipped, because it is declared off; if it is back, run mesh hosts uncordon "
+                        + "\(host), and repeat this command")
             } else if known?.hostStatus.details.instances == nil {
                 notes.append(
                     "\(host) was skipped, because it cannot be upgraded remotely; install the new "
