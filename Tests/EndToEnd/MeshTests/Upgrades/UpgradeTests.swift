@@ -231,6 +231,12 @@ struct UpgradeTests {
         try await eventually("the old gateway's end") { kill(pid_t(old), 0) != 0 }
         // The new gateway then has written more records than the old one.
         for _ in 0..<40 { try await b.succeed(["nc", "-z", "10.79.0.2", "80"]) }
-        #expect(try await b.type("records", "verify", "mesh/gateway").contains("intact"))
+        var report = ""
+        try await eventually("the new gateway's records: \(report)") {
+            report = try await b.mesh("records", "verify", "mesh/gateway", "--json").output
+            return try JSON(parsing: report)["series"].list.contains { ($0["lines"].number ?? 0) >= 40 }
+        }
+        let verified = try JSON(parsing: report)
+        #expect(verified["intact"].isTrue && verified["series"].list.count > 1, "\(report)")
     }
 }
