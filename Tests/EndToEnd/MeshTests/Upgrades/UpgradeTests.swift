@@ -230,7 +230,8 @@ struct UpgradeTests {
         for client in [held, new] { _ = try await client.end() }
         try await eventually("the old gateway's end") { kill(pid_t(old), 0) != 0 }
         // The new gateway then has written more records than the old one.
-        for _ in 0..<40 { try await b.succeed(["nc", "-z", "10.79.0.2", "80"]) }
+        let calls = "for _ in $(seq 40); do nc -z 10.79.0.2 80 || exit; done"
+        #expect(try await a.start(["sh", "-c", calls], as: "calls").outcome().isSuccess)
         var report = ""
         try await eventually("the new gateway's records: \(report)") {
             report = try await b.mesh("records", "verify", "mesh/gateway", "--json").output
