@@ -136,8 +136,11 @@ struct ReplicaAddressTests {
         try a.mesh.write(Self.grpcServer, to: "server.py")
         try a.mesh.write(Self.grpcClient, to: "client.py")
         let redis = "redis-server --protected-mode no --dir /tmp"
-        let watch =
-            "sentinel resolve-hostnames yes\\nsentinel monitor m master 6379 2\\nsentinel down-after-milliseconds m 2000"
+        // After a split vote, Sentinel waits for twice its failover timeout, which is 3 minutes by default.
+        let watch = [
+            "resolve-hostnames yes", "monitor m master 6379 2", "down-after-milliseconds m 2000",
+            "failover-timeout m 8000",
+        ].map { "sentinel \($0)" }.joined(separator: "\\n")
         func python(_ file: String) -> String {
             "image: box, init: true, volumes: ['/usr:/usr:ro', './\(file):/\(file):ro']"
         }
