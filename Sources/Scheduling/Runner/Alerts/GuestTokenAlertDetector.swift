@@ -21,9 +21,7 @@ struct GuestTokenAlertDetector {
         -> [AlertCondition]
     {
         guard now >= nextLook else { return found }
-        let started: MonotonicTime = .current()
-        // Wait longer before the next check if this one was slow, so that thousands of tokens don't keep mesh-runner busy.
-        defer { nextLook = now + max(Self.interval, (MonotonicTime.current() - started) * 1_000) }
+        nextLook = now + Self.interval
         guard
             let bytes = FileBytes.read(
                 paths.sharedGuestTokensFile, limit: Limits.guestTokenStoreBytesMaximum),
@@ -35,6 +33,8 @@ struct GuestTokenAlertDetector {
             found = []
             return found
         }
+        // Wait longer with many tokens, so that checking thousands of them doesn't keep mesh-runner busy.
+        nextLook = now + max(Self.interval, .milliseconds(100) * UInt64(store.tokens.count))
         let policies: [SignedPolicy] = paths.policyFiles.compactMap {
             FileBytes.read($0, limit: Limits.policyBytesMaximum).flatMap { try? SignedPolicy(canonical: $0) }
         }
