@@ -164,7 +164,11 @@ final class OneOffRunPreparer: ProjectFileProvider {
             try project?.installAndRereadReceivedFiles()
             try project?.files.rejectSymlinkEscapes(paths)
         case .writeFiles(let names): try project?.writeSecretsAndSupportFiles(for: names)
-        case .runOnce(let run): planned = run
+        case .runOnce(let run):
+            // The run may create the project's first volumes. Without a record, later commands would attribute those volumes to
+            // an earlier release, and would follow the symbolic links in the project's path.
+            if run.host != nil { try project?.files.compose?.saveToKnownProjects(in: paths) }
+            planned = run
         default: preconditionFailure("unexpected operation in a run")
         }
     }

@@ -47,6 +47,12 @@ IDLE="image: 'verbs:1', command: [sleep, '9999']"
 save() { dc "${@:2}" exec -T db sh -c "echo $1 >/data/row"; }
 saved() { dc "$@" exec -T db sh -c 'cat /data/row 2>/dev/null || echo none'; }
 
+# at_b COMMAND…: runs the command on the second of three hosts.
+at_b() {
+    nsenter --net="$STAGE/b.net" env MESH_RUNTIME_DIR="$STAGE/b/runtime" MESH_STATE_DIR="$STAGE/b/state" \
+        MESH_CONFIG_DIR="$STAGE/b/config" "$@"
+}
+
 # Gives the rest of a script a host of its own.
 own_host() {
     local kind
