@@ -18,11 +18,11 @@ mesh config export checkouts exported
 same $'2\n2' cat exported/{one.conf,key}
 
 mkdir -p other && cp -r ../checkouts/{compose.yaml,one.conf,key} other && echo 3 >other/one.conf
-on_b() {
-    nsenter --net="$STAGE/b.net" env MESH_RUNTIME_DIR="$STAGE/b/runtime" MESH_STATE_DIR="$STAGE/b/state" \
-        MESH_CONFIG_DIR="$STAGE/b/config" COMPOSE_PROJECT_NAME=checkouts "$@"
-}
+on_b() { COMPOSE_PROJECT_NAME=checkouts at_b "$@"; }
+# The hosts share one file system here, but a real second host wouldn't have the applied file.
+mv compose.yaml hidden
 (cd other && refused other/one.conf on_b docker compose restart)
+mv hidden compose.yaml
 (cd / && says "keeps the mounted files that a has applied" on_b docker compose restart)
 same 2 dc exec -T db cat /one.conf
 dc down
