@@ -153,8 +153,8 @@ package final class ProjectReceiver {
         try enterProjectAndCacheSecrets(under: top)
     }
 
-    /// Installs the files that the sender has edited since the last `mesh apply`. Prints a note instead if no deployed workload
-    /// was applied from the project's permanent directory.
+    /// Installs the files that the sender has edited since the last `mesh apply`, and enters the project's permanent directory.
+    /// Prints a note instead if no deployed workload was applied from that directory.
     package func installEdits(_ paths: MeshPaths) throws {
         guard
             DeploymentOrderDiskReader.specs(in: paths).values.contains(where: {
@@ -165,6 +165,8 @@ package final class ProjectReceiver {
                 "note: \(project.name) wasn't sent to this host, so edits of your files aren't sent either\n")
         }
         try syncStagedFilesIntoProject(initializingBinds: [], preserving: spared, keepsLocalEdits: true)
+        isInstalled = true
+        try enterProjectAndCacheSecrets(under: top)
     }
 
     /// Returns where the content of `path` can currently be read: in the staging directory, if the file was sent but isn't
