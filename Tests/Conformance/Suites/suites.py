@@ -86,7 +86,10 @@ class TclSuite:
                      "Tracking only occurs for scripts when a command calls a read-only command")
     # These need FUNCTION KILL or SCRIPT KILL. On a busy machine their endless script would fail the next tests with BUSY.
     ENDLESS = ("FUNCTION - test function kill", "FUNCTION - test script kill not working on function",
-               "FUNCTION - test function kill not working on eval")
+               "FUNCTION - test function kill not working on eval",
+               "Timedout read-only scripts can be killed by SCRIPT KILL",
+               "Timedout read-only scripts can be killed by SCRIPT KILL even when use pcall",
+               "Timedout script does not cause a false dead client")
 
     def __init__(self, name, package, brief=(), units=UNITS, release=None, options=(), unskips=False):
         """UNSKIPS: each unit's first server is the external one, though the unit says that it can't be."""
