@@ -176,7 +176,7 @@ final class SyncSessionDriver {
         record.sourceClock = record.time
         // The last pass of a move has just made a version, after the programs' exit. The new home would know no later version, and
         // would set a copy with such a version aside.
-        record.lineages = try points.recordContentOffered(to: host, updatesMarker: false) { volume, version in
+        record.lineages = try points.recordContentOffered(to: host) { volume, version in
             former[volume].map { $0 != version } == true
                 && VolumeWriterProcesses(of: volumes, in: paths).launches.isEmpty
         }
